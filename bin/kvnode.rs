@@ -16,19 +16,19 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const EXAMPLES: &str = "\
 Examples:
   kvnode init --config nodes/1/node.toml --initial members.toml
-      Once in a node's life: creates its log, which begins with who the members are.
+      Run once per node: creates its log, which starts with the list of members.
   kvnode init --config nodes/6/node.toml --join
-      The same for a node that joins a cluster that runs: its log is empty, and it waits for a
-      leader to send it what it lacks.
+      The same for a node that joins a running cluster: its log is empty, and it waits for a
+      leader to send it the missing data.
   kvnode run --config nodes/1/node.toml
       Runs the node until SIGTERM or SIGINT. It logs to node.log in its directory; KVRAFT_LOG
-      chooses what (such as `debug`).
+      sets the log filter (such as `debug`).
 
 Exit codes:
   0   stopped on request
   1   failed; the reason is the last line of node.log
-  2   wrong usage
-  78  the configuration or the log cannot be used; starting it again will not help";
+  2   usage error
+  78  the configuration or the log cannot be used; a restart will not help";
 
 /// One node of a kvraft cluster. Usually kvsupd starts it.
 #[derive(Parser)]

@@ -10,16 +10,16 @@ use kvraft::observe::log;
 use kvraft::supervisor::{Ended, Options, guard, launch, run};
 
 const EXAMPLES: &str = "\
-`kvctl cluster up` starts it for you. By hand:
+`kvctl cluster up` starts it for you. To run it manually:
   kvsupd                                the cluster `default`; its nodes outlive it
-  kvsupd --name lab --foreground        another one; Ctrl-C takes the whole cluster down
-  kvsupd --directory /srv/kvraft/lab    one that is in no usual place
+  kvsupd --name lab --foreground        another cluster; Ctrl-C takes the whole cluster down
+  kvsupd --directory /srv/kvraft/lab    a cluster in a custom location
 
 Signals:
-  SIGTERM, SIGINT   without --foreground: it ends, the nodes run on, and the next supervisor adopts
-                    them; with --foreground: the cluster is taken down
+  SIGTERM, SIGINT   without --foreground: kvsupd exits, the nodes keep running, and the next
+                    supervisor adopts them; with --foreground: kvsupd takes the cluster down
 
-Exit codes: 0 ended as asked, 1 failed, 2 wrong usage";
+Exit codes: 0 stopped on request, 1 failed, 2 usage error";
 
 /// Keeps the nodes of one kvraft cluster running.
 ///
@@ -98,7 +98,7 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
         "{}",
         match ended {
             Ended::Down => "the cluster is down",
-            Ended::NodesRunOn => "the nodes run on",
+            Ended::NodesRunOn => "the nodes keep running",
         }
     );
     if arguments.throw_away && ended == Ended::Down {

@@ -14,7 +14,7 @@ use crate::types::NodeId;
 #[command(after_help = "\
 Examples:
   kvctl alarm list
-  kvctl alarm disarm                        once there is space again")]
+  kvctl alarm disarm                        after freeing space")]
 pub enum Alarm {
     List(List),
     Disarm(Disarm),
@@ -41,7 +41,7 @@ pub struct List {
 Examples:
   kvctl alarm disarm
 
-JSON fields: schema_version, alarms (that were taken off): node, alarm")]
+JSON fields: schema_version, alarms (those that were cleared): node, alarm")]
 pub struct Disarm {
     #[command(flatten)]
     pub reach: EtcdReach,
@@ -85,9 +85,9 @@ pub async fn run(global: &Global, command: Alarm) -> Outcome {
         Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
         Format::Table => {
             if alarms.is_empty() {
-                output::note("no alarm is on");
+                output::note("no active alarms");
             }
-            let what = if disarm { " is off" } else { "" };
+            let what = if disarm { " cleared" } else { "" };
             alarms
                 .iter()
                 .try_for_each(|it| output::line(format!("node {}: {}{what}", it.node, it.alarm)))?;

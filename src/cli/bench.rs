@@ -28,10 +28,10 @@ Examples:
   kvctl bench --op stale-get -o json
 
 JSON fields: schema_version, op, clients, connections, value_bytes, keys, seconds, operations,
-ops_per_second, errors, first_error, latency_seconds: p50 p90 p99 p999 max mean; gap_seconds
-(between one answer and the next, of all clients): p99 p999 max; cluster: name, nodes, running,
-durability, transport, build (null where unknown); build (of kvctl); clean_up (the command that
-deletes what was written)")]
+ops_per_second, errors, first_error, latency_seconds: p50 p90 p99 p999 max mean; gap_seconds (time
+between consecutive responses, across all clients): p99 p999 max; cluster: name, nodes, running,
+durability, transport, build (null if unknown); build (of kvctl); clean_up (the command that deletes
+the benchmark's keys)")]
 pub struct Bench {
     /// Operation that the clients repeat; `mixed` is half puts, half gets
     #[arg(long, value_enum, default_value_t = Op::Put)]
@@ -149,7 +149,7 @@ pub async fn run(global: &Global, command: Bench) -> Outcome {
     tokio::select! {
         outcome = measure(global, &command) => outcome,
         () = interrupt.wait() => {
-            let failure = Failure::new(Exit::Interrupted, "interrupted; some keys may be written");
+            let failure = Failure::new(Exit::Interrupted, "interrupted; benchmark keys may remain");
             Err(failure.next(how_to_clean_up(global, &command)))
         }
     }
@@ -199,7 +199,7 @@ async fn measure(global: &Global, command: &Bench) -> Outcome {
     match (report.operations, report.first_error) {
         (0, Some(error)) => {
             Err(Failure::new(Exit::NoQuorum, format!("no operation succeeded: {error}"))
-                .next(format!("see how the nodes are: kvctl{} cluster status", global.flag())))
+                .next(format!("check the nodes: kvctl{} cluster status", global.flag())))
         }
         _ => Ok(0),
     }
@@ -313,7 +313,7 @@ fn print(
         cluster.build.unwrap_or_else(unknown),
     ))?;
     if let Some(error) = &report.first_error {
-        output::warn(format!("{} operations failed; the first: {error}", report.errors));
+        output::warn(format!("{} operations failed; first error: {error}", report.errors));
     }
     Ok(())
 }

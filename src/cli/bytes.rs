@@ -41,7 +41,7 @@ impl Encoding {
             Ok(raw.to_vec())
         };
         decoded.map(Bytes::from).map_err(|(form, error)| {
-            Failure::usage(format!("the {what} `{}` is no {form}: {error}", text.display()))
+            Failure::usage(format!("the {what} `{}` is not valid {form}: {error}", text.display()))
         })
     }
 
@@ -96,9 +96,9 @@ pub fn printable(bytes: &[u8]) -> String {
 pub fn parse_lease(text: &str) -> Result<LeaseId, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     match u64::from_str_radix(digits, 16) {
-        Ok(0) => Err("0 is no lease".to_owned()),
+        Ok(0) => Err("0 is not a valid lease ID".to_owned()),
         Ok(id) if !digits.starts_with('+') => Ok(LeaseId(id)),
-        _ => Err("the id of a lease is hexadecimal, as `694d77aa9e38260f`".to_owned()),
+        _ => Err("a lease ID must be hexadecimal, such as `694d77aa9e38260f`".to_owned()),
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_bytes_however_they_are_written() {
+    fn keys_are_decoded_from_every_encoding() {
         assert_eq!(parse(Encoding::default(), "grüße".as_bytes()).unwrap(), "grüße");
         assert_eq!(parse(Encoding::default(), b"\xff\x00").unwrap()[..], [0xff, 0]);
         assert_eq!(parse(HEX, b"ff00").unwrap()[..], [0xff, 0]);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_says_why() {
+    fn invalid_keys_are_usage_errors() {
         for (encoding, text) in [(Encoding::default(), &b""[..]), (HEX, b"f"), (BASE64, b"a b")] {
             let failure = parse(encoding, text).unwrap_err();
             assert_eq!(failure.exit, super::super::failure::Exit::Usage);
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_read_as_it_is_printed() {
+    fn lease_ids_round_trip() {
         for (text, id) in [("694d77aa9e38260f", 0x694d_77aa_9e38_260f), ("0x1a", 0x1a)] {
             assert_eq!(parse_lease(text), Ok(LeaseId(id)));
             assert_eq!(parse_lease(&show_lease(LeaseId(id))), Ok(LeaseId(id)));
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_printed_steers_the_terminal() {
+    fn terminal_control_characters_are_escaped() {
         assert_eq!(printable("plain ü".as_bytes()), "plain ü");
         assert_eq!(printable(b"a\nb\x1b[31m\\\xff"), r"a\nb\x1b[31m\\\xff");
         assert_eq!(printable("\u{9b}".as_bytes()), r"\xc2\x9b");

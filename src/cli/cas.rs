@@ -27,7 +27,7 @@ Examples:
   kvctl cas config - --expect-revision 17 < config.json
 
 JSON fields: schema_version, key (or key_b64), swapped, revision (of the store), found (null, or
-key, value, create_revision, mod_revision, version of what is there instead)")]
+key, value, create_revision, mod_revision, version of the current key)")]
 #[command(group = clap::ArgGroup::new("expectation").required(true))]
 pub struct Cas {
     /// Key to set

@@ -42,7 +42,9 @@ pub fn spawn(mut command: Command) -> Result<Child, Failure> {
 /// Waits for the child and returns its exit code.
 pub async fn wait(child: &mut Child) -> Result<u8, Failure> {
     let ended = wait_and_relay(child).await;
-    Ok(code(ended.map_err(|error| Failure::failed(format!("cannot wait for it: {error}")))?))
+    Ok(code(
+        ended.map_err(|error| Failure::failed(format!("cannot wait for the command: {error}")))?,
+    ))
 }
 
 async fn wait_and_relay(child: &mut Child) -> io::Result<ExitStatus> {
@@ -57,7 +59,7 @@ async fn wait_and_relay(child: &mut Child) -> io::Result<ExitStatus> {
     }
 }
 
-/// Ends the child with SIGTERM and, after `grace`, SIGKILL.
+/// Terminates the child with SIGTERM and, after `grace`, SIGKILL.
 pub async fn end(child: &mut Child, grace: Duration) {
     ask_to_end(child);
     if timeout(grace, child.wait()).await.is_err() {

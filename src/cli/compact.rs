@@ -18,8 +18,8 @@ use crate::types::Revision;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl compact                             all of the past
-  kvctl compact 1000                        what was before revision 1000
+  kvctl compact                             discard all history
+  kvctl compact 1000                        discard history before revision 1000
 
 JSON fields: schema_version, compacted (up to this revision), revision (of the store)")]
 pub struct Compact {
@@ -60,7 +60,9 @@ pub async fn run(global: &Global, command: Compact) -> Outcome {
     match global.output {
         Format::Json => output::json(&Printed { compacted, revision })?,
         Format::Name => output::line(compacted.to_string())?,
-        Format::Table => output::line(format!("ok, forgot what was before revision {compacted}"))?,
+        Format::Table => {
+            output::line(format!("ok, compacted history before revision {compacted}"))?
+        }
     }
     Ok(0)
 }

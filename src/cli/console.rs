@@ -74,7 +74,7 @@ async fn open(url: &str, by: &Path) {
         Err(error) => Err(error.to_string()),
     };
     if let Err(why) = opened {
-        output::note(format!("no browser could be opened ({why}): open the address yourself"));
+        output::note(format!("cannot open a browser ({why}): open the address yourself"));
     }
 }
 

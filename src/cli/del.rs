@@ -22,12 +22,12 @@ use crate::types::Revision;
 Examples:
   kvctl del greeting
   kvctl del a b c
-  kvctl del users/ --prefix                 all that begin with it, at once
-  kvctl del a --range m                     from a up to m, without m
+  kvctl del users/ --prefix                 all keys with this prefix, atomically
+  kvctl del a --range m                     from a up to, but excluding, m
   kvctl scan tmp/ -o name | xargs -d '\\n' kvctl del
 
-JSON fields: schema_version, deleted (how many existed), keys: key (or key_b64), existed,
-revision; of a range: schema_version, deleted, revision")]
+JSON fields: schema_version, deleted (how many existed), keys: key (or key_b64), existed, revision;
+for a range: schema_version, deleted, revision")]
 pub struct Del {
     /// Keys to delete, one after the other
     #[arg(required = true, value_name = "KEY")]
@@ -69,7 +69,7 @@ pub async fn run(global: &Global, command: Del) -> Outcome {
     let Breadth { prefix, from_key } = command.breadth;
     if prefix || from_key || command.end.is_some() {
         let [key] = &command.keys[..] else {
-            return Err(Failure::usage("--prefix, --from-key and --range go with one key"));
+            return Err(Failure::usage("--prefix, --from-key and --range require exactly one key"));
         };
         let keys = command.breadth.keys(command.encoding, key, command.end.as_ref())?;
         let cluster = reach::connect(global, &command.reach, None).await?;
@@ -88,7 +88,7 @@ pub async fn run(global: &Global, command: Del) -> Outcome {
                 let failure = cluster.explain(error).await.while_doing(format!("key `{shown}`"));
                 return Err(match done {
                     0 => failure,
-                    _ => failure.next(format!("the {done} keys before it are dealt with")),
+                    _ => failure.next(format!("the {done} keys before it were processed")),
                 });
             }
         };
@@ -130,9 +130,9 @@ async fn range(global: &Global, cluster: &Cluster<'_>, keys: Keys) -> Outcome {
     let deleted = match &outcome.effect {
         Effect::Transaction(result) => match &result.responses[..] {
             [ResponseOp::DeleteRange { deleted, .. }] => *deleted,
-            _ => return Err(Failure::failed("the answer is not that of a deletion")),
+            _ => return Err(Failure::failed("unexpected response to a deletion")),
         },
-        _ => return Err(Failure::failed("the answer is not that of a deletion")),
+        _ => return Err(Failure::failed("unexpected response to a deletion")),
     };
     let revision = outcome.revision;
     match global.output {

@@ -86,7 +86,7 @@ struct Printed {
 
 pub async fn run(global: &Global, _: &Doctor) -> Outcome {
     let home = Home::from_environment()?;
-    let progress = Progress::spinner("looking");
+    let progress = Progress::spinner("running checks");
     let mut checks = vec![programs(), open_files(), pidfd()];
     checks.push(owner(&home));
     match existing(home.path()) {
@@ -141,11 +141,11 @@ fn programs() -> Check {
         .map(|error| error.to_string())
         .collect();
     match missing.is_empty() {
-        true => Check::ok(NAME, "kvsupd and kvnode are there"),
+        true => Check::ok(NAME, "found kvsupd and kvnode"),
         false => Check::fail(
             NAME,
             missing.join("; "),
-            "install all three programs in one directory, or set KVRAFT_BIN_DIR to theirs",
+            "install all three programs in one directory, or point KVRAFT_BIN_DIR to them",
         ),
     }
 }
@@ -153,13 +153,13 @@ fn programs() -> Check {
 fn open_files() -> Check {
     const NAME: &str = "open-files";
     match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((soft, _)) if soft >= OPEN_FILES => Check::ok(NAME, format!("up to {soft} a process")),
+        Ok((soft, _)) if soft >= OPEN_FILES => Check::ok(NAME, format!("up to {soft} per process")),
         Ok((soft, hard)) => Check::warn(
             NAME,
-            format!("only {soft} a process"),
+            format!("only {soft} per process"),
             format!("raise it: ulimit -n {}", OPEN_FILES.min(hard)),
         ),
-        Err(error) => Check::warn(NAME, format!("not known: {error}"), "look at: ulimit -n"),
+        Err(error) => Check::warn(NAME, format!("unknown: {error}"), "check it: ulimit -n"),
     }
 }
 
@@ -202,12 +202,12 @@ fn free(place: &Path) -> Check {
     let free = match statvfs(place) {
         Ok(disk) => disk.blocks_available() * disk.fragment_size(),
         Err(error) => {
-            let advice = "set KVRAFT_HOME to a directory that you may read";
+            let advice = "set KVRAFT_HOME to a readable directory";
             return Check::fail(NAME, format!("{}: {error}", place.display()), advice);
         }
     };
     let finding = format!("{} free at {}", short_size(free), place.display());
-    let advice = "make room, or set KVRAFT_HOME to another disk: each node takes 64 MiB at once";
+    let advice = "free up space, or set KVRAFT_HOME to another disk: each node preallocates 64 MiB";
     match free {
         FREE_WARN.. => Check::ok(NAME, finding),
         FREE_FAIL..FREE_WARN => Check::warn(NAME, finding, advice),
@@ -223,7 +223,7 @@ fn sync(place: &Path) -> Check {
         Err(error) => Check::fail(
             NAME,
             format!("cannot write in {}: {error}", place.display()),
-            "set KVRAFT_HOME to a directory that you may write to",
+            "set KVRAFT_HOME to a writable directory",
         ),
         Ok(times) if in_memory => Check::warn(
             NAME,
@@ -241,7 +241,7 @@ fn sync(place: &Path) -> Check {
 
 fn describe(times: &[Duration]) -> String {
     let (median, worst) = (times[times.len() / 2], times[times.len() - 1]);
-    format!("4 KiB are durable in {} (worst {})", short_duration(median), short_duration(worst))
+    format!("syncing 4 KiB takes {} (worst {})", short_duration(median), short_duration(worst))
 }
 
 /// Measures synced writes, and returns their times in ascending order.
@@ -270,14 +270,13 @@ fn socket_path(directory: &ClusterDirectory) -> Check {
     let longest = directory.path().join("nodes/31/control.sock");
     let length = longest.as_os_str().len();
     match length > SOCKET_PATH {
-        false => Check::ok(NAME, format!("their paths have {length} of {SOCKET_PATH} bytes")),
-        true if Path::new("/proc/self/fd").is_dir() => Check::ok(
-            NAME,
-            format!("their paths have {length} bytes, reached through /proc/self/fd"),
-        ),
+        false => Check::ok(NAME, format!("paths use {length} of {SOCKET_PATH} bytes")),
+        true if Path::new("/proc/self/fd").is_dir() => {
+            Check::ok(NAME, format!("paths use {length} bytes, reached through /proc/self/fd"))
+        }
         true => Check::fail(
             NAME,
-            format!("their paths have {length} bytes, and /proc is not mounted"),
+            format!("paths use {length} bytes, and /proc is not mounted"),
             "mount /proc, or set KVRAFT_HOME to a shorter path",
         ),
     }
@@ -297,8 +296,8 @@ async fn leftovers(home: &Home) -> Vec<Check> {
             Ok(left) => found.push(Check::warn(
                 NAME,
                 format!(
-                    "cluster `{name}` has no supervisor, but processes {}, sockets {}, ports {}, \
-                     locks {}",
+                    "cluster `{name}` has no supervisor, but left behind: processes {}, \
+                     sockets {}, ports {}, locks {}",
                     left.processes.len(),
                     left.sockets.len(),
                     left.ports.len(),
@@ -330,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_path_is_no_failure_where_proc_is_mounted() {
+    fn a_long_path_passes_if_proc_is_mounted() {
         let home = Home::at(format!("/{}", "x".repeat(200))).unwrap();
         let check = socket_path(&home.cluster(&Default::default()));
         assert_eq!(check.verdict, Verdict::Ok);

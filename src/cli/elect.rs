@@ -26,8 +26,8 @@ Examples:
   kvctl elect scheduler \"$HOSTNAME\"
   kvctl elect scheduler --listen
 
-JSON fields, when it leads: schema_version, key (or key_b64), fencing_token (grows from leader to
-leader), lease; with --listen, a leader a line: schema_version, key (or key_b64), value (or
+JSON fields, once elected: schema_version, key (or key_b64), fencing_token (increases with each
+leader), lease; with --listen, one leader per line: schema_version, key (or key_b64), value (or
 value_b64), create_revision, mod_revision, version, lease")]
 pub struct Elect {
     /// Name of the election
@@ -65,9 +65,9 @@ async fn stand(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> O
     let attempt = async |lease| etcd.client.campaign(name.clone(), lease, value.clone()).await;
     let (hold, leadership) = hold::take(&etcd, command.ttl, &mut interrupt, attempt).await?;
     let (key, token) = (leadership.key(), leadership.revision());
-    let ended = match hold.print(global, command.encoding, "leads as", key, token) {
+    let ended = match hold.print(global, command.encoding, "elected as", key, token) {
         Ok(()) => {
-            let lost = format!("it leads `{}` no more", command.election.display());
+            let lost = format!("lost the leadership of `{}`", command.election.display());
             hold.until_interrupted(&mut interrupt, &lost).await
         }
         Err(failure) => Err(failure),
@@ -88,7 +88,7 @@ async fn listen(global: &Global, command: &Elect, name: Bytes) -> Outcome {
         match observed {
             Ok(Observed::Leader(leader)) => print(global, command, leader)?,
             Ok(Observed::Interrupted { endpoint, why }) => {
-                output::warn(format!("{endpoint} is lost: {why}; looking for another"));
+                output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
             Err(error) => return Err(etcd.explain(error).await),
         }

@@ -15,7 +15,7 @@ use crate::control::ClusterStatus;
 #[command(after_help = "\
 Examples:
   eval \"$(kvctl env)\"          then: etcdctl put a 1; etcdctl get a
-  kvctl env -o name            the addresses alone, a line each
+  kvctl env -o name            only the addresses, one per line
   kvctl env -o json
 
 JSON fields: schema_version, variables: name, value")]

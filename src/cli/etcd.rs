@@ -73,7 +73,7 @@ impl Etcd<'_> {
         };
         let failure = Failure::new(exit, error.to_string());
         if error.code == Code::Unimplemented {
-            return failure.next("the server there does not know this: is it of this version?");
+            return failure.next("the server does not support this call: check its version");
         }
         let Some(directory) = &self.directory else { return failure };
         let failure = reach::add_room(self.global, failure);
@@ -85,8 +85,8 @@ impl Etcd<'_> {
         match error {
             WatchError::Failed(error) => self.explain(error).await,
             WatchError::Compacted { compacted, .. } => failure
-                .next("read what is there now: kvctl get")
-                .next(format!("or watch what is left: the same with --rev {compacted}")),
+                .next("read the current state: kvctl get")
+                .next(format!("or watch the remaining history: retry with --rev {compacted}")),
             WatchError::Canceled { .. } => failure,
         }
     }
@@ -110,7 +110,7 @@ pub fn key_value(item: KeyValue) -> kv::KeyValue {
 pub fn parse_ttl(text: &str) -> Result<Duration, String> {
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return match text.parse() {
-            Ok(0) => Err("it must be more than nothing".to_owned()),
+            Ok(0) => Err("must be greater than zero".to_owned()),
             Ok(seconds) => Ok(Duration::from_secs(seconds)),
             Err(error) => Err(error.to_string()),
         };
@@ -118,7 +118,7 @@ pub fn parse_ttl(text: &str) -> Result<Duration, String> {
     let time = units::parse_positive_duration(text)?;
     match time.subsec_nanos() {
         0 => Ok(time),
-        _ => Err("a lease lasts for whole seconds".to_owned()),
+        _ => Err("a lease TTL must be in whole seconds".to_owned()),
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_lasts_for_whole_seconds_however_they_are_written() {
+    fn a_ttl_is_whole_seconds_with_or_without_a_unit() {
         for (text, seconds) in [("60", 60), ("60s", 60), ("2m", 120), ("9000000001", 9_000_000_001)]
         {
             assert_eq!(parse_ttl(text), Ok(Duration::from_secs(seconds)));

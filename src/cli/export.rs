@@ -24,11 +24,11 @@ Examples:
   kvctl export > all.jsonl
   kvctl export --file all.jsonl --prefix users/
   kvctl export --node 3 --stale | sha256sum     one node's own state
-  kvctl export --leases > all.jsonl             keys with a lease keep it
+  kvctl export --leases > all.jsonl             include the keys' leases
 
 Each line: {\"key\": …, \"value\": …}, or key_b64 and value_b64 in base64, as `kvctl import` reads
 it. With --leases, a key that is attached to a lease has two more fields: lease (its id) and
-ttl_seconds (the time that it has left; with --stale, as of its last checkpoint).")]
+ttl_seconds (its remaining time; with --stale, as of its last checkpoint).")]
 pub struct Export {
     /// File to write instead of standard output; it appears only when it is complete
     #[arg(long, value_name = "FILE")]

@@ -26,16 +26,16 @@ Examples:
   kvctl get greeting
   kvctl get greeting --rev 17               as it was at revision 17
   kvctl get users/ --prefix --sort-by modify --order descend --limit 10
-  kvctl get a m --keys-only                 from a up to m, without m
+  kvctl get a m --keys-only                 from a up to, but excluding, m
   kvctl get users/ --prefix --count-only
   kvctl get photo --raw > photo.jpg         exactly the value's bytes
   kvctl get greeting --stale --node 3       node 3's own view, possibly old
   kvctl get greeting -o json
 
 JSON fields: schema_version, key (or key_b64), value (or value_b64), create_revision, mod_revision,
-version, lease (left out if there is none), revision (of the store), stale, node; of a list:
+version, lease (omitted if there is none), revision (of the store), stale, node; for a list:
 schema_version, items (with those fields), revision (of the store, at the first page), count (keys
-in the range), more (there are further keys: --limit cut them off)")]
+in the range), more (true if --limit cut off further keys)")]
 pub struct Get {
     #[command(flatten)]
     pub selection: Selection,
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_of_one_revision_and_end_with_the_limit() {
+    fn pages_share_one_revision_and_stop_at_the_limit() {
         let mut request = RangeRequest { limit: 2, ..RangeRequest::default() };
         assert!(advance(&mut request, &answer("k", true), Revision(9)));
         assert_eq!((&request.start[..], request.limit, request.skip), (&b"k\0"[..], 1, 0));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn in_any_other_order_what_came_is_skipped() {
+    fn other_sort_orders_skip_the_keys_already_read() {
         let newest = (SortTarget::Mod, SortOrder::Descend);
         let mut request = RangeRequest {
             sort_target: newest.0,

@@ -54,7 +54,7 @@ pub async fn take<'a, T>(
             lost = hold.kept.lost() => Err(Trouble::Lost(lost)),
             () = interrupt.signalled() => {
                 hold.release().await;
-                return Err(Failure::new(Exit::Interrupted, "interrupted before it was had"));
+                return Err(Failure::new(Exit::Interrupted, "interrupted while waiting"));
             }
         };
         let trouble = match taken {
@@ -66,13 +66,13 @@ pub async fn take<'a, T>(
             Trouble::Call(error) if error.kind == Kind::Refused => {
                 return Err(etcd.explain(error).await);
             }
-            Trouble::Call(error) => output::warn(format!("{error}; waiting anew")),
-            Trouble::Lost(lost) => output::warn(format!("{lost}; waiting anew")),
+            Trouble::Call(error) => output::warn(format!("{error}; rejoining the queue")),
+            Trouble::Lost(lost) => output::warn(format!("{lost}; rejoining the queue")),
         }
         tokio::select! {
             () = sleep(PAUSE) => {}
             () = interrupt.signalled() => {
-                return Err(Failure::new(Exit::Interrupted, "interrupted before it was had"));
+                return Err(Failure::new(Exit::Interrupted, "interrupted while waiting"));
             }
         }
     }
@@ -137,7 +137,7 @@ impl<'a> Hold<'a> {
             // The lease has already expired.
             Err(error) if error.code == Code::NotFound => {}
             Err(error) => output::warn(format!(
-                "it could not be given up: {error}; it is free after {} s at the latest",
+                "cannot revoke the lease: {error}; it expires within {} s",
                 lease.ttl.as_secs()
             )),
         }

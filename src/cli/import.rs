@@ -284,8 +284,9 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
     fn bad_line(&mut self, number: u64, why: &str) -> Result<(), Failure> {
         let line = format!("line {number} of {}: {why}", self.source());
         if self.command.on_error == OnError::Stop {
-            return Err(Failure::failed(line)
-                .next("mend the line, or go on past bad ones with --on-error skip"));
+            return Err(
+                Failure::failed(line).next("fix the line, or skip bad lines with --on-error skip")
+            );
         }
         self.done.skipped += 1;
         output::warn(format!("{line}; skipped"));
@@ -304,7 +305,7 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
     fn told(&self, mut failure: Failure) -> Failure {
         let Done { loaded, lines, .. } = self.done;
         failure.message.push_str(&format!(
-            "\n       loaded so far: {loaded} records, of the first {lines} lines (to load them \
+            "\n       loaded so far: {loaded} records from the first {lines} lines (loading them \
              again is harmless)"
         ));
         failure

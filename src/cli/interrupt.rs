@@ -1,7 +1,7 @@
 //! Handling of Ctrl-C and SIGTERM.
 //!
 //! Commands that need cleanup wait for these signals beside their work. All other commands are
-//! killed by them as usual. A second Ctrl-C ends the process at once.
+//! killed by them as usual. A second Ctrl-C terminates the process at once.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -33,7 +33,7 @@ impl Interrupt {
         }
     }
 
-    /// Returns when the first signal arrives. A second one ends the process.
+    /// Returns when the first signal arrives. A second one terminates the process.
     pub async fn wait(&mut self) {
         if self.seen {
             std::future::pending::<()>().await;

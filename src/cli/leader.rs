@@ -15,7 +15,7 @@ use crate::types::NodeId;
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl leader transfer                 to whoever is furthest
+  kvctl leader transfer                 to the most up-to-date voter
   kvctl leader transfer 3")]
 pub enum Leader {
     Transfer(Transfer),
@@ -33,8 +33,8 @@ Examples:
   kvctl leader transfer 3 --timeout 2s
   kvctl leader transfer -o json | jq .took_millis
 
-JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the order until
-the new leader said that it leads: without a leader the cluster was for less)")]
+JSON fields: schema_version, from, to, term (the new leader's), took_millis (from the request until
+the new leader reported its leadership; the time without a leader was shorter)")]
 pub struct Transfer {
     /// Node to become leader [default: the voter with the most advanced log]
     #[arg(value_name = "ID", value_parser = reach::parse_node)]
@@ -55,7 +55,7 @@ pub async fn run(global: &Global, command: Leader) -> Outcome {
     let Leader::Transfer(Transfer { to, timeout }) = command;
     let supervisor = cluster::supervisor(global).await?;
     let call = supervisor.transfer(to, timeout);
-    let handover = member::watched(&supervisor, "handing the leadership over", call)
+    let handover = member::watched(&supervisor, "transferring leadership", call)
         .await
         .map_err(|failure| advise(global, failure))?;
     let Handover { from, to, term, took_millis } = handover;
@@ -63,12 +63,12 @@ pub async fn run(global: &Global, command: Leader) -> Outcome {
         Format::Json => output::json(&Printed { handover })?,
         Format::Name => output::line(to.to_string())?,
         Format::Table => output::line(format!(
-            "node {from} handed the leadership to node {to} (term {term}); it took {took_millis} ms"
+            "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"
         ))?,
     }
     Ok(0)
 }
 
 fn advise(global: &Global, failure: Failure) -> Failure {
-    failure.next(format!("see who leads, and who could: kvctl{} member list", global.flag()))
+    failure.next(format!("check the leader and the voters: kvctl{} member list", global.flag()))
 }

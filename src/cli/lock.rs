@@ -109,7 +109,7 @@ async fn around(command: &Lock, hold: &Hold<'_>, locked: &Locked) -> Outcome {
         code = child::wait(&mut spawned) => return code,
         lost = hold.lost() => {
             let shown = command.lock.display();
-            output::warn(format!("the lock `{shown}` is lost: {lost}; ending the command"));
+            output::warn(format!("the lock `{shown}` was lost: {lost}; terminating the command"));
         }
     }
     child::end(&mut spawned, GRACE.min(command.ttl / 4)).await;
@@ -118,8 +118,8 @@ async fn around(command: &Lock, hold: &Hold<'_>, locked: &Locked) -> Outcome {
 
 fn lost(command: &Lock) -> Failure {
     let shown = command.lock.display();
-    Failure::failed(format!("the lock `{shown}` was lost, and the command was ended"))
-        .next("see what it had done; whoever holds the lock now has a higher fencing token")
+    Failure::failed(format!("the lock `{shown}` was lost, and the command was terminated"))
+        .next("check how far the command got; the next holder has a higher fencing token")
 }
 
 async fn until_interrupted(
@@ -130,6 +130,6 @@ async fn until_interrupted(
     interrupt: &mut Interrupt,
 ) -> Outcome {
     hold.print(global, command.encoding, "locked as", &locked.key, locked.token)?;
-    let lost = format!("the lock `{}` is lost", command.lock.display());
+    let lost = format!("the lock `{}` was lost", command.lock.display());
     hold.until_interrupted(interrupt, &lost).await
 }

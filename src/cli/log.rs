@@ -20,8 +20,8 @@ const MAX_RECORDS: usize = 1_000_000;
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl log inspect 3                   what is in it
-  kvctl log verify 3                    whether it is whole")]
+  kvctl log inspect 3                   show its contents
+  kvctl log verify 3                    check it for damage")]
 pub enum Log {
     Inspect(Inspect),
     Verify(Verify),
@@ -38,10 +38,10 @@ Examples:
 Nothing is changed, and no lock is taken. Exit code 4 if something is damaged.
 
 JSON fields: schema_version, directory, node, cluster, first_index, last_index, snapshot_index,
-snapshot_term, unfinished_bytes (at the end: a crash, or a write under way), refused (why a start
-would refuse the log), segments: file, sequence, version, first_index, length, end, groups,
-entries; snapshots: file, index, term, bytes, damage; damage: index, term, file, offset; records:
-file, offset, kind, term, index, bytes")]
+snapshot_term, unfinished_bytes (at the end of the log, from a crash or a write in progress),
+refused (why a node would refuse to start from this log), segments: file, sequence, version,
+first_index, length, end, groups, entries; snapshots: file, index, term, bytes, damage; damage:
+index, term, file, offset; records: file, offset, kind, term, index, bytes")]
 pub struct Inspect {
     /// ID of a node, or a directory: that of a node or of its log
     #[arg(value_name = "NODE|DIR")]
@@ -65,7 +65,7 @@ Examples:
   kvctl log verify 3
   for n in 1 2 3; do kvctl log verify $n || echo \"node $n is damaged\"; done
 
-Exit code 4 if something is damaged. JSON fields: as `kvctl log inspect`")]
+Exit code 4 if something is damaged. JSON fields: same as `kvctl log inspect`")]
 pub struct Verify {
     /// ID of a node, or a directory: that of a node or of its log
     #[arg(value_name = "NODE|DIR")]
@@ -192,7 +192,9 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
     match (below.is_dir(), path.is_dir()) {
         (true, _) => Ok(below),
         (false, true) => Ok(path),
-        (false, false) => Err(Failure::usage(format!("{what} is no node's id and no directory"))),
+        (false, false) => {
+            Err(Failure::usage(format!("{what} is neither a node ID nor a directory")))
+        }
     }
 }
 
@@ -261,18 +263,23 @@ fn verdict(found: &Printed) -> String {
         _ => "no entries".to_owned(),
     };
     let state = match (found.is_damaged, found.damage.len()) {
-        (false, _) => "is whole".to_owned(),
-        (true, 0) => "is damaged, and lacks no entry".to_owned(),
+        (false, _) => "is intact".to_owned(),
+        (true, 0) => "is damaged, but no entry is missing".to_owned(),
         (true, entries) => format!("is damaged: {entries} entries cannot be read"),
     };
-    format!("{whose} {state}: {range}, snapshot of {}", found.snapshot_index.unwrap_or_default())
+    format!(
+        "{whose} {state}: {range}, snapshot at index {}",
+        found.snapshot_index.unwrap_or_default()
+    )
 }
 
 fn print(found: &Printed) -> Result<(), Failure> {
     output::line(verdict(found))?;
     if found.unfinished_bytes > 0 {
         let bytes = found.unfinished_bytes;
-        output::line(format!("{bytes} bytes at the end are unfinished: a crash, or a write now"))?;
+        output::line(format!(
+            "{bytes} bytes at the end are unfinished: a crash, or a write in progress"
+        ))?;
     }
     let mut table =
         output::table(&["segment", "version", "first", "groups", "entries", "used", "length"]);
@@ -286,7 +293,7 @@ fn print(found: &Printed) -> Result<(), Failure> {
     if !found.snapshots.is_empty() {
         let mut table = output::table(&["snapshot", "term", "bytes", "state"]);
         for s in &found.snapshots {
-            let state = s.damage.clone().unwrap_or_else(|| "whole".to_owned());
+            let state = s.damage.clone().unwrap_or_else(|| "intact".to_owned());
             table.add_row([s.index.to_string(), s.term.to_string(), s.bytes.to_string(), state]);
         }
         output::line("")?;

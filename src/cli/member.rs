@@ -24,8 +24,8 @@ const GLANCE: Duration = Duration::from_millis(100);
 #[command(after_help = "\
 Examples:
   kvctl member list
-  kvctl member add                      a sixth node, with the next number
-  kvctl member remove 2                 it hands over first, if it leads")]
+  kvctl member add                      add a sixth node, with the next ID
+  kvctl member remove 2                 a leader transfers its leadership first")]
 pub enum Member {
     List(List),
     Add(Add),
@@ -60,7 +60,7 @@ pub struct List {}
 Examples:
   kvctl member add
   kvctl member add --learner            without a vote, until `member promote`
-  kvctl member add --id 6               finish what was begun for node 6
+  kvctl member add --id 6               finish adding node 6
 
 JSON fields: schema_version, action, node, role, seconds")]
 pub struct Add {
@@ -91,7 +91,7 @@ pub struct Promote {
     pub timeout: Duration,
 }
 
-/// Remove a node from the running cluster and end its process
+/// Remove a node from the running cluster and stop its process
 ///
 /// The leader can be removed as well. The directory of the node is kept but never used again;
 /// --purge removes it, even if the node was removed earlier.
@@ -100,8 +100,8 @@ pub struct Promote {
 Examples:
   kvctl member remove 2
   kvctl member remove leader
-  kvctl member remove 2 --purge         and its data
-  kvctl member remove 6                 also one that never finished joining
+  kvctl member remove 2 --purge         also remove its data
+  kvctl member remove 6                 works even if it never finished joining
 
 JSON fields: schema_version, action, node, role (null), seconds")]
 pub struct Remove {
@@ -169,7 +169,7 @@ async fn remove(global: &Global, command: Remove) -> Outcome {
     let node = match command.node {
         Who::Node(node) => node,
         Who::Leader => supervisor.status().await?.leader.ok_or_else(|| {
-            Failure::new(Exit::NoQuorum, "no leader is known: name a node by number")
+            Failure::new(Exit::NoQuorum, "no leader is known: name a node by its ID")
         })?,
     };
     let purge = if command.purge { " --purge" } else { "" };
@@ -203,7 +203,7 @@ fn print(global: &Global, changed: Changed) -> Result<(), Failure> {
         Format::Name => output::line(node.to_string())?,
         Format::Table => output::line(match (changed.action, changed.role) {
             ("add", Some(role)) => format!("node {node} added as a {role} in {time}"),
-            ("promote", _) => format!("node {node} votes, after {time}"),
+            ("promote", _) => format!("node {node} promoted to voter in {time}"),
             _ => format!("node {node} removed in {time}"),
         })?,
     }
@@ -247,10 +247,10 @@ pub async fn watched<T>(
 /// Suggests next steps. `again` is the command that continues an unfinished change.
 fn advise(global: &Global, failure: Failure, again: &str) -> Failure {
     let failure = match failure.exit {
-        Exit::NoQuorum | Exit::Interrupted => failure.next(format!("go on with it: {again}")),
+        Exit::NoQuorum | Exit::Interrupted => failure.next(format!("resume the change: {again}")),
         _ => failure,
     };
-    failure.next(format!("see how it stands: kvctl{} member list", global.flag()))
+    failure.next(format!("check the members: kvctl{} member list", global.flag()))
 }
 
 /// JSON output for the list of members.
@@ -296,10 +296,10 @@ async fn list(global: &Global) -> Outcome {
         Format::Table => {
             print_table(&status, &members)?;
             if under_way {
-                output::note("a change of membership is under way");
+                output::note("a membership change is in progress");
             }
             if status.leader.is_none() {
-                output::warn("no leader: the roles are what a node that runs knew last");
+                output::warn("no leader: showing the roles last known to a running node");
             }
         }
     }
@@ -405,6 +405,6 @@ fn membership(row: &Row) -> String {
             let data = if row.purged { "data purged" } else { "data kept" };
             format!("removed {} ago, {data}", short_duration(since(millis)))
         }
-        (None, None) => "not of this supervisor".to_owned(),
+        (None, None) => "not managed by this supervisor".to_owned(),
     }
 }

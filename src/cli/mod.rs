@@ -81,11 +81,11 @@ Examples:
   kvctl node kill leader               and see what happens:
   kvctl get greeting
   kvctl cluster status
-  kvctl cluster down                   stop; the data stays
+  kvctl cluster down                   stop the cluster and keep its data
 
-Exit codes: 0 done, 1 failed, 2 wrong usage, 3 no quorum or timed out, 4 an expectation was
+Exit codes: 0 done, 1 failed, 2 usage error, 3 no quorum or timed out, 4 an expectation was
 violated, 5 a check could not decide, 130 interrupted. A command that wraps another returns that
-one's code."
+command's exit code."
 )]
 pub struct Arguments {
     #[command(flatten)]

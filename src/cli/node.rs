@@ -19,16 +19,16 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl node kill leader                SIGKILL; the supervisor starts it again
-  kvctl node stop 2,3                   stay down, until:
+  kvctl node kill leader                SIGKILL; the supervisor restarts it
+  kvctl node stop 2,3                   they stay down until:
   kvctl node start 2,3
   kvctl node restart followers          one after the other
-  kvctl node pause 3                    frozen, not dead; until:
+  kvctl node pause 3                    it stays alive but paused until:
   kvctl node resume 3
 
 Nodes are named as for kvctl chaos: by id, or leader, followers, majority, minority, all.
 
-JSON fields: schema_version, action, nodes (the ids of those it was done to)")]
+JSON fields: schema_version, action, nodes (IDs of the affected nodes)")]
 pub enum Node {
     /// Start a node that is stopped or has crashed too often
     #[command(after_help = "Examples:\n  kvctl node start 2")]
@@ -66,7 +66,7 @@ pub struct Targets {
 pub struct Nodes(pub Vec<chaos::Who>);
 
 fn parse_nodes(text: &str) -> Result<Nodes, String> {
-    let nodes = chaos::nodes(text).map_err(|mistake| mistake.why)?;
+    let nodes = chaos::nodes(text).map_err(|error| error.why)?;
     Ok(Nodes(nodes.into_iter().map(|named| named.who).collect()))
 }
 
@@ -82,7 +82,7 @@ pub fn parse_target(text: &str) -> Result<Who, String> {
         "leader" => Ok(Who::Leader),
         _ => reach::parse_node(text)
             .map(Who::Node)
-            .map_err(|_| "write a node's id (a number from 1) or `leader`".to_owned()),
+            .map_err(|_| "expected a node ID (1 or greater) or `leader`".to_owned()),
     }
 }
 
@@ -170,7 +170,7 @@ async fn resolve(
 
 /// Converts an unknown ID into a usage error and everything else into a failure.
 fn refused(global: &Global, node: Option<NodeId>, error: ControlError) -> Failure {
-    let next = format!("see how the nodes are: kvctl{} cluster status", global.flag());
+    let next = format!("check the nodes: kvctl{} cluster status", global.flag());
     match (&error, node) {
         (ControlError::Refused(it), Some(_)) if it.why.contains("no node") => {
             Failure::usage(it.why.clone()).next(next)

@@ -38,10 +38,10 @@ pub enum Ops {
 #[command(after_help = "\
 Examples:
   kvctl ops up
-  kvctl ops up --windows short             alerts within seconds, for a rehearsal
+  kvctl ops up --windows short             alerts within seconds, for a drill
   kvctl ops up --prometheus /opt/prometheus/prometheus --no-grafana
 
-JSON fields: as of `kvctl ops status`")]
+JSON fields: same as `kvctl ops status`")]
 pub struct Up {
     /// Prometheus program [default: `prometheus` on the PATH]
     #[arg(long, value_name = "PROGRAM", env = "PROMETHEUS", hide_env_values = true)]
@@ -65,8 +65,8 @@ Examples:
   kvctl ops status -o json | jq -r '.alerts[].name'
 
 JSON fields: schema_version, windows, dashboards (a directory), side_cars: name, state, address,
-pid, restarts, problem, log; problems (what Prometheus has not loaded), alerts (that fire): name,
-node, severity, summary, runbook, since_millis (each but the name may be null)")]
+pid, restarts, problem, log; problems (what Prometheus has not loaded), alerts (firing): name, node,
+severity, summary, runbook, since_millis (all but the name may be null)")]
 pub struct Status {}
 
 /// Stop the programs beside the cluster; their data is kept in the cluster's directory
@@ -94,7 +94,7 @@ pub async fn run(global: &Global, command: Ops) -> Outcome {
     let supervisor = cluster::supervisor(global).await?;
     let progress = Progress::spinner(match order {
         OpsOrder::Up { .. } => "waiting until Prometheus monitors every node",
-        OpsOrder::Down => "waiting until it has ended",
+        OpsOrder::Down => "stopping the monitoring",
         OpsOrder::Look => "",
     });
     let done = supervisor.ops(&order).await;
@@ -118,8 +118,8 @@ impl Up {
             None => found(Path::new("prometheus")).ok_or_else(|| {
                 Failure::usage(
                     "there is no `prometheus` on the PATH: install Debian's package prometheus, \
-                     or name the program with --prometheus; `make ops`, in kvraft's sources, does \
-                     all of it",
+                     or name the program with --prometheus; `make ops` in kvraft's source tree \
+                     does all of this",
                 )
             })?,
         };
@@ -150,7 +150,7 @@ fn found(named: &Path) -> Option<PathBuf> {
 fn print(global: &Global, command: &Ops, status: &OpsStatus) -> Result<(), Failure> {
     if status.side_cars.is_empty() {
         let next = format!("`kvctl ops up{}`", global.flag());
-        output::note(format!("nothing stands beside the cluster; {next} starts Prometheus"));
+        output::note(format!("monitoring is not running; {next} starts Prometheus"));
         return Ok(());
     }
     for it in &status.side_cars {
@@ -173,8 +173,8 @@ fn print(global: &Global, command: &Ops, status: &OpsStatus) -> Result<(), Failu
     let prometheus = status.side_cars.iter().find(|it| it.name == "prometheus");
     if let (Ops::Up(_), false, Some(prometheus)) = (command, grafana, prometheus) {
         output::note(format!(
-            "without Grafana here; in one of yours add the data source http://{} (Prometheus), and \
-             import the dashboards in {}",
+            "Grafana was not started; in your own Grafana, add the data source http://{} \
+             (Prometheus) and import the dashboards in {}",
             prometheus.address,
             status.dashboards.display()
         ));
@@ -188,7 +188,7 @@ fn print_alerts(prometheus: &SideCarStatus, alerts: &[FiringAlert]) -> Result<()
         return Ok(());
     }
     if alerts.is_empty() {
-        return output::line("no alert fires");
+        return output::line("no alerts are firing");
     }
     let mut table = output::table(&["alert", "node", "severity", "since", "summary"]);
     for FiringAlert { name, node, severity, summary, since_millis, .. } in alerts {

@@ -27,7 +27,7 @@ pub async fn followed<C: Future>(command: C) -> C::Output {
     use crate::types::TraceContext;
 
     if let Err(error) = export::begin("kvctl", None) {
-        output::warn(format!("nobody is told of the request's path: {error}"));
+        output::warn(format!("cannot export traces: {error}"));
     }
     let parent = trace::of_environment();
     if !export::is_on() {

@@ -24,14 +24,14 @@ use crate::types::{LeaseId, Revision};
 Examples:
   kvctl put greeting hello
   kvctl put config - < config.json          the value from standard input
-  kvctl put --hex 00ff value                a key that is no text
+  kvctl put --hex 00ff value                a binary key
   kvctl put node/7 up --lease 694d77aa9e38260f
   kvctl put node/7 --ignore-value --lease 694d77aa9e38260f
-  kvctl put greeting hi --prev-kv           and print what was there before
+  kvctl put greeting hi --prev-kv           also print the previous value
   kvctl put greeting hello -o json
 
 JSON fields: schema_version, key (or key_b64), revision, existed; with --prev-kv also prev (null, or
-key, value, create_revision, mod_revision, version, lease of what was there before)")]
+key, value, create_revision, mod_revision, version, lease of the previous version)")]
 pub struct Put {
     /// Key to set
     pub key: OsString,
@@ -144,9 +144,9 @@ fn done(outcome: crate::kv::Outcome) -> Result<Done, Failure> {
             [ResponseOp::Put { prev }] => {
                 Ok(Done { revision, existed: prev.is_some(), prev: prev.clone() })
             }
-            _ => Err(Failure::failed("the answer is not that of a put")),
+            _ => Err(Failure::failed("unexpected response to a put")),
         },
-        _ => Err(Failure::failed("the answer is not that of a put")),
+        _ => Err(Failure::failed("unexpected response to a put")),
     }
 }
 
@@ -168,7 +168,7 @@ pub fn read_input(what: &str, source: impl Read) -> Result<Vec<u8>, Failure> {
         .map_err(|error| Failure::failed(format!("cannot read {what}: {error}")))?;
     if bytes.len() as u64 == most {
         return Err(Failure::usage(format!(
-            "{what} is too large: a request may have {MAX_REQUEST_BYTES} bytes in all"
+            "{what} is too large: a request is limited to {MAX_REQUEST_BYTES} bytes in total"
         )));
     }
     Ok(bytes)

@@ -44,7 +44,7 @@ pub struct Freshness {
 /// Parses a node ID.
 pub fn parse_node(text: &str) -> Result<NodeId, String> {
     match text.parse() {
-        Ok(0) | Err(_) => Err("a node's id is a number from 1".to_owned()),
+        Ok(0) | Err(_) => Err("a node ID must be a number, 1 or greater".to_owned()),
         Ok(number) => Ok(NodeId(number)),
     }
 }
@@ -68,7 +68,7 @@ pub fn no_cluster(global: &Global, directory: &ClusterDirectory) -> Failure {
     let looked = directory.path().display();
     Failure::failed(format!("there is no cluster `{}` (looked in {looked})", global.name))
         .next(format!("start one: kvctl{} cluster up -n 5", global.flag()))
-        .next("or see which there are: kvctl cluster list")
+        .next("or list the existing clusters: kvctl cluster list")
 }
 
 /// Creates the failure for a cluster that exists but is not running.
@@ -211,7 +211,10 @@ fn pick(all: &[(NodeId, Address)], node: Option<NodeId>) -> Result<Vec<Address>,
     match (addresses.is_empty(), node) {
         (true, Some(node)) => {
             let ids: Vec<String> = all.iter().map(|(id, _)| id.to_string()).collect();
-            Err(Failure::usage(format!("there is no node {node}; there are {}", ids.join(", "))))
+            Err(Failure::usage(format!(
+                "there is no node {node}; the nodes are {}",
+                ids.join(", ")
+            )))
         }
         _ => Ok(addresses),
     }
@@ -307,9 +310,9 @@ fn is_quota_used_up(failure: &Failure) -> bool {
 
 fn add_steps(name: &str, endpoints: &str, disarm: &str, failure: Failure) -> Failure {
     failure
-        .next(format!("first delete what is not needed; for the ways to: kvctl{name} del --help"))
+        .next(format!("first delete unneeded keys; see kvctl{name} del --help"))
         .next(format!(
-            "then forget the past, which takes room as well: kvctl{name} compact{endpoints}"
+            "then compact the history, which also uses space: kvctl{name} compact{endpoints}"
         ))
         .next(format!("then allow writes again: {disarm}"))
 }
@@ -339,14 +342,16 @@ fn add_missing(global: &Global, mut failure: Failure, status: &ClusterStatus) ->
         let (all, need) = (status.nodes.len(), status.nodes.len() / 2 + 1);
         let rule = match all - missing.len() {
             // The contacted node may itself be among the missing ones.
-            running if running >= need => format!("{running} of {all} run, which is enough"),
-            _ => format!("{need} of {all} nodes must run"),
+            running if running >= need => {
+                format!("{running} of {all} are running, which is enough")
+            }
+            _ => format!("{need} of {all} nodes must be running"),
         };
         failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
     }
     failure.next.extend(missing.into_iter().filter_map(|node| revival(global, node)));
     if failure.next.is_empty() {
-        failure.next.push(format!("see how the nodes are: kvctl{flag} cluster status"));
+        failure.next.push(format!("check the nodes: kvctl{flag} cluster status"));
     }
     failure
 }
@@ -385,7 +390,7 @@ mod tests {
     use crate::cli::output::Format;
 
     #[test]
-    fn what_is_nearer_wins_flag_then_name_then_environment() {
+    fn endpoints_come_from_the_flag_then_the_name_then_the_environment() {
         let address = |text: &str| text.parse::<Address>().unwrap();
         let global =
             |is_named| Global { name: Default::default(), is_named, output: Format::Table };
@@ -400,12 +405,12 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_does_not_exist_is_named_with_those_that_do() {
+    fn the_error_for_an_unknown_node_lists_the_existing_nodes() {
         let all =
             [(NodeId(1), "unix:/1".parse().unwrap()), (NodeId(2), "unix:/2".parse().unwrap())];
         assert_eq!(pick(&all, Some(NodeId(2))).unwrap(), ["unix:/2".parse().unwrap()]);
         assert_eq!(pick(&all, None).unwrap().len(), 2);
         let failure = pick(&all, Some(NodeId(3))).unwrap_err();
-        assert!(failure.message.contains("there are 1, 2"), "{}", failure.message);
+        assert!(failure.message.contains("the nodes are 1, 2"), "{}", failure.message);
     }
 }

@@ -31,7 +31,7 @@ Examples:
 
 JSON fields: schema_version, items: key (or key_b64), value (or value_b64; not with --keys-only),
 create_revision, mod_revision, version; then revision (of the store, at the last page), count (keys
-in the range at the first page), more (there are further keys: --limit cut them off)")]
+in the range at the first page), more (true if --limit cut off further keys)")]
 pub struct Scan {
     /// Prefix of the keys to list
     #[arg(conflicts_with_all = ["start", "end"])]
@@ -138,7 +138,7 @@ fn range(command: &Scan) -> Result<Range, Failure> {
         range.end = parse("end", &command.end)?;
     }
     if !range.end.is_empty() && range.start > range.end {
-        return Err(Failure::usage("--start lies after --end"));
+        return Err(Failure::usage("--start must not be greater than --end"));
     }
     Ok(range)
 }

@@ -74,9 +74,8 @@ impl Breadth {
         };
         let end = encoding.parse("end", end)?;
         if end.is_empty() {
-            return Err(
-                Failure::usage("the end must not be empty").next("all that follow: --from-key")
-            );
+            return Err(Failure::usage("the end must not be empty")
+                .next("to select all following keys, use --from-key"));
         }
         if end <= start {
             return Err(Failure::usage("the range ends before it begins"));
@@ -184,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_naming_keys_is_a_range_and_etcds_notation_of_it() {
+    fn every_selection_converts_to_a_range_and_to_etcd_notation() {
         for (prefix, from_key, key, end, range, of_etcd) in [
             (false, false, "a", None, ("a", "a\0"), ("a", "")),
             (false, false, "a", Some("c"), ("a", "c"), ("a", "c")),
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_range_says_why() {
+    fn invalid_ranges_are_usage_errors() {
         for (key, end) in [("", None), ("b", Some("a")), ("b", Some("b")), ("b", Some(""))] {
             let failure = keys(false, false, key, end).unwrap_err();
             assert_eq!(failure.exit, crate::cli::failure::Exit::Usage, "{key} {end:?}");

@@ -16,11 +16,12 @@ pub fn explain(global: &Global, mut failure: Failure) -> Failure {
     failure = match supervisor.is_stopped() {
         true => {
             failure.message.push_str(&format!(": process {pid} is stopped (SIGSTOP)"));
-            failure.next(format!("let it go on: kill -CONT {pid}"))
+            failure.next(format!("resume it: kill -CONT {pid}"))
         }
         false => failure.next(format!("it may be busy: try again, or look at process {pid}")),
     };
     failure.next(format!(
-        "or end it: kill -KILL {pid}; the nodes run on, and the next command starts another one"
+        "or kill it: kill -KILL {pid}; the nodes keep running, and the next command starts a new \
+         supervisor"
     ))
 }

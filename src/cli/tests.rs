@@ -13,7 +13,7 @@ fn parse(line: &str) -> Result<Arguments, clap::Error> {
 }
 
 #[test]
-fn the_definitions_agree_with_themselves() {
+fn argument_definitions_are_consistent() {
     Arguments::command().debug_assert();
 }
 
@@ -27,12 +27,12 @@ fn commands(command: &clap::Command, words: &str, found: &mut Vec<(String, clap:
 }
 
 #[test]
-fn every_command_says_what_it_does_and_shows_examples_of_itself() {
+fn every_command_has_a_description_and_examples() {
     let mut all = Vec::new();
     commands(&Arguments::command(), "kvctl", &mut all);
     assert!(all.len() >= 27, "{}", all.len());
     for (words, command) in all {
-        assert!(command.get_about().is_some(), "{words} says nothing");
+        assert!(command.get_about().is_some(), "{words} has no description");
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         assert!(help.starts_with("Examples:\n"), "{words} has no examples");
         let example = help.lines().any(|line| line.contains(&words));
@@ -69,19 +69,19 @@ fn examples_in_the_help_parse() {
 }
 
 #[test]
-fn faults_are_told_by_the_words_that_they_are_asked_for_by() {
+fn every_fault_kind_is_named_after_its_command() {
     let mut found = Vec::new();
     commands(&Arguments::command(), "kvctl", &mut found);
     for kind in LINK_KINDS.iter().chain(&NODE_KINDS) {
         let asked = |(words, _): &(String, clap::Command)| {
             words.strip_prefix("kvctl chaos ").is_some_and(|words| words.replace(' ', "-") == *kind)
         };
-        assert!(found.iter().any(asked), "nobody asks for {kind}");
+        assert!(found.iter().any(asked), "no command injects {kind}");
     }
 }
 
 #[test]
-fn global_options_stand_anywhere() {
+fn global_options_are_accepted_in_any_position() {
     for line in ["kvctl --name a -o json get k", "kvctl get k --name a -o json"] {
         let global = parse(line).unwrap().global.resolve(Some("b".into())).unwrap();
         assert_eq!((global.name.as_str(), global.is_named), ("a", true));
@@ -91,7 +91,7 @@ fn global_options_stand_anywhere() {
 }
 
 #[test]
-fn a_cluster_that_is_not_named_is_that_of_the_environment_or_the_default() {
+fn the_cluster_name_falls_back_to_the_environment_then_the_default() {
     let resolve =
         |name: Option<&str>| parse("kvctl get k").unwrap().global.resolve(name.map(Into::into));
     let global = resolve(Some("b")).unwrap();
@@ -119,7 +119,7 @@ fn nodes_are_named_by_ids_and_roles() {
 }
 
 #[test]
-fn what_is_wrong_is_refused_with_its_reason() {
+fn invalid_arguments_are_refused_with_a_reason() {
     for (line, says) in [
         ("kvctl node kill 0", "nodes are numbered from 1"),
         ("kvctl node kill boss", "write its number, or leader, followers"),
@@ -133,7 +133,7 @@ fn what_is_wrong_is_refused_with_its_reason() {
         ("kvctl cas k v --expect a --expect-absent", "cannot be used with"),
         ("kvctl get", "<KEY>"),
         ("kvctl get k --hex --base64", "cannot be used with"),
-        ("kvctl get k --node 0", "number from 1"),
+        ("kvctl get k --node 0", "1 or greater"),
         ("kvctl scan a --start b", "cannot be used with"),
         ("kvctl scan --limit 0", "0 is not in"),
         ("kvctl import f --rate 0", "0 is not in"),
@@ -154,7 +154,7 @@ fn what_is_wrong_is_refused_with_its_reason() {
         ("kvctl put k v --lease 1 --ignore-lease", "cannot be used with"),
         ("kvctl compact now", "invalid digit"),
         ("kvctl lease grant 1500ms", "whole seconds"),
-        ("kvctl lease revoke 0", "0 is no lease"),
+        ("kvctl lease revoke 0", "0 is not a valid lease ID"),
         ("kvctl lock", "<NAME>"),
         ("kvctl elect n", "<VALUE>"),
         ("kvctl elect n v --listen", "cannot be used with"),
@@ -175,7 +175,7 @@ fn a_value_may_look_like_an_option() {
 }
 
 #[test]
-fn what_runs_after_two_dashes_is_not_ours_to_parse() {
+fn arguments_after_two_dashes_are_passed_through() {
     let arguments = parse("kvctl cluster run -n 3 -- cmd --name x -o json").unwrap();
     let Command::Cluster(Cluster::Run(run)) = arguments.command else { panic!("{arguments:?}") };
     assert_eq!(run.command, ["cmd", "--name", "x", "-o", "json"]);
@@ -185,7 +185,7 @@ fn what_runs_after_two_dashes_is_not_ours_to_parse() {
 /// Compares the complete help with one file, so that a review shows every change to it. To accept a
 /// change, run `UPDATE_GOLDENFILES=1 cargo test --lib cli::tests::help`.
 #[test]
-fn help_is_as_agreed() {
+fn help_matches_the_golden_file() {
     let mut text = Arguments::command().term_width(100).render_long_help().to_string();
     let mut root = Arguments::command().term_width(100);
     root.build();
@@ -202,5 +202,5 @@ fn help_is_as_agreed() {
     }
     let golden = std::fs::read_to_string(path).unwrap_or_default();
     let differs = text.lines().zip(golden.lines()).find(|(now, then)| now != then);
-    assert!(text == golden, "the help has changed: {differs:?} (now, as agreed)");
+    assert!(text == golden, "the help has changed: {differs:?} (actual, expected)");
 }

@@ -8,8 +8,7 @@ pub use crate::units::{
     short_duration, short_size, timestamp, unix_days,
 };
 
-/// Returns the time elapsed since a moment of Unix time in milliseconds, or zero if it is in the
-/// future.
+/// Returns the time elapsed since a Unix time in milliseconds, or zero if it is in the future.
 pub fn since(unix: u64) -> Duration {
     Duration::from_millis(unix_millis().saturating_sub(unix))
 }

@@ -26,9 +26,9 @@ Examples:
   kvctl watch a m --rev 17                  from a up to m, from revision 17 on
   kvctl watch a --from-key -o json | jq -r 'select(.type == \"delete\").key'
 
-JSON fields, an event a line: schema_version, type (put, delete, progress), revision, key (or
-key_b64); of a put: value (or value_b64), create_revision, mod_revision, version, lease (left out if
-there is none); with --prev-kv: prev (null, or the same fields of what was there before). A progress
+JSON fields, one event per line: schema_version, type (put, delete, progress), revision, key (or
+key_b64); for a put: value (or value_b64), create_revision, mod_revision, version, lease (omitted if
+there is none); with --prev-kv: prev (null, or the same fields for the previous version). A progress
 line has only its revision: everything up to it was printed")]
 pub struct Watch {
     #[command(flatten)]
@@ -85,12 +85,12 @@ pub async fn run(global: &Global, command: Watch) -> Outcome {
             Ok(Told::Events { events, .. }) => print(global, &command, events)?,
             Ok(Told::Progress(revision)) => progress(global, &command, revision)?,
             Ok(Told::Standing { from, endpoint }) if std::mem::take(&mut interrupted) => {
-                output::note(format!("goes on at {endpoint}, from revision {from}"));
+                output::note(format!("resumed at {endpoint} from revision {from}"));
             }
             Ok(Told::Standing { .. }) => {}
             Ok(Told::Interrupted { endpoint, why }) => {
                 interrupted = true;
-                output::warn(format!("{endpoint} is lost: {why}; looking for another"));
+                output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
             Err(error) => return Err(etcd.explain_watch(error).await),
         }

@@ -28,12 +28,12 @@ fn warning(status: &ClusterStatus, is_full: bool) -> Option<String> {
     let place = status.directory.display();
     match (refusing.is_empty(), is_full) {
         (false, _) => Some(format!(
-            "the disk is full: node {refusing} takes no writes until there is space again in \
-             {place}; what is stored can be read"
+            "the disk is full: node {refusing} refuses writes until space is freed in {place}; \
+             reads still work"
         )),
         (true, true) => Some(format!(
-            "the disk is full: writes are refused once the nodes' present log files are full, too; \
-             make space in {place}"
+            "the disk is full: the nodes will refuse writes once their current log files fill up; \
+             free some space in {place}"
         )),
         (true, false) => None,
     }

@@ -18,11 +18,11 @@ use crate::supervisor::launch::{self, LaunchError, Receipt};
 #[command(after_help = "\
 Examples:
   kvctl cluster down
-  kvctl cluster down --purge            and remove all its data
+  kvctl cluster down --purge            also remove all its data
 
-JSON fields: schema_version, stopped: node, how; processes, sockets, ports, locks (what is left:
-lists that should be empty), purged, kept (directories that stay, empty: mount points, and what a
-symbolic link leads to)")]
+JSON fields: schema_version, stopped: node, how; processes, sockets, ports, locks (leftovers; these
+lists should be empty), purged, kept (directories that were emptied but not removed: mount points
+and targets of symbolic links)")]
 pub struct Down {
     /// Remove the cluster with all its data
     #[arg(long)]
@@ -45,7 +45,7 @@ pub async fn run(global: &Global, command: Down) -> Outcome {
     let directory = reach::directory(global)?;
     let progress = Progress::spinner(format!("taking the cluster `{}` down", global.name));
     if let Ok(Some(pid)) = launch::end_stopped_supervisor(&directory).await {
-        output::note(format!("the supervisor (process {pid}) was stopped: another one takes over"));
+        output::note(format!("the supervisor (process {pid}) was stopped; a new one takes over"));
     }
     let receipt = match launch::down(&directory, command.grace).await {
         Ok(receipt) => receipt,
@@ -65,7 +65,7 @@ pub async fn run(global: &Global, command: Down) -> Outcome {
     print(global, &receipt, purged.then_some(&kept[..]))
 }
 
-/// Prints the receipt, and fails if anything is left. `removed` is set if the data of the cluster
+/// Prints the shutdown report and fails if anything is left. `removed` is set if the cluster's data
 /// was removed. It lists the directories that were kept, empty.
 pub fn print(global: &Global, receipt: &Receipt, removed: Option<&[PathBuf]>) -> Outcome {
     let left = &receipt.left;
@@ -87,11 +87,13 @@ pub fn print(global: &Global, receipt: &Receipt, removed: Option<&[PathBuf]>) ->
                 left.locks.len()
             ))?;
             if purged {
-                output::line(format!("the cluster `{}` and its data are removed", global.name))?;
+                output::line(format!("the cluster `{}` and its data were removed", global.name))?;
             }
             for directory in kept {
                 let directory = directory.display();
-                output::line(format!("{directory} stays, empty: it is a mount point or a link"))?;
+                output::line(format!(
+                    "{directory} was emptied but kept: it is a mount point or a link"
+                ))?;
             }
         }
     }
@@ -103,6 +105,6 @@ pub fn print(global: &Global, receipt: &Receipt, removed: Option<&[PathBuf]>) ->
     words.extend(left.sockets.iter().map(|path| format!("socket {}", path.display())));
     words.extend(left.ports.iter().map(|port| format!("port {port}")));
     words.extend(left.locks.iter().map(|path| format!("lock on {}", path.display())));
-    Err(Failure::failed(format!("the cluster is down, and this is left: {}", words.join(", ")))
+    Err(Failure::failed(format!("the cluster is down, but left behind: {}", words.join(", ")))
         .next(format!("try again: kvctl{} cluster down", global.flag())))
 }

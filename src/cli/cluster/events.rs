@@ -20,12 +20,12 @@ const PAGE: u32 = 500;
 #[command(after_help = "\
 Examples:
   kvctl cluster events
-  kvctl cluster events -f               and go on as they happen
+  kvctl cluster events -f               follow new events
   kvctl cluster events -n 5 -o json
 
 JSON fields: schema_version, events: sequence, time_millis (Unix time), node (null: the cluster),
-kind, detail, fault (of fault-began and fault-ended, as in 'kvctl chaos status -o json'; what a
-drill hides is told when it ends); with -f, one event a line with the same fields and
+kind, detail, fault (for fault-began and fault-ended, as in 'kvctl chaos status -o json'; a drill's
+hidden faults are revealed when it ends); with -f, one event per line with the same fields and
 schema_version")]
 pub struct Events {
     /// Continue with new events until Ctrl-C

@@ -22,7 +22,7 @@ Examples:
   for name in $(kvctl cluster list -o name); do kvctl --name $name cluster down; done
 
 JSON fields: schema_version, clusters: name, state (running, down, unresponsive: its supervisor does
-not answer, unreadable), nodes, running, leader, transport, directory (null where unknown)")]
+not answer, unreadable), nodes, running, leader, transport, directory (null if unknown)")]
 pub struct List {}
 
 /// JSON output of the command.

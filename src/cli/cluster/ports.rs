@@ -10,5 +10,5 @@ pub fn line(status: &ClusterStatus) -> String {
     };
     let etcd = list(|node| node.grpc.map(|at| at.port()));
     let http = list(|node| Some(node.http.port()));
-    format!("ports on 127.0.0.1: for etcd's clients {etcd}; metrics {http}")
+    format!("ports on 127.0.0.1: etcd clients {etcd}; metrics {http}")
 }

@@ -21,15 +21,15 @@ use crate::types::NodeId;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl cluster recover --from 1,2 --dry-run     what would be, and no more
+  kvctl cluster recover --from 1,2 --dry-run     only show the plan
   kvctl cluster recover --from 1,2
   kvctl cluster recover --from 1,2 --keep-voters --yes
-  kvctl cluster up                      then, and `kvctl member add` for each that is to replace one
+  kvctl cluster up                      afterwards; then `kvctl member add` for each replacement
 
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
-goes (first and last entry that only it has, never acknowledged), problem; chosen, voters_before,
-missing, voters_after, retired, term, index (entries of the missing from here on are lost),
-acknowledged_may_be_lost, done, backup (null: dry run)")]
+goes (first and last entry that only this node has, never acknowledged), problem; chosen,
+voters_before, missing, voters_after, retired, term, index (the missing nodes' entries from this
+index on are lost), acknowledged_may_be_lost, done, backup (null: dry run)")]
 pub struct Recover {
     /// Survivors: nodes whose data is intact
     #[arg(long, required = true, value_delimiter = ',', value_name = "IDS",
@@ -80,9 +80,7 @@ fn explain(global: &Global, error: RecoverError) -> Failure {
     let down = matches!(error, RecoverError::Running | RecoverError::NodeRuns { .. });
     let failure = Failure::failed(error.to_string());
     match down {
-        true => {
-            failure.next(format!("take it down, without a quorum too: kvctl{flag} cluster down"))
-        }
+        true => failure.next(format!("take it down (no quorum needed): kvctl{flag} cluster down")),
         false => failure.next("see ops/runbooks/quorum-loss.md"),
     }
 }
@@ -111,17 +109,17 @@ fn show(plan: &Plan) -> Result<(), Failure> {
     output::line(match plan.acknowledged_may_be_lost {
         true => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
-             may be among them, for the missing are a majority by themselves."
+             may be among them, because the missing nodes form a majority."
         ),
-        false => "No acknowledged write is lost: every majority has a survivor in it.".to_owned(),
+        false => "No acknowledged write is lost: every majority includes a survivor.".to_owned(),
     })?;
     output::line(format!(
-        "KEPT: all that node {} holds. Its last entries may never have been acknowledged; they \
-         count from now on.",
+        "KEPT: everything that node {} holds. Its last entries may never have been acknowledged; \
+         they now count as committed.",
         plan.chosen
     ))?;
     output::line(format!(
-        "then: voters {}; given up, with their data kept: {}",
+        "after recovery: voters {}; retired (data kept): {}",
         list(&plan.voters_after),
         list(&plan.retired)
     ))
@@ -134,10 +132,10 @@ fn row(plan: &Plan, survivor: &Survivor) -> Vec<String> {
     let verdict = match (&survivor.problem, survivor.goes) {
         (Some(problem), _) => problem.clone(),
         (None, Some((first, last))) => {
-            format!("entries {first} to {last}, never acknowledged, go")
+            format!("loses entries {first} to {last} (never acknowledged)")
         }
-        (None, None) if survivor.node == plan.chosen => "the most advanced: goes on".to_owned(),
-        (None, None) => "has nothing beside".to_owned(),
+        (None, None) if survivor.node == plan.chosen => "most advanced: chosen".to_owned(),
+        (None, None) => "has no extra entries".to_owned(),
     };
     vec![
         survivor.node.to_string(),
@@ -156,12 +154,12 @@ fn confirm(global: &Global, command: &Recover) -> Result<(), Failure> {
     }
     let name = global.name.as_str();
     if !io::stdin().is_terminal() {
-        return Err(Failure::usage("this may lose data, and nobody can be asked")
-            .next("look first with --dry-run, then say --yes"));
+        return Err(Failure::usage("this may lose data, and there is no terminal to confirm it")
+            .next("review the plan with --dry-run, then pass --yes"));
     }
     output::note(format!(
         "The missing nodes must never be started again with their old data.\n\
-         Write the name of the cluster ({name}) to go on:"
+         Type the name of the cluster ({name}) to continue:"
     ));
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
@@ -181,12 +179,12 @@ fn finish(global: &Global, plan: &Plan, done: Option<&Recovered>) -> Outcome {
         Format::Name => output::line(plan.chosen.to_string())?,
         Format::Table => {
             if let Some(Recovered { backup, index }) = done {
-                output::line(format!("done: entry {index} says so; term {}", plan.term))?;
-                output::line(format!("what was changed is kept in {}", backup.display()))?;
+                output::line(format!("done: recorded in entry {index}, term {}", plan.term))?;
+                output::line(format!("the changed files are backed up in {}", backup.display()))?;
                 let flag = global.flag();
                 output::note(format!(
-                    "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each node \
-                     that is to replace one"
+                    "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each \
+                     replacement node"
                 ));
             }
         }

@@ -51,9 +51,9 @@ pub async fn run(global: &Global, command: Restart) -> Outcome {
     for node in in_order(alive, status.leader) {
         let progress = Progress::spinner(format!("restarting node {node}"));
         restart(&supervisor, node, command.timeout).await.map_err(|failure| {
-            failure.next(format!("{} nodes were restarted before it", restarted.len())).next(
-                format!("see what it says: kvctl{} cluster logs --node {node}", global.flag()),
-            )
+            failure
+                .next(format!("{} nodes were restarted before it", restarted.len()))
+                .next(format!("check its log: kvctl{} cluster logs --node {node}", global.flag()))
         })?;
         drop(progress);
         if global.output == Format::Table {
@@ -93,7 +93,9 @@ async fn restart(
             Ok(_) => break,
             // A cluster of one has no other voter. Otherwise, the restart causes only a short gap.
             Err(error) if is_last => {
-                output::note(format!("node {node} is restarted as the leader: {error}"));
+                output::note(format!(
+                    "restarting node {node} while it is still the leader: {error}"
+                ));
             }
             Err(_) => {}
         }

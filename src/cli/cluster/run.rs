@@ -2,8 +2,8 @@
 //!
 //! # Edge cases
 //!
-//! - *Ctrl-C.* The command decides how to end (see `child`). The cluster is removed afterwards.
-//! - *kvctl itself is killed.* The supervisor watches this process. When it ends, for any reason,
+//! - *Ctrl-C.* The command decides how to exit (see `child`). The cluster is removed afterwards.
+//! - *kvctl itself is killed.* The supervisor watches this process. When it exits, for any reason,
 //!   the supervisor removes everything and exits.
 
 use std::ffi::OsString;
@@ -69,7 +69,7 @@ pub async fn run(global: &Global, command: Run) -> Outcome {
     cluster.end(ended).await
 }
 
-/// Temporary cluster. It is removed with all its data after use, or when this process ends.
+/// Temporary cluster. It is removed with all its data after use, or when this process exits.
 pub struct ThrowAway {
     place: TempDir,
     home: Home,
@@ -80,8 +80,8 @@ impl ThrowAway {
     /// Creates the cluster without starting it.
     pub fn new(config: &ClusterConfig) -> Result<ThrowAway, Failure> {
         let place = TempDir::with_prefix("kvraft-run-").map_err(|error| {
-            Failure::failed(format!("cannot make a temporary directory: {error}"))
-                .next("set TMPDIR to a directory that you may write to")
+            Failure::failed(format!("cannot create a temporary directory: {error}"))
+                .next("set TMPDIR to a writable directory")
         })?;
         let home = Home::at(place.path())?;
         let directory = home.cluster(&config.name);
@@ -89,7 +89,7 @@ impl ThrowAway {
         Ok(ThrowAway { place, home, directory })
     }
 
-    /// Returns the options for its supervisor, which removes the cluster when this process ends.
+    /// Returns the options for its supervisor, which removes the cluster when this process exits.
     pub fn how() -> Start {
         Start { until_exit_of: Some(std::process::id()), throw_away: true }
     }
@@ -112,7 +112,7 @@ impl ThrowAway {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(Failure::failed(format!("cannot remove the cluster's data: {error}")))
             }
-            _ => Ok(code), // a supervisor that ended by itself has already removed it
+            _ => Ok(code), // a supervisor that exited by itself has already removed it
         }
     }
 }
@@ -150,7 +150,7 @@ async fn take_down(directory: &ClusterDirectory) -> Result<(), Failure> {
         Ok(receipt) => {
             let left = &receipt.left;
             output::warn(format!("left behind: {left:?}"));
-            Err(Failure::failed("the throw-away cluster did not go entirely"))
+            Err(Failure::failed("the temporary cluster did not shut down completely"))
         }
         Err(LaunchError::NotRunning { .. } | LaunchError::NoSuchCluster { .. }) => Ok(()),
         Err(error) => Err(error.into()),

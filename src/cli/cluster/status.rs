@@ -23,13 +23,13 @@ Examples:
   kvctl cluster status -o name          the ids of the nodes
 
 JSON fields: schema_version, name, cluster, directory, transport, durability, supervisor_pid,
-http_address, leader, term, ready (every node that should run is), health (ready, degraded: served
-by a majority, not-ready), foreground, since_millis, build, faults (injected, in force), slow,
-retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts, last_exit,
-client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing (member,
-joining, leaving), progress, report (what the node itself said last: role, term, voted_for, leader,
-first_index, last_index, durable_index, commit_index, applied_index, revision, keys, state_hash,
-uptime_millis, log_bytes, segments, disk_full, ready, peers, voters, learners, outgoing,
+http_address, leader, term, ready (every node that should run is ready), health (ready, degraded:
+served by a majority, not-ready), foreground, since_millis, build, faults (active injected faults),
+slow, retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
+last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
+(member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,
+leader, first_index, last_index, durable_index, commit_index, applied_index, revision, keys,
+state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters, learners, outgoing,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
@@ -65,7 +65,7 @@ fn print_table(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
         None => "no leader".to_owned(),
     };
     output::line(format!(
-        "cluster {}: {running} of {} nodes run, {leader}, {}, transport {}{}{}",
+        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}",
         status.name,
         status.nodes.len(),
         status.health(),
@@ -96,7 +96,7 @@ fn print_table(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
         many => Some(format!("{many} injected faults are")),
     };
     if let Some(faults) = faults {
-        output::warn(format!("{faults} in force: kvctl{} chaos status", global.flag()));
+        output::warn(format!("{faults} active: kvctl{} chaos status", global.flag()));
     }
     for node in &status.nodes {
         if let Some(problem) = &node.problem {

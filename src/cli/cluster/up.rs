@@ -27,12 +27,12 @@ Examples:
   kvctl cluster up                      five nodes
   kvctl cluster up -n 3 --name small
   kvctl cluster up -n 5 --transport tcp
-  kvctl cluster up --record             and later: kvctl replay 3
+  kvctl cluster up --record             record for later: kvctl replay 3
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
-  kvctl cluster up --client-port 2379   node 1 is where etcd's clients look, node 2 at 2380, …
+  kvctl cluster up --client-port 2379   node 1 on etcd's default port, node 2 on 2380, …
   kvctl cluster up --foreground         stop it with Ctrl-C
 
-JSON fields: those of `kvctl cluster status`")]
+JSON fields: same as `kvctl cluster status`")]
 pub struct Up {
     /// Number of nodes (for a new cluster; default: 5)
     #[arg(short, long, value_name = "N",
@@ -111,7 +111,7 @@ pub async fn run(global: &Global, command: Up) -> Outcome {
     }
     let running = launch::connect_or_adopt(&directory, &Start::default()).await.is_ok();
     if running && command.foreground {
-        return Err(Failure::failed(format!("the cluster `{}` runs already", global.name))
+        return Err(Failure::failed(format!("the cluster `{}` is already running", global.name))
             .next(format!("take it down first: kvctl{} cluster down", global.flag())));
     }
     if !running {
@@ -129,7 +129,9 @@ pub async fn run(global: &Global, command: Up) -> Outcome {
     };
     if global.output == Format::Table {
         output::note(match (running, new) {
-            (true, _) => format!("the cluster `{}` runs already; nothing was changed", global.name),
+            (true, _) => {
+                format!("the cluster `{}` is already running; nothing was changed", global.name)
+            }
             (false, true) => format!("created and started the cluster `{}`", global.name),
             (false, false) => format!("started the cluster `{}`", global.name),
         });
@@ -138,7 +140,7 @@ pub async fn run(global: &Global, command: Up) -> Outcome {
     match interrupt {
         None => Ok(0),
         Some(mut interrupt) => {
-            output::note("in the foreground: Ctrl-C takes it down");
+            output::note("running in the foreground: Ctrl-C takes the cluster down");
             interrupt.wait().await;
             take_down(global, &directory).await
         }
@@ -169,13 +171,14 @@ async fn ready(
     let show = |status: &ClusterStatus| {
         let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
         let leader = if status.leader.is_some() { "a leader" } else { "no leader yet" };
-        progress.message(format!("{running} of {} nodes run, {leader}", status.nodes.len()));
+        progress.message(format!("{running} of {} nodes running, {leader}", status.nodes.len()));
     };
     let waited = launch::wait(supervisor, Until::Ready, timeout, show).await;
     drop(progress);
     waited.map_err(|error| {
-        let logs = format!("see what they say: kvctl{} cluster logs", global.flag());
-        let down = format!("it was left as it is; to stop it: kvctl{} cluster down", global.flag());
+        let logs = format!("check the logs: kvctl{} cluster logs", global.flag());
+        let down =
+            format!("the cluster was left as is; to stop it: kvctl{} cluster down", global.flag());
         match error {
             LaunchError::NotReady { why, .. } => {
                 let time = short_duration(timeout);
@@ -189,7 +192,7 @@ async fn ready(
 }
 
 async fn take_down(global: &Global, directory: &ClusterDirectory) -> Outcome {
-    output::note("taking it down");
+    output::note("taking the cluster down");
     let receipt = launch::down(directory, None).await?;
     down::print(global, &receipt, None)
 }

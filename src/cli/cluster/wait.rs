@@ -18,7 +18,7 @@ Examples:
   kvctl cluster wait                    until every node that should run is ready
   kvctl cluster wait --leader --timeout 2s
 
-JSON fields: those of `kvctl cluster status`")]
+JSON fields: same as `kvctl cluster status`")]
 pub struct Wait {
     /// Wait for a leader and for every node that should run (this is the default)
     #[arg(long)]
@@ -41,8 +41,7 @@ pub async fn run(global: &Global, command: Wait) -> Outcome {
     let waited = launch::wait(&supervisor, until, command.timeout, |_| {}).await;
     drop(progress);
     let status = waited.map_err(|error| {
-        Failure::from(error)
-            .next(format!("see how the nodes are: kvctl{} cluster status", global.flag()))
+        Failure::from(error).next(format!("check the nodes: kvctl{} cluster status", global.flag()))
     })?;
     match global.output {
         Format::Table => output::line(match status.leader {

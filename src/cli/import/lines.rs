@@ -47,7 +47,7 @@ pub fn parse(line: &[u8]) -> Result<Option<Pair>, String> {
     let lease = match (read.lease, read.ttl_seconds) {
         (Some(id), Some(seconds)) => Some((parse_lease(&id)?, seconds)),
         (None, None) => None,
-        _ => return Err("`lease` and `ttl_seconds` belong together".to_owned()),
+        _ => return Err("`lease` and `ttl_seconds` must be given together".to_owned()),
     };
     Ok(Some(Pair { key, value, lease }))
 }
@@ -57,9 +57,9 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Byt
         (Some(text), None) => Ok(text.into()),
         (None, Some(text)) => from_base64(&text)
             .map(Bytes::from)
-            .map_err(|error| format!("`{name}_b64` is no base64: {error}")),
-        (None, None) => Err(format!("there is no `{name}` (or `{name}_b64`)")),
-        (Some(_), Some(_)) => Err(format!("there are both `{name}` and `{name}_b64`")),
+            .map_err(|error| format!("`{name}_b64` is not valid base64: {error}")),
+        (None, None) => Err(format!("missing field `{name}` (or `{name}_b64`)")),
+        (Some(_), Some(_)) => Err(format!("both `{name}` and `{name}_b64` are given")),
     }
 }
 
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_base64_are_read_and_blank_lines_are_nothing() {
+    fn text_and_base64_are_read_and_blank_lines_are_skipped() {
         assert_eq!(parse(br#"{"key":"a","value":"b"}"#), Ok(Some(pair(b"a", b"b"))));
         assert_eq!(parse(br#" {"value":"","key":"a\n"} "#), Ok(Some(pair(b"a\n", b""))));
         let bytes = br#"{"key_b64":"/w==","value_b64":"AAE="}"#;
@@ -147,13 +147,13 @@ mod tests {
         for (line, says) in [
             (&br#"{"key":"a""#[..], "EOF while parsing"),
             (br#"{"key":"a","valeu":"b"}"#, "unknown field `valeu`"),
-            (br#"{"key":"a"}"#, "there is no `value`"),
-            (br#"{"value":"a"}"#, "there is no `key`"),
+            (br#"{"key":"a"}"#, "missing field `value`"),
+            (br#"{"value":"a"}"#, "missing field `key`"),
             (br#"{"key":"","value":"b"}"#, "the key is empty"),
             (br#"{"key":"a","key_b64":"YQ==","value":"b"}"#, "both `key` and `key_b64`"),
-            (br#"{"key_b64":"?","value":"b"}"#, "no base64"),
+            (br#"{"key_b64":"?","value":"b"}"#, "not valid base64"),
             (br#"{"key":1,"value":"b"}"#, "invalid type"),
-            (br#"{"key":"a","value":"b","lease":"1a"}"#, "belong together"),
+            (br#"{"key":"a","value":"b","lease":"1a"}"#, "must be given together"),
             (b"\xff\xfe", "byte 0xff in column 1 is not UTF-8"),
             (b"{\"key\":\"gr\xfc\xdfe\",\"value\":\"b\"}", "byte 0xfc in column 11 is not UTF-8"),
             (br#"[]"#, "invalid length"),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_of_exactly_the_bound_is_not_too_long() {
+    async fn a_line_of_exactly_the_limit_is_not_too_long() {
         let mut text = vec![b' '; MAX_LINE_BYTES as usize];
         text.push(b'\n');
         let mut lines = Lines::new(&text[..]);

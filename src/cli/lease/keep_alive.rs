@@ -20,7 +20,7 @@ Examples:
   kvctl lease keep-alive 694d77aa9e38260f
   kvctl lease keep-alive 694d77aa9e38260f --once
 
-JSON fields, a renewal a line: schema_version, id, ttl_seconds (for which it lasts now)")]
+JSON fields, one renewal per line: schema_version, id, ttl_seconds (after the renewal)")]
 pub struct KeepAlive {
     /// ID of the lease in hexadecimal
     #[arg(value_name = "ID", value_parser = parse_lease)]
@@ -54,7 +54,7 @@ pub async fn run(global: &Global, command: KeepAlive) -> Outcome {
             Ok(ttl) => print(global, command.id, ttl.as_secs())?,
             Err(lost) => {
                 let id = show_lease(command.id);
-                return Err(Failure::failed(format!("lease {id} is lost: {lost}")));
+                return Err(Failure::failed(format!("lease {id} was lost: {lost}")));
             }
         }
     }

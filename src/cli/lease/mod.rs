@@ -21,7 +21,7 @@ Examples:
   kvctl put node/7 up --lease 694d77aa9e38260f
   kvctl lease keep-alive 694d77aa9e38260f
   kvctl lease ttl 694d77aa9e38260f --keys
-  kvctl lease revoke 694d77aa9e38260f       node/7 goes with it")]
+  kvctl lease revoke 694d77aa9e38260f       also deletes node/7")]
 pub enum Lease {
     Grant(Grant),
     Revoke(Revoke),
@@ -39,8 +39,8 @@ Examples:
   kvctl lease grant 60s
   lease=$(kvctl lease grant 60s -o name) && kvctl put node/7 up --lease $lease
 
-JSON fields: schema_version, id (hexadecimal), ttl_seconds (that holds; the cluster may give more
-than was asked for)")]
+JSON fields: schema_version, id (hexadecimal), ttl_seconds (as granted; may be longer than
+requested)")]
 pub struct Grant {
     /// Duration of the lease: `60s`, `2m`, or a number of seconds
     #[arg(value_name = "TIME", value_parser = parse_ttl)]
@@ -76,8 +76,8 @@ Examples:
   kvctl lease ttl 694d77aa9e38260f
   kvctl lease ttl 694d77aa9e38260f --keys
 
-JSON fields: schema_version, id, ttl_seconds (what is left), granted_seconds, keys (with --keys):
-key (or key_b64)")]
+JSON fields: schema_version, id, ttl_seconds (remaining), granted_seconds, keys (with --keys): key
+(or key_b64)")]
 pub struct Ttl {
     /// ID of the lease in hexadecimal
     #[arg(value_name = "ID", value_parser = parse_lease)]
@@ -141,7 +141,7 @@ pub async fn run(global: &Global, command: Lease) -> Outcome {
 
 /// Creates the failure for a lease that does not exist.
 fn no_lease(id: LeaseId) -> Failure {
-    Failure::failed(format!("there is no lease {}: it has ended or was revoked", show_lease(id)))
+    Failure::failed(format!("there is no lease {}: it expired or was revoked", show_lease(id)))
 }
 
 async fn grant(global: &Global, command: Grant) -> Outcome {

@@ -72,7 +72,7 @@ pub async fn run(global: &Global, command: Convert) -> Outcome {
     let converted = tokio::select! {
         done = work => done.map_err(|error| Failure::failed(error.to_string()))?,
         () = interrupt.wait() => {
-            let text = format!("interrupted: {} is not written", path.display());
+            let text = format!("interrupted: {} was not written", path.display());
             return Err(Failure::new(Exit::Interrupted, text));
         }
     };

@@ -57,5 +57,5 @@ fn print(facts: &Facts) -> Result<(), crate::cli::failure::Failure> {
     output::line(format!("learners    {}", ids(&facts.learners)))?;
     output::line(format!("sessions    {}", facts.sessions))?;
     output::line(format!("state hash  {}", facts.state_hash))?;
-    output::line(format!("format      {}; every checksum is right", facts.format_version))
+    output::line(format!("format      {}; all checksums match", facts.format_version))
 }

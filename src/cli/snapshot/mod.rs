@@ -14,11 +14,11 @@ use crate::supervisor::backup::{BackupError, Facts};
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
-  kvctl snapshot now                    on every node, and let the logs be compacted
+  kvctl snapshot now                    on every node, so that it can compact its log
   kvctl snapshot save backup.snap       the whole state in one checksummed file
   kvctl snapshot inspect backup.snap
   kvctl snapshot restore backup.snap --name new -n 3
-  kvctl snapshot convert backup.snap etcd.db     for an etcd")]
+  kvctl snapshot convert backup.snap etcd.db     convert to etcd's format")]
 pub enum Snapshot {
     Now(now::Now),
     Save(save::Save),

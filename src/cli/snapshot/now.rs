@@ -44,7 +44,7 @@ fn parse_which(text: &str) -> Result<Which, String> {
         "all" => Ok(Which::All),
         _ => reach::parse_node(text)
             .map(Which::Node)
-            .map_err(|_| "write a node's id (a number from 1) or `all`".to_owned()),
+            .map_err(|_| "expected a node ID (1 or greater) or `all`".to_owned()),
     }
 }
 
@@ -63,7 +63,7 @@ pub async fn run(global: &Global, command: Now) -> Outcome {
     let call = supervisor.take_snapshot(node, command.timeout);
     let taken =
         member::watched(&supervisor, "taking snapshots", call).await.map_err(|failure| {
-            failure.next(format!("see how the nodes are: kvctl{} cluster status", global.flag()))
+            failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
         })?;
     let failed: Vec<String> = taken
         .iter()
@@ -84,7 +84,7 @@ pub async fn run(global: &Global, command: Now) -> Outcome {
     }
     match failed.is_empty() {
         true => Ok(0),
-        false => Err(Failure::failed(format!("no snapshot of {}", failed.join("; ")))
-            .next(format!("see what they say: kvctl{} cluster logs", global.flag()))),
+        false => Err(Failure::failed(format!("the snapshot failed on {}", failed.join("; ")))
+            .next(format!("check the logs: kvctl{} cluster logs", global.flag()))),
     }
 }

@@ -97,9 +97,10 @@ pub async fn run(global: &Global, command: Restore) -> Outcome {
 fn explain(global: &Global, error: BackupError) -> Failure {
     let another = "a snapshot is restored into a new cluster: name one with --name NEW";
     match error {
-        BackupError::Exists { .. } => Failure::from(error)
-            .next(another)
-            .next(format!("or remove that one first: kvctl{} cluster down --purge", global.flag())),
+        BackupError::Exists { .. } => Failure::from(error).next(another).next(format!(
+            "or remove the old cluster first: kvctl{} cluster down --purge",
+            global.flag()
+        )),
         BackupError::Occupied { .. } => {
             Failure::from(error).next(another).next("or empty that directory first")
         }
@@ -114,7 +115,7 @@ async fn start(global: &Global, home: &Home, timeout: Duration) -> Result<Cluste
     drop(progress);
     started.map_err(|error| {
         Failure::from(error).next(format!(
-            "it is created, and was left as it is: kvctl{} cluster logs",
+            "the cluster was created and left as is; check the logs: kvctl{} cluster logs",
             global.flag()
         ))
     })

@@ -48,8 +48,8 @@ Examples:
   kvctl snapshot save backup.snap --node 3 --force
   kvctl snapshot restore backup.snap --name new
 
-JSON fields: schema_version, file, node, index, term, bytes, revision (at least that one is in it),
-seconds")]
+JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
+this revision), seconds")]
 pub struct Save {
     /// File to write
     #[arg(value_name = "FILE")]
@@ -84,7 +84,7 @@ pub async fn run(global: &Global, command: Save) -> Outcome {
     let printed = tokio::select! {
         saved = save(global, &command, began) => saved?,
         () = interrupt.wait() => {
-            let text = format!("interrupted: {} is not written", command.file.display());
+            let text = format!("interrupted: {} was not written", command.file.display());
             return Err(Failure::new(Exit::Interrupted, text));
         }
     };
@@ -116,12 +116,12 @@ async fn save(global: &Global, command: &Save, began: Instant) -> Result<Printed
     let end = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
     let mut file = beside(&command.file)?;
-    let progress = Progress::spinner("asks for the newest revision");
+    let progress = Progress::spinner("reading the newest revision");
     let revision = newest_revision(global, command.timeout).await?;
-    progress.message("waits for a node that has it all");
+    progress.message("waiting for an up-to-date node");
     let supervisor = cluster::supervisor(global).await?;
     let (node, status) = informed(&supervisor, command.node, revision, end).await?;
-    progress.message(format!("node {} takes a snapshot", node.node));
+    progress.message(format!("node {} is taking a snapshot", node.node));
     let client = NodeClient::connect(node.node, &node.control).await?;
     let left = end.saturating_duration_since(Instant::now());
     match client.order(&Order::TakeSnapshot, left).await? {
@@ -177,9 +177,8 @@ async fn informed(
             return Ok((node.clone(), fresh));
         }
         if Instant::now() >= end {
-            let which =
-                wanted.map_or_else(|| "no leader".to_owned(), |id| format!("node {id}: not"));
-            let text = format!("{which} has applied all that was acknowledged, in time");
+            let which = wanted.map_or_else(|| "a leader".to_owned(), |id| format!("node {id}"));
+            let text = format!("timed out waiting for {which} to apply all acknowledged writes");
             return Err(Failure::new(Exit::NoQuorum, text));
         }
         tokio::time::sleep(GLANCE).await;
@@ -194,7 +193,7 @@ pub(super) fn beside(path: &Path) -> Result<NamedTempFile, Failure> {
     };
     let name = path
         .file_name()
-        .ok_or_else(|| Failure::usage(format!("{} is no name for a file", path.display())))?;
+        .ok_or_else(|| Failure::usage(format!("{} is not a valid file name", path.display())))?;
     let prefix = format!("{}.", name.to_string_lossy());
     let made = tempfile::Builder::new().prefix(&prefix).suffix(".tmp").tempfile_in(directory);
     made.map_err(|error| {
@@ -211,13 +210,13 @@ async fn copy(
     let (snapshot, facts) = client.open_snapshot().await?;
     if facts.index < status.applied_index {
         let (has, wants) = (facts.index, status.applied_index);
-        let text = format!("the snapshot covers entry {has}, and {wants} was to be in it");
+        let text = format!("the snapshot ends at entry {has}, but must include entry {wants}");
         return Err(Failure::failed(text).next("try again"));
     }
     let progress = Progress::bytes("copying", Some(facts.bytes));
     let damaged = |what: String| {
         Failure::failed(format!("the snapshot of node {} is damaged: {what}", status.node))
-            .next("save that of another node with --node")
+            .next("save another node's snapshot with --node")
     };
     let unwritable =
         |error: io::Error| Failure::failed(format!("cannot write the snapshot: {error}"));

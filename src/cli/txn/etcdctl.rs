@@ -74,7 +74,7 @@ fn escape(rest: &mut std::str::Chars<'_>, bytes: &mut Vec<u8>) -> Result<(), Str
     };
     let read = read.ok_or_else(|| {
         let shown: String = text.chars().take(1).collect();
-        format!("`\\{shown}` begins no escape of a Go string here: a backslash is written `\\\\`")
+        format!("`\\{shown}` starts an invalid Go escape sequence: write a backslash as `\\\\`")
     })?;
     bytes.extend(read);
     *rest = text[length..].chars();
@@ -83,7 +83,7 @@ fn escape(rest: &mut std::str::Chars<'_>, bytes: &mut Vec<u8>) -> Result<(), Str
 
 /// Parses a comparison. Returns `None` if its key or its value is not quoted.
 pub fn comparison(line: &str, encoding: Encoding) -> Result<Option<Compare>, String> {
-    const FORM: &str = "write a comparison as `value(\"KEY\") = \"VALUE\"`, with blanks around `=`";
+    const FORM: &str = "write a comparison as `value(\"KEY\") = \"VALUE\"`, with spaces around `=`";
     let (target, rest) = line.split_once('(').ok_or(FORM)?;
     let Some((key, rest)) = go_string(rest.trim_start())? else { return Ok(None) };
     let rest = rest.strip_prefix(')').filter(|rest| rest.starts_with(char::is_whitespace));
@@ -95,11 +95,11 @@ pub fn comparison(line: &str, encoding: Encoding) -> Result<Option<Compare>, Str
         "!=" => CompareResult::NotEqual,
         "<" => CompareResult::Less,
         ">" => CompareResult::Greater,
-        other => return Err(format!("`{other}` is no comparison: there are =, !=, < and >")),
+        other => return Err(format!("`{other}` is not an operator: use =, !=, < or >")),
     };
     let start = encoding.parse_key(OsStr::from_bytes(&key)).map_err(message)?;
     let text = String::from_utf8_lossy(&value);
-    let number = || text.parse::<i64>().map_err(|_| format!("`{text}` is no number"));
+    let number = || text.parse::<i64>().map_err(|_| format!("`{text}` is not a number"));
     let of_number = |target: fn(u64) -> CompareTarget| match u64::try_from(number()?) {
         Ok(number) => Ok((result, target(number))),
         // Every version is greater than a negative number, and none reaches the maximum.
@@ -117,7 +117,7 @@ pub fn comparison(line: &str, encoding: Encoding) -> Result<Option<Compare>, Str
         "lease" => (result, CompareTarget::Lease(lease(&text)?)),
         other => {
             return Err(format!(
-                "`{other}` cannot be compared: there are value, version, create, mod and lease"
+                "`{other}` cannot be compared: use value, version, create, mod or lease"
             ));
         }
     };
@@ -212,13 +212,14 @@ impl Arguments {
             };
             if !known.contains(&name) {
                 let known = known.join(", --");
-                return Err(format!("there is no `--{name}` here, but --{known}"));
+                return Err(format!("unknown flag `--{name}`; expected one of --{known}"));
             }
             let value = match value {
                 Some(value) => value,
                 None if SWITCHES.contains(&name) => "true".to_owned(),
                 None => {
-                    let value = words.next().ok_or_else(|| format!("`--{name}` wants a value"))?;
+                    let value =
+                        words.next().ok_or_else(|| format!("`--{name}` requires a value"))?;
                     String::from_utf8_lossy(value).into_owned()
                 }
             };
@@ -231,14 +232,15 @@ impl Arguments {
         match self.flags.get(name).map_or("false", String::as_str) {
             "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
             "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-            other => Err(format!("`--{name}={other}`: write true or false")),
+            other => Err(format!("`--{name}={other}`: expected true or false")),
         }
     }
 
     /// Returns the number given for a flag. Zero counts as none.
     fn number(&self, name: &str) -> Result<Option<u64>, String> {
         let Some(text) = self.flags.get(name) else { return Ok(None) };
-        let number: u64 = text.parse().map_err(|_| format!("`--{name} {text}`: write a number"))?;
+        let number: u64 =
+            text.parse().map_err(|_| format!("`--{name} {text}`: expected a number"))?;
         Ok(Some(number).filter(|number| *number > 0))
     }
 
@@ -250,7 +252,7 @@ impl Arguments {
         let found = all.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
         found.map(|(_, what)| Some(*what)).ok_or_else(|| {
             let words: Vec<_> = all.iter().map(|(word, _)| *word).collect();
-            format!("`--{name} {text}`: write one of {}", words.join(", "))
+            format!("`--{name} {text}`: expected one of {}", words.join(", "))
         })
     }
 
@@ -267,7 +269,7 @@ impl Arguments {
             return breadth.keys(encoding, &key, None).map_err(message);
         };
         if breadth.prefix || breadth.from_key {
-            return Err("with --prefix or --from-key, there is one key and no end".to_owned());
+            return Err("--prefix and --from-key take one key and no end".to_owned());
         }
         let start = encoding.parse_key(&key).map_err(message)?;
         let end = encoding.parse("end", OsStr::from_bytes(end)).map_err(message)?;
@@ -316,13 +318,13 @@ pub fn operation(line: &str, encoding: Encoding) -> Result<(RequestOp, Option<St
         "del" => {
             let arguments = Arguments::parse(rest, &["prefix", "from-key", "prev-kv"])?;
             if let Some(word) = ignored(&arguments) {
-                return Err(format!("`{word}` is too much: a del has a key and perhaps an end"));
+                return Err(format!("unexpected `{word}`: del takes a key and an optional end"));
             }
             let Keys { start, end, .. } = arguments.keys(encoding)?;
             let prev_kv = arguments.is_set("prev-kv")?;
             Ok((RequestOp::DeleteRange(DeleteRangeRequest { start, end, prev_kv }), None))
         }
-        other => Err(format!("`{other}` is no operation: there are get, put and del")),
+        other => Err(format!("`{other}` is not an operation: use get, put or del")),
     }
 }
 
@@ -341,7 +343,7 @@ fn put(arguments: &Arguments, encoding: Encoding) -> Result<RequestOp, String> {
         (Some(value), false) => value.clone(),
         (None, true) => Bytes::new(),
         (None, false) => return Err("the value is missing; an empty one is `\"\"`".to_owned()),
-        (Some(_), true) => return Err("--ignore-value leaves no place for a value".to_owned()),
+        (Some(_), true) => return Err("--ignore-value does not allow a value".to_owned()),
     };
     let key = encoding.parse_key(OsStr::from_bytes(key)).map_err(message)?;
     Ok(RequestOp::Put(how.request(key, value)))
@@ -406,23 +408,23 @@ mod tests {
     }
 
     #[test]
-    fn what_etcdctl_refuses_says_why() {
+    fn input_that_etcdctl_refuses_is_refused_with_a_reason() {
         for (line, says) in [
-            (r#"put k "C:\new \q""#, r"`\q` begins no escape"),
-            (r#"put k "\xg1""#, r"`\x` begins no escape"),
-            (r#"put k "\400""#, r"`\4` begins no escape"),
-            (r#"put k "\ud800""#, r"`\u` begins no escape"),
-            (r#"put k "\é""#, r"`\é` begins no escape"),
+            (r#"put k "C:\new \q""#, r"`\q` starts an invalid Go escape"),
+            (r#"put k "\xg1""#, r"`\x` starts an invalid Go escape"),
+            (r#"put k "\400""#, r"`\4` starts an invalid Go escape"),
+            (r#"put k "\ud800""#, r"`\u` starts an invalid Go escape"),
+            (r#"put k "\é""#, r"`\é` starts an invalid Go escape"),
             ("put k", "the value is missing"),
-            ("put k --ignore-value v", "leaves no place"),
-            ("put k v --lease=xyz", "the id of a lease"),
-            ("put k v --prefix", "there is no `--prefix` here"),
+            ("put k --ignore-value v", "does not allow a value"),
+            ("put k v --lease=xyz", "a lease ID"),
+            ("put k v --prefix", "unknown flag `--prefix`"),
             ("get a b --prefix", "one key and no end"),
-            ("get a --limit x", "write a number"),
-            ("get a --limit", "wants a value"),
-            ("get a --sort-by size", "write one of create, key"),
-            ("del a b c", "`c` is too much"),
-            ("pit a b", "`pit` is no operation"),
+            ("get a --limit x", "expected a number"),
+            ("get a --limit", "requires a value"),
+            ("get a --sort-by size", "expected one of create, key"),
+            ("del a b c", "unexpected `c`"),
+            ("pit a b", "`pit` is not an operation"),
         ] {
             let why = operation(line, Encoding::default()).unwrap_err();
             assert!(why.contains(says), "{line}: {why}");
@@ -430,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn comparisons_have_strings_of_go() {
+    fn comparisons_use_go_strings() {
         let read = |line| comparison(line, Encoding::default());
         let compare = read(r#"val("a\"b") != "1 2" and more"#).unwrap().unwrap();
         assert_eq!((&compare.start[..], compare.result), (&b"a\"b"[..], CompareResult::NotEqual));

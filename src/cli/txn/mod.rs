@@ -36,12 +36,12 @@ use read::{Part, Parts};
 #[command(after_help = "\
 Examples:
   kvctl txn transfer.txt
-  kvctl txn                                 on a terminal: asks
+  kvctl txn                                 interactive on a terminal
   kvctl txn - -o json < transfer.txt
 
 A file, transfer.txt:
   compare:
-    value(\"account/alice\") = 100            # quotes where a word has blanks
+    value(\"account/alice\") = 100            # quote words that contain spaces
     version(account/bob) > 0
   success:
     put account/alice 70
@@ -49,7 +49,7 @@ A file, transfer.txt:
   failure:
     get account/ --prefix
 
-The same for kvctl and etcdctl, whose strings are those of Go:
+The format that both kvctl and etcdctl read, with Go strings:
   value(\"account/alice\") = \"100\"
 
   put account/alice {\"left\":70}
@@ -57,9 +57,10 @@ The same for kvctl and etcdctl, whose strings are those of Go:
 
   get account/ --prefix
 
-JSON fields: schema_version, succeeded (the comparisons held), revision (of the store, right after),
-responses, one for each operation that was done: operation (get, put, del); of a get: items, count,
-more; of a put: prev (null, or what was there before); of a del: deleted, prev (a list)")]
+JSON fields: schema_version, succeeded (the comparisons held), revision (of the store, after the
+transaction), responses, one for each operation that was applied: operation (get, put, del); for a
+get: items, count, more; for a put: prev (null, or the previous version); for a del: deleted, prev
+(a list)")]
 pub struct Txn {
     /// File with the transaction; `-` or no file reads standard input
     pub file: Option<PathBuf>,
@@ -95,7 +96,7 @@ pub async fn run(global: &Global, command: Txn) -> Outcome {
         Effect::Transaction(result) => {
             tell::print(global, command.encoding, &parts, outcome.revision, result)?;
         }
-        _ => return Err(Failure::failed("the answer is not that of a transaction")),
+        _ => return Err(Failure::failed("unexpected response to a transaction")),
     }
     Ok(0)
 }
@@ -113,7 +114,7 @@ fn ask(encoding: Encoding) -> Result<Parts, Failure> {
     let mut input = std::io::stdin().lock();
     let mut taken = 0;
     for (part, what) in [
-        (Part::Compare, "comparisons, as: value(KEY) = VALUE (an empty line ends them)"),
+        (Part::Compare, "comparisons, such as value(KEY) = VALUE (an empty line ends them)"),
         (Part::Success, "if they hold: get, put, del (an empty line ends them)"),
         (Part::Failure, "if not: get, put, del (an empty line ends them)"),
     ] {
@@ -127,17 +128,19 @@ fn ask(encoding: Encoding) -> Result<Parts, Failure> {
             let read = std::io::Read::take(&mut input, most).read_line(&mut line);
             taken += read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?;
             if taken >= MAX_REQUEST_BYTES {
-                return Err(Failure::usage("that is more than a request may have"));
+                return Err(Failure::usage("the transaction exceeds the request size limit"));
             }
             if line.trim().is_empty() {
                 break;
             }
             match parts.add_for_etcdctl(part, line.trim(), encoding) {
                 Ok(()) => parts.warnings.drain(..).for_each(output::warn),
-                Err(why) => output::warn(format!("{why}; once more")),
+                Err(why) => output::warn(format!("{why}; enter the line again")),
             }
             if parts.longest() > MAX_TRANSACTION_OPS {
-                return Err(Failure::usage(format!("at most {MAX_TRANSACTION_OPS} of each")));
+                return Err(Failure::usage(format!(
+                    "each part may have at most {MAX_TRANSACTION_OPS} lines"
+                )));
             }
         }
     }

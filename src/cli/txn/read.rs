@@ -96,7 +96,7 @@ impl Parts {
         }
         let (operation, ignored) = etcdctl::operation(line, encoding)?;
         if let Some(word) = ignored {
-            let why = "is ignored, as by etcdctl: quote a value that has blanks";
+            let why = "is ignored, as in etcdctl: quote a value that contains spaces";
             self.warnings.push(format!("`{word}` in `{line}` {why}"));
         }
         let written = Written { text: line.to_owned(), operation };
@@ -109,7 +109,7 @@ impl Parts {
 /// Parses a whole transaction.
 pub fn parse(file: &[u8], encoding: Encoding) -> Result<Parts, Failure> {
     let text = text::decode(file).map_err(|why| {
-        Failure::usage(why.to_string()).next("write keys that are no text with --hex or --base64")
+        Failure::usage(why.to_string()).next("write binary keys with --hex or --base64")
     })?;
     let mut parts = Parts::default();
     let is_named = text.lines().any(|line| header(line).is_some());
@@ -122,7 +122,7 @@ pub fn parse(file: &[u8], encoding: Encoding) -> Result<Parts, Failure> {
     Ok(parts)
 }
 
-/// Line number and description of a mistake.
+/// Line number and description of an error.
 type BadLine = (usize, String);
 
 /// Returns the lines with their numbers, without surrounding white space.
@@ -140,7 +140,7 @@ fn parse_named(parts: &mut Parts, text: &str, encoding: Encoding) -> Result<(), 
             }
             (None, None) if line.is_empty() || line.starts_with('#') => {}
             (None, None) => {
-                return Err((number, "it stands before `compare:` or any part".to_owned()));
+                return Err((number, "expected a header such as `compare:` first".to_owned()));
             }
         }
     }
@@ -157,7 +157,7 @@ fn parse_for_etcdctl(parts: &mut Parts, text: &str, encoding: Encoding) -> Resul
     let is_something = |(_, line): &(usize, &str)| !line.is_empty() && !line.starts_with('#');
     if let Some((number, _)) = lines.find(is_something) {
         let why = "an empty line before it ends the third part";
-        parts.warnings.push(format!("line {number} is ignored, as by etcdctl: {why}"));
+        parts.warnings.push(format!("line {number} is ignored, as in etcdctl: {why}"));
     }
     Ok(())
 }
@@ -173,7 +173,7 @@ fn header(line: &str) -> Option<Part> {
 
 /// Parses a comparison such as `target(KEY) = WHAT`.
 fn comparison(words: &[String], encoding: Encoding) -> Result<Compare, String> {
-    const FORM: &str = "write a comparison as `value(KEY) = VALUE`, with blanks around the `=`";
+    const FORM: &str = "write a comparison as `value(KEY) = VALUE`, with spaces around the `=`";
     let [left, relation, right] = words else { return Err(FORM.to_owned()) };
     let (target, key) = left.split_once('(').ok_or(FORM)?;
     let key = key.strip_suffix(')').ok_or(FORM)?;
@@ -182,9 +182,9 @@ fn comparison(words: &[String], encoding: Encoding) -> Result<Compare, String> {
         "!=" => CompareResult::NotEqual,
         "<" => CompareResult::Less,
         ">" => CompareResult::Greater,
-        other => return Err(format!("`{other}` is no comparison: there are =, !=, < and >")),
+        other => return Err(format!("`{other}` is not an operator: use =, !=, < or >")),
     };
-    let number = || right.parse::<u64>().map_err(|_| format!("`{right}` is no number"));
+    let number = || right.parse::<u64>().map_err(|_| format!("`{right}` is not a number"));
     let target = match target {
         "value" | "val" => CompareTarget::Value(Bytes::copy_from_slice(right.as_bytes())),
         "version" | "ver" => CompareTarget::Version(number()?),
@@ -194,7 +194,7 @@ fn comparison(words: &[String], encoding: Encoding) -> Result<Compare, String> {
         "lease" => CompareTarget::Lease(parse_lease(right)?),
         other => {
             return Err(format!(
-                "`{other}` cannot be compared: there are value, version, create, modify and lease"
+                "`{other}` cannot be compared: use value, version, create, modify or lease"
             ));
         }
     };
@@ -312,7 +312,7 @@ failure:
     }
 
     #[test]
-    fn what_etcdctl_reads_is_read() {
+    fn the_etcdctl_format_is_accepted() {
         let text =
             "mod(\"key1\") > \"0\"\n\nput key1 \"overwrote-key1\"\n\nput key2 \"some extra\"\n";
         let read = read(text).unwrap();
@@ -323,22 +323,22 @@ failure:
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_line() {
+    fn errors_name_their_line() {
         for (text, says) in [
             ("", "is empty"),
             ("compare:\n\n", "is empty"),
             ("compare:\n  value(a)=b\n", "line 2: write a comparison"),
             ("compare:\n  size(a) = 1\n", "line 2: `size` cannot be compared"),
-            ("compare:\n  value(a) ~ 1\n", "line 2: `~` is no comparison"),
-            ("compare:\n  version(a) = x\n", "line 2: `x` is no number"),
+            ("compare:\n  value(a) ~ 1\n", "line 2: `~` is not an operator"),
+            ("compare:\n  version(a) = x\n", "line 2: `x` is not a number"),
             ("compare:\n  version() = 0\n", "line 2: a key must not be empty"),
-            ("compare:\n  lease(a) = x\n", "line 2: the id of a lease"),
+            ("compare:\n  lease(a) = x\n", "line 2: a lease ID"),
             ("success:\n\n  put a 'b\n", "line 3: a quote is not closed"),
             ("success:\n  pit a b\n", "line 2: unrecognized subcommand 'pit'"),
             ("success:\n  put a\n", "line 2: the following required arguments"),
             ("success:\n  get a --depth 1\n", "line 2: unexpected argument '--depth'"),
             ("success:\n  get b a\n", "line 2: the range ends before it begins"),
-            ("put a b\nsuccess:\n", "line 1: it stands before"),
+            ("put a b\nsuccess:\n", "line 1: expected a header"),
         ] {
             let why = read(text).unwrap_err();
             assert!(why.contains(says), "{text:?}: {why}");

@@ -37,7 +37,7 @@ pub fn print(
     let succeeded = result.succeeded;
     let asked = if succeeded { &parts.success } else { &parts.failure };
     if asked.len() != result.responses.len() {
-        return Err(Failure::failed("the answer has not as many parts as there were operations"));
+        return Err(Failure::failed("the response does not have one result per operation"));
     }
     let both = || asked.iter().zip(&result.responses);
     match global.output {
@@ -49,10 +49,10 @@ pub fn print(
         Format::Name => output::line(if succeeded { "success" } else { "failure" }),
         Format::Table => {
             let what = match succeeded {
-                true => "the comparisons hold; done",
-                false => "the comparisons do not hold; done instead",
+                true => "the comparisons hold; applied the success branch",
+                false => "the comparisons do not hold; applied the failure branch",
             };
-            output::line(format!("{what}, at revision {revision}:"))?;
+            output::line(format!("{what} at revision {revision}:"))?;
             both().try_for_each(|(asked, it)| lines(encoding, &asked.text, &asked.operation, it))
         }
     }
@@ -60,7 +60,7 @@ pub fn print(
 
 /// Creates the failure for a nested transaction, which the input format cannot request.
 fn nested() -> Failure {
-    Failure::failed("the answer has a transaction within, which nobody asked for")
+    Failure::failed("the response contains an unexpected nested transaction")
 }
 
 fn response<'a>(asked: &RequestOp, response: &'a ResponseOp) -> Result<Response<'a>, Failure> {

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn text_and_json_say_the_same() {
+    fn text_and_json_lines_are_rendered_alike() {
         let text = read("2026-11-23T10:00:01.000000Z  INFO leads node=1 term=2");
         let json = concat!(
             r#"{"timestamp":"2026-11-23T10:00:01.000000Z","level":"INFO","message":"leads","#,
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_time_is_as_its_line_before() {
+    fn a_line_without_a_time_inherits_time_and_level() {
         let first = read("2026-11-23T10:00:01.000000Z ERROR a panic");
         let rest = Line::read(Some(NodeId(1)), "  at line 3", &first);
         assert_eq!((&rest.time, &rest.level), (&first.time, &first.level));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_from_outside_cannot_pass_for_anything_else() {
+    fn a_message_cannot_forge_lines_or_escape_sequences() {
         let line = read(r#"{"timestamp":"t","level":"WARN","message":"a\n2 │ b\u001b[2J"}"#);
         assert!(line.shown().ends_with(r"a\n2 │ b\u{1b}[2J"), "{}", line.shown());
     }

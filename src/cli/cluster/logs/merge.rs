@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_file_said_before_comes_before() {
+    fn earlier_lines_from_another_file_come_first() {
         let mut merge = Merge::default();
         assert!(merge.looked(vec![line(1, 1), line(1, 4)]).is_empty());
         // The first pass read node 2's file before second 3, and node 1's file after second 4.
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_is_in_order_too() {
+    fn remaining_lines_are_sorted() {
         let mut merge = Merge::default();
         merge.looked(vec![line(1, 4), line(2, 2)]);
         assert_eq!(seconds(&merge.rest()), ["02", "04"]);

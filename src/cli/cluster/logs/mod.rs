@@ -38,12 +38,12 @@ const LOOKS: u32 = 10;
 Examples:
   kvctl cluster logs
   kvctl cluster logs --node 3 -n 100
-  kvctl cluster logs -f                 and go on as they are written, until Ctrl-C
-  kvctl cluster logs -f --level warn    only what is not as it should be
-  kvctl cluster up --log-format json    and the files hold an object a line, for other programs
+  kvctl cluster logs -f                 follow new lines until Ctrl-C
+  kvctl cluster logs -f --level warn    only warnings and errors
+  kvctl cluster up --log-format json    log one JSON object per line, for other programs
 
-JSON fields, one line each: schema_version, node (null: the supervisor), time, level, line (as it
-was written), fields (what it says, if it was written as JSON)")]
+JSON fields, one line each: schema_version, node (null: the supervisor), time, level, line (the
+original text), fields (the parsed fields, if the line was written as JSON)")]
 pub struct Logs {
     /// Continue with new lines until Ctrl-C
     #[arg(short, long)]
@@ -62,7 +62,7 @@ pub struct Logs {
 }
 
 fn parse_level(text: &str) -> Result<Level, String> {
-    text.parse().map_err(|_| format!("`{text}` is none of error, warn, info, debug, trace"))
+    text.parse().map_err(|_| format!("`{text}` is not one of error, warn, info, debug, trace"))
 }
 
 pub async fn run(global: &Global, command: Logs) -> Outcome {
