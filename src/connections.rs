@@ -54,7 +54,7 @@ struct State {
     leave: Notify,
 }
 
-/// Open connection. Dropping it frees its place.
+/// Open connection. Dropping it frees its slot.
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
@@ -176,16 +176,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_silent_go_first_and_then_the_longest_idle() {
+    async fn unused_connections_are_evicted_first_then_the_longest_idle() {
         let connections = Connections::new(4, IDLE);
         let admit = || connections.admit();
         let open: Vec<Connection> = (0..4).map_while(|_| admit()).collect();
-        let [silent, idle, longer_idle, busy] = &open[..] else { panic!("there was room") };
+        let [silent, idle, longer_idle, busy] = &open[..] else {
+            panic!("expected four connections")
+        };
         drop(longer_idle.request());
         let _watch = busy.request();
         tokio::time::advance(Duration::from_secs(1)).await;
         drop(idle.request());
-        assert!(admit().is_none(), "all may be about to speak");
+        assert!(admit().is_none(), "no connection has been idle long enough");
         tokio::time::advance(SILENCE).await;
         let next = admit().unwrap();
         assert!(leaves(silent) && !leaves(idle) && !leaves(longer_idle));
@@ -194,7 +196,7 @@ mod tests {
         tokio::time::advance(IDLE).await;
         let _another = admit().unwrap();
         assert!(leaves(longer_idle) && !leaves(idle) && !leaves(busy));
-        assert_eq!(connections.len(), 6, "two have not left yet");
+        assert_eq!(connections.len(), 6, "two evicted connections are still open");
         drop(open);
         assert_eq!(connections.len(), 2);
     }

@@ -255,7 +255,7 @@ async fn try_at(
         biased;
         ended = answered => ended,
         () = pool.superseded(endpoint) => {
-            Try::Lost("another node leads since the request was sent".to_owned())
+            Try::Lost("the leader changed after the request was sent".to_owned())
         }
     }
 }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_try_that_used_up_its_time_is_followed_by_a_longer_one() {
+    fn only_a_timeout_doubles_the_next_time_limit() {
         let limit = Duration::from_secs(1);
         assert_eq!(next_limit(limit, &Try::Silent), 2 * limit);
         assert_eq!(next_limit(limit, &refused(Refused::TimedOut)), 2 * limit);
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_does_not_clear_the_doubt_about_an_earlier_try() {
+    async fn a_refusal_leaves_an_earlier_attempt_in_doubt() {
         let mut attempts = Attempts::new(true);
         attempts.judge(Try::Lost("broken".into()));
         assert!(matches!(attempts.judge(refused(Refused::NoSpace)), Verdict::Again(_)));
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_wrong_or_does_not_fit_is_not_tried_again() {
+    async fn invalid_and_no_space_refusals_are_not_retried() {
         let verdict = Attempts::new(true).judge(refused(Refused::Invalid));
         assert_eq!(verdict, Verdict::Fail(ClientError::Invalid("because".into())));
         let verdict = Attempts::new(true).judge(refused(Refused::NoSpace));

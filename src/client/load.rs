@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn rate_latency_and_errors_are_those_of_the_target() {
+    async fn the_report_matches_the_targets_rate_latency_and_errors() {
         let report = run(&[Fake::default(), Fake::default()], &workload(Mix::Put)).await;
         // Four clients, 10 ms for each put, and 10 ms more after each error.
         assert!((300.0..400.0).contains(&report.rate()), "{}", report.rate());

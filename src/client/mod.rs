@@ -207,7 +207,7 @@ impl Client {
     /// [`Options::connect_timeout`].
     pub async fn connect(endpoints: &[Address], options: Options) -> Result<Client, ClientError> {
         if endpoints.is_empty() {
-            return Err(ClientError::Invalid("no endpoint is given".to_owned()));
+            return Err(ClientError::Invalid("no endpoints were specified".to_owned()));
         }
         let pool = Rc::new(Pool::new(endpoints));
         let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
@@ -343,9 +343,9 @@ impl Client {
             Response::Answer(bytes) => match Answer::decode(&bytes) {
                 Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),
                 Ok(answer) => Ok((answer, reply.node)),
-                Err(error) => Err(ClientError::Refused(format!("the answer is damaged: {error}"))),
+                Err(error) => Err(ClientError::Refused(format!("malformed response: {error}"))),
             },
-            _ => Err(ClientError::Refused("the node answered a read with something else".into())),
+            _ => Err(ClientError::Refused("the node sent an unexpected response to a read".into())),
         }
     }
 
@@ -363,11 +363,11 @@ impl Client {
             let reply = self.execute(&request, Want::Leader, &mut attempts).await?;
             let outcome = match reply.response {
                 Response::Written(bytes) => Outcome::decode(&bytes).map_err(|e| e.to_string()),
-                _ => Err("it is no outcome of a write".to_owned()),
+                _ => Err("expected the result of a write".to_owned()),
             };
             let in_doubt = |why| attempts.in_doubt(&self.inner.pool, why);
-            let outcome =
-                outcome.map_err(|why| in_doubt(format!("the node's answer is damaged: {why}")))?;
+            let outcome = outcome
+                .map_err(|why| in_doubt(format!("the node's response is malformed: {why}")))?;
             match (&outcome.effect, &command.operation) {
                 (Effect::Refused(Refusal::SessionExpired), _) if !attempts.ambiguous => {
                     self.renew_session(stamp.stamp.id, &attempts).await?;
@@ -377,7 +377,7 @@ impl Client {
                 }
                 (Effect::Refused(why), _) => return Err(ClientError::Refused(why.to_string())),
                 (effect, operation) if is_of(effect, operation) => return Ok(outcome),
-                _ => return Err(in_doubt("the answer belongs to another operation".to_owned())),
+                _ => return Err(in_doubt("the response is for another operation".to_owned())),
             }
         }
     }

@@ -327,7 +327,7 @@ impl Pool {
             match timeout(DIAL_LIMIT, wire::dial(&endpoint.address)).await {
                 Ok(Ok(dialled)) => dialled,
                 Ok(Err(error)) => return error,
-                Err(_) => return "dialling it timed out".to_owned(),
+                Err(_) => return "the connection attempt timed out".to_owned(),
             };
         tokio::select! {
             why = driver.closed() => why,

@@ -103,7 +103,7 @@ impl client::Server for Service {
 fn obey(request: &Request) -> Response {
     match request {
         Request::Write { .. } => outcome(Effect::Put { existed: false }),
-        Request::Member(_) => unreachable!("this client changes no membership"),
+        Request::Member(_) => unreachable!("this client sends no membership requests"),
         Request::Read { .. } | Request::Lease { .. } => {
             let answer = Answer { revision: Revision(7), ..Answer::default() };
             Response::Answer(answer.encode())
@@ -241,7 +241,7 @@ async fn a_refusal_names_the_new_leader_and_the_next_try_goes_there() {
 }
 
 #[tokio::test]
-async fn busy_is_tried_again_after_the_hint() {
+async fn a_busy_node_is_retried_after_the_suggested_delay() {
     with_two(|one, _two, client| async move {
         one.then(refused(Refused::Busy { retry_after_millis: 80 }));
         let began = std::time::Instant::now();
@@ -269,7 +269,7 @@ async fn a_lost_write_is_sent_again_under_the_same_stamp() {
 }
 
 #[tokio::test]
-async fn a_write_whose_outcome_a_node_does_not_know_is_asked_again() {
+async fn a_write_with_an_unknown_outcome_is_retried() {
     with_two(|one, two, client| async move {
         one.then(Act::Reply(Response::Unknown("lost leadership".into())));
         client.put("k", "v").await.unwrap();
@@ -282,7 +282,7 @@ async fn a_write_whose_outcome_a_node_does_not_know_is_asked_again() {
 }
 
 #[tokio::test]
-async fn a_silent_leader_is_left_for_another_node_and_comes_back_when_it_answers() {
+async fn a_silent_leader_is_avoided_until_it_answers_again() {
     with_two(|one, two, client| async move {
         one.then(Act::Silence);
         client.put("k", "v").await.unwrap();
@@ -341,7 +341,7 @@ async fn connecting_does_not_wait_for_a_paused_leader() {
 }
 
 #[tokio::test]
-async fn the_end_says_whether_the_write_may_have_taken_effect() {
+async fn the_error_says_whether_the_write_may_have_taken_effect() {
     with_two(|one, two, client| async move {
         let no_leader = refused(Refused::NoLeader { leader: None });
         for node in [&one, &two] {
@@ -364,7 +364,7 @@ async fn the_end_says_whether_the_write_may_have_taken_effect() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_said_at_once_and_mostly_without_asking() {
+async fn invalid_and_refused_requests_fail_at_once() {
     with_two(|one, _two, client| async move {
         let error = client.put("", "v").await.unwrap_err();
         assert!(matches!(error, ClientError::Invalid(_)), "{error}");
@@ -379,7 +379,7 @@ async fn what_is_wrong_is_said_at_once_and_mostly_without_asking() {
 }
 
 #[tokio::test]
-async fn an_expired_session_is_renewed_only_if_nothing_can_be_doubled() {
+async fn an_expired_session_is_renewed_only_if_no_write_can_be_duplicated() {
     with_two(|one, two, client| async move {
         one.script.applied.set(500);
         let expired = Act::Reply(outcome(Effect::Refused(Refusal::SessionExpired)));
@@ -400,7 +400,7 @@ async fn an_expired_session_is_renewed_only_if_nothing_can_be_doubled() {
 }
 
 #[tokio::test]
-async fn compare_and_swap_tells_what_it_found() {
+async fn compare_and_swap_returns_the_value_it_found() {
     with_two(|one, _two, client| async move {
         one.then(Act::Reply(outcome(Effect::Unchanged { found: None })));
         let swap = client.compare_and_swap("k", Expected::Value("a".into()), "b").await.unwrap();
@@ -437,7 +437,7 @@ async fn a_dropped_call_does_not_hold_the_session_up() {
 }
 
 #[tokio::test]
-async fn a_dead_cluster_is_told_in_bounded_time_with_every_endpoint() {
+async fn an_unreachable_cluster_fails_fast_and_lists_every_endpoint() {
     let directory = TempDir::new().unwrap();
     let addresses = [1, 2].map(|i| Address::Unix(directory.path().join(format!("{i}.sock"))));
     LocalSet::new()
@@ -447,7 +447,7 @@ async fn a_dead_cluster_is_told_in_bounded_time_with_every_endpoint() {
             assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
             let trouble = error.trouble().unwrap();
             assert_eq!(trouble.missing().count(), 2);
-            assert!(error.to_string().contains("1.sock: nobody listens there"), "{error}");
+            assert!(error.to_string().contains("1.sock: no process is listening"), "{error}");
         })
         .await;
 }
@@ -487,7 +487,7 @@ async fn a_node_of_another_cluster_is_never_used() {
 async fn wait_until(condition: impl Fn() -> bool) {
     let end = std::time::Instant::now() + Duration::from_secs(10);
     while !condition() {
-        assert!(std::time::Instant::now() < end, "it did not come to be");
+        assert!(std::time::Instant::now() < end, "timed out waiting for the condition");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

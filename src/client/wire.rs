@@ -19,7 +19,7 @@ pub(super) struct CallError(pub(super) String);
 impl From<capnp::Error> for CallError {
     fn from(error: capnp::Error) -> CallError {
         CallError(match error.kind {
-            capnp::ErrorKind::Disconnected => "the connection broke".to_owned(),
+            capnp::ErrorKind::Disconnected => "the connection was lost".to_owned(),
             _ => error.to_string(),
         })
     }
@@ -28,7 +28,7 @@ impl From<capnp::Error> for CallError {
 /// Connects to a node.
 pub(super) async fn dial(address: &Address) -> Result<(Connection, rpc::Connection), String> {
     let stream = rpc::connect(address).await.map_err(|error| match error.nobody_listens() {
-        true => "nobody listens there".to_owned(),
+        true => "no process is listening".to_owned(),
         false => error.source.to_string(),
     })?;
     Ok(rpc::Connection::open(stream, Limits::default()))

@@ -78,7 +78,7 @@ mod tests {
     use crate::etcd_client::Options;
 
     #[tokio::test]
-    async fn without_an_answer_anywhere_the_current_endpoint_is_kept() {
+    async fn the_current_endpoint_is_kept_if_none_answers() {
         // The kernel accepts connections to these sockets, but nothing reads from them.
         let silent = [TcpListener::bind("127.0.0.1:0"), TcpListener::bind("127.0.0.1:0")];
         let silent = futures::future::try_join_all(silent).await.unwrap();

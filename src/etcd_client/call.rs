@@ -95,7 +95,7 @@ impl Client {
                     // The answer may take longer than this limit, so the next attempt gets more
                     // time. A refusal is no reason for that.
                     limit = limit.saturating_mul(2);
-                    Status::deadline_exceeded("it did not answer in time")
+                    Status::deadline_exceeded("the server did not answer in time")
                 }
             };
             let fate = match error::fate(&status) {
@@ -142,7 +142,7 @@ impl Client {
             Nature::Wait => Ok(opened.await),
             Nature::Read | Nature::Write => timeout(STREAM_LIMIT, opened).await,
         };
-        let late = |_| Err(Status::deadline_exceeded("it did not answer in time"));
+        let late = |_| Err(Status::deadline_exceeded("the server did not answer in time"));
         opened.unwrap_or_else(late).map(tonic::Response::into_inner)
     }
 }

@@ -58,7 +58,7 @@ impl fmt::Display for Error {
         let Error { endpoint, text, .. } = self;
         let what = match self.kind {
             Kind::Refused => return write!(f, "{endpoint} refused: {text}"),
-            Kind::Unavailable => "not done, with no effect",
+            Kind::Unavailable => "the request failed and had no effect",
             Kind::Unknown => "outcome unknown, the write may or may not take effect",
         };
         write!(f, "{what}: after {:.1} s: {endpoint}: {text}", self.waited.as_secs_f64())
@@ -145,10 +145,10 @@ fn causes(status: &Status) -> impl Iterator<Item = Cause<'_>> {
 /// Describes a status: with the server's text, or with the innermost cause of a failed connection.
 pub(super) fn words(status: &Status) -> String {
     match causes(status).last() {
-        Some(_) if is_our_timeout(status) => "it did not answer in time".to_owned(),
+        Some(_) if is_our_timeout(status) => "the server did not answer in time".to_owned(),
         Some(innermost) if never_connected(status) => format!("{CANNOT_CONNECT}{innermost}"),
-        Some(innermost) => format!("the connection broke: {innermost}"),
-        None if status.message().is_empty() => format!("{:?}, without a word", status.code()),
+        Some(innermost) => format!("the connection was lost: {innermost}"),
+        None if status.message().is_empty() => format!("{:?} (no message)", status.code()),
         None => status.message().to_owned(),
     }
 }
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_comes_before_a_proposal_is_certain() {
+    fn only_errors_before_the_proposal_are_safe_to_retry() {
         use Code::*;
         for (code, text, fate_of_it) in [
             (Unavailable, "etcdserver: no leader", Fate::Untouched),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_who_and_whether_it_may_have_happened() {
+    fn an_error_names_the_endpoint_and_the_possible_effect() {
         let error = |kind| Error {
             kind,
             endpoint: "127.0.0.1:2379".to_owned(),

@@ -52,9 +52,9 @@ pub enum Lost {
 impl fmt::Display for Lost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Lost::Gone => f.write_str("its lease has ended or was revoked"),
+            Lost::Gone => f.write_str("its lease has expired or was revoked"),
             Lost::NotRenewed(why) => {
-                write!(f, "its lease could not be renewed and may end any moment: {why}")
+                write!(f, "its lease could not be renewed and may expire at any time: {why}")
             }
         }
     }
@@ -97,13 +97,13 @@ impl KeepAlive {
         let state = renewed.wait_for(|state| matches!(state, Renewed::Lost(_))).await;
         match state.as_deref() {
             Ok(Renewed::Lost(lost)) => lost.clone(),
-            _ => Lost::NotRenewed("nobody renews it any more".to_owned()),
+            _ => Lost::NotRenewed("the keep-alive task has stopped".to_owned()),
         }
     }
 
     /// Waits for the next renewal, and returns the TTL from then on. Fails if the lease is lost.
     pub async fn renewed(&mut self) -> Result<Duration, Lost> {
-        let stopped = Lost::NotRenewed("nobody renews it any more".to_owned());
+        let stopped = Lost::NotRenewed("the keep-alive task has stopped".to_owned());
         if let Renewed::Lost(lost) = &*self.renewed.borrow_and_update() {
             return Err(lost.clone());
         }
@@ -133,7 +133,7 @@ async fn keep(client: &Client, lease: Granted, told: &watch::Sender<Renewed>) ->
         let sent_at = Instant::now();
         let end = lost_at.min(sent_at + RENEWAL_LIMIT);
         let renewed = timeout_at(end, renew(client, lease.id, &mut stream)).await;
-        match renewed.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) {
+        match renewed.unwrap_or_else(|_| Err("the server did not answer in time".to_owned())) {
             Ok(ttl) if ttl.is_zero() => return Lost::Gone,
             Ok(ttl) => {
                 (renew_at, lost_at) = moments(sent_at, ttl);
@@ -197,7 +197,7 @@ impl Client {
             let renewed = async {
                 let mut open = open(self, pb::LeaseKeepAliveRequest { id: id.0 as i64 }).await?;
                 let answer = timeout_at(Instant::now() + RENEWAL_LIMIT, open.answers.message());
-                let late = |_| Status::deadline_exceeded("it did not answer in time");
+                let late = |_| Status::deadline_exceeded("the server did not answer in time");
                 let answer = answer.await.map_err(late)??;
                 answer.ok_or_else(|| Status::unavailable("the server ended the stream"))
             };

@@ -105,9 +105,9 @@ impl Client {
         let places = endpoints.into_iter().map(|text| Place::read(text.as_ref()).map(Rc::new));
         let places = places.collect::<Result<Vec<_>, _>>()?;
         match places.len() {
-            0 => Err("no endpoint is given".to_owned()),
+            0 => Err("no endpoints were specified".to_owned()),
             1..=MAX_ENDPOINTS => Ok(Client { pool: Rc::new(Pool::new(places)), options }),
-            many => Err(format!("{many} endpoints are too many: at most {MAX_ENDPOINTS}")),
+            many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }
     }
 

@@ -38,7 +38,7 @@ impl Place {
     /// Parses `host:port` or `http://host:port`. Does not connect.
     pub(super) fn read(text: &str) -> Result<Place, String> {
         let name = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-        let wrong = || format!("`{text}` is no endpoint of etcd's API: write `host:port`");
+        let wrong = || format!("`{text}` is not a valid etcd endpoint: use `host:port`");
         let (host, port) = name.rsplit_once(':').ok_or_else(wrong)?;
         if host.is_empty() || host.contains('/') || port.parse::<u16>().is_err() {
             return Err(wrong());
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn endpoints_are_read_as_people_write_them() {
+    async fn endpoints_are_parsed_with_or_without_a_scheme() {
         for (text, name) in [
             ("127.0.0.1:2379", "127.0.0.1:2379"),
             ("http://localhost:2379/", "localhost:2379"),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_failure_moves_all_calls_and_no_further() {
+    async fn repeated_failures_of_one_endpoint_cause_one_failover() {
         let places = ["a:1", "b:2", "c:3"].map(|text| Rc::new(Place::read(text).unwrap()));
         let pool = Pool::new(places.to_vec());
         pool.failed("a:1");

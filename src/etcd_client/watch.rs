@@ -93,8 +93,8 @@ impl fmt::Display for WatchError {
         match self {
             WatchError::Compacted { wanted, compacted } => write!(
                 f,
-                "revision {wanted} is compacted: what happened before revision {compacted} is \
-                 forgotten"
+                "revision {wanted} is compacted: the history before revision {compacted} has been \
+                 discarded"
             ),
             WatchError::Canceled { endpoint, reason } => {
                 write!(f, "{endpoint} canceled the watch: {reason}")
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_in_pieces_is_told_once_it_is_whole() {
+    fn a_fragmented_revision_is_delivered_once_it_is_complete() {
         let mut cursor = Cursor::default();
         assert_eq!(told(&mut cursor, &[5, 5, 6], true), [5, 5]);
         assert_eq!(cursor.next, Some(Revision(6)));
@@ -377,6 +377,6 @@ mod tests {
         assert_eq!(told(&mut cursor, &[5, 6, 6, 7], false), [6, 6, 7]);
         assert_eq!(cursor.next, Some(Revision(8)));
         cursor.told_up_to(Revision(3));
-        assert_eq!(cursor.next, Some(Revision(8)), "never backwards");
+        assert_eq!(cursor.next, Some(Revision(8)), "the cursor never moves backwards");
     }
 }

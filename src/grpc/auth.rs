@@ -160,6 +160,6 @@ fn not_built<A>(name: &str, what: &str) -> Result<A, Status> {
     if name.is_empty() {
         return Err(Status::invalid_argument(format!("etcdserver: {what} name is empty")));
     }
-    let text = format!("etcdserver: {what}s are not kept yet: kvraft has no access control so far");
+    let text = format!("etcdserver: {what}s are not supported: kvraft has no access control yet");
     Err(Status::unimplemented(text))
 }

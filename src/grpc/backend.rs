@@ -31,7 +31,7 @@ pub trait Backend {
     /// Returns the full status. Expensive: not for every call.
     fn status(&self) -> ReplicaStatus;
 
-    /// Executes an operator's order on this replica. Orders are not forwarded to other nodes.
+    /// Executes an admin request on this replica. It is not forwarded to other nodes.
     fn order(&self, order: Order, timeout: Duration) -> LocalBoxFuture<'static, OrderResult>;
 
     /// Returns a copy of the local state, which costs next to nothing, or `None` while the log is

@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! page       number u64 · kind u16 · elements u16 · how many more pages it takes u32 · body
-//! kind 1     branch: place of the key u32 · its bytes u32 · child's page u64
-//! kind 2     leaf: 1 of a bucket, else 0 u32 · place of the key u32 · its bytes u32 · the value's
+//! kind 1     branch: offset of the key u32 · its bytes u32 · child's page u64
+//! kind 2     leaf: 1 of a bucket, else 0 u32 · offset of the key u32 · its bytes u32 · the value's
 //!            bytes u32; the value follows the key
 //! kind 4     pages 0 and 1: magic u32 · format u32 · bytes of a page u32 · 0 u32 · top bucket
 //!            · page of the free list u64 · pages u64 · transaction u64 · FNV-1a of these u64
@@ -14,7 +14,7 @@
 //! bucket     root page of its tree u64 · 0 u64
 //! ```
 //!
-//! A place is an offset from the beginning of its element. A branch identifies each child by its
+//! An offset counts from the beginning of its element. A branch identifies each child by its
 //! first key. The top bucket contains the other buckets, by name. A tree is written from its leaves
 //! up, in one pass, and only the first key of each page stays in memory.
 
@@ -211,7 +211,7 @@ mod tests {
             };
             return elements.map(entry).collect();
         }
-        assert!(elements.len() > 1, "a branch with one child is in vain");
+        assert!(elements.len() > 1, "a branch must have several children");
         elements
             .flat_map(|it| {
                 let below = read(file, number(it, 8, 8), seen);

@@ -5,17 +5,17 @@
 //! long as the client is connected, and a single answer may contain the whole store.
 //!
 //! # The rule
-//! Each call takes one of a limited number of places. It keeps it until the last byte of its answer
+//! Each call takes one of a limited number of slots. It keeps it until the last byte of its answer
 //! has left for the client, or the call is cancelled. A small answer needs nothing else: all small
-//! answers together take at most the number of places times [`SMALL`]. A larger answer takes its
-//! bytes from a budget before it is handed out, and returns them with its place. If too few bytes
+//! answers together take at most the number of slots times [`SMALL`]. A larger answer takes its
+//! bytes from a budget before it is handed out, and returns them with its slot. If too few bytes
 //! are left, it waits for as long as its caller would. The answers that wait have a budget of the
 //! same size; an answer that exceeds it is discarded and its call refused. An answer that is larger
 //! than the whole budget takes all of it, and only one such answer can wait.
 //!
 //! # Caveats
 //! An answer counts only when it is complete; `large.rs` limits how many are being made. A refused
-//! call has no place. Its response head waits in the library, limited by the number of calls that
+//! call has no slot. Its response head waits in the library, limited by the number of calls that
 //! each connection may have.
 
 use std::sync::{Arc, OnceLock};
@@ -61,7 +61,7 @@ impl Bounds {
         }
     }
 
-    /// Admits a call if a place is free.
+    /// Admits a call if a slot is free.
     pub fn admit(self: &Arc<Self>) -> Result<Arc<Claim>, Status> {
         let place = Arc::clone(&self.calls).try_acquire_owned();
         let place = place.map_err(|_| status::too_many_requests())?;
@@ -73,7 +73,7 @@ impl Bounds {
         }))
     }
 
-    /// Returns the number of free places and of free bytes.
+    /// Returns the number of free slots and of free bytes.
     #[cfg(test)]
     pub fn free(&self) -> (usize, usize) {
         (self.calls.available_permits(), self.unread.available_permits())
@@ -152,7 +152,7 @@ mod tests {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let half = ask(HALF).await.unwrap_or_else(|_| panic!("there is room"));
+            let half = ask(HALF).await.unwrap_or_else(|_| panic!("the answer should fit"));
             // Larger than the whole budget, so it waits for all of it.
             let mut whale = ask(usize::MAX);
             assert!(futures::poll!(&mut whale).is_pending());
@@ -161,7 +161,7 @@ mod tests {
             let small = ask(SMALL).now_or_never().unwrap();
             assert!(small.is_ok_and(|claim| claim.is_of_one_answer()));
             drop(half);
-            let whale = whale.await.unwrap_or_else(|_| panic!("it is its turn"));
+            let whale = whale.await.unwrap_or_else(|_| panic!("the budget should be free now"));
             assert_eq!(bounds.free(), (9, 0));
             let mut next = [ask(HALF), ask(HALF)];
             assert!(next.iter_mut().all(|it| it.now_or_never().is_none()));
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_too_long_is_refused_and_leaves_nothing_behind() {
+    fn a_timed_out_reservation_is_refused_and_leaks_nothing() {
         let bounds = Arc::new(Bounds::new(10, BUDGET));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {

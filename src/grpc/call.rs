@@ -230,7 +230,7 @@ impl<M, A> StreamingService<M> for Ends<M, A> {
     fn call(&mut self, request: tonic::Request<Streaming<M>>) -> Self::Future {
         let parted = (self.incoming.take(), self.outgoing.take());
         let (Some(incoming), Some(outgoing)) = parted else {
-            return std::future::ready(Err(Status::internal("a call is answered once")));
+            return std::future::ready(Err(Status::internal("the call was already answered")));
         };
         let _ = incoming.send(request.into_inner());
         std::future::ready(Ok(Response::new(outgoing)))
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_callers_patience_is_read() {
+    fn the_grpc_timeout_header_is_parsed() {
         for (text, time) in [
             ("500m", Some(Duration::from_millis(500))),
             ("3S", Some(Duration::from_secs(3))),

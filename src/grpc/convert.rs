@@ -287,7 +287,7 @@ mod tests {
 
     /// As in etcd, no key was changed or created at a negative revision; all keys are newer.
     #[test]
-    fn bounds_below_zero_hold() {
+    fn negative_revision_bounds_are_applied() {
         let mut machine = Machine::new();
         let operation = Operation::Put { key: "k".into(), value: "v".into() };
         machine.apply(LogIndex(1), &Command { session: None, operation }.encode());

@@ -68,7 +68,7 @@ impl Backend for Idle {
     }
 
     fn open_snapshot(&self) -> Result<SnapshotBytes, String> {
-        Err("an idle node has none".to_owned())
+        Err("the stub has no snapshot".to_owned())
     }
 
     fn leader(&self) -> Option<NodeId> {
@@ -88,6 +88,6 @@ impl Backend for Idle {
     }
 
     fn hub(&self) -> &Rc<Hub> {
-        self.hub.as_ref().expect("a node that is watched is given a hub")
+        self.hub.as_ref().expect("watch tests must give the stub a hub")
     }
 }

@@ -320,5 +320,5 @@ pub(super) fn decoded<T>(result: Result<T, crate::kv::DecodeError>) -> Result<T,
 }
 
 pub fn another_kind() -> Status {
-    Status::internal("etcdserver: the replica's answer is of another kind")
+    Status::internal("etcdserver: the replica returned an unexpected response")
 }

@@ -8,7 +8,7 @@
 //! # The rule
 //! The node's thread tries each query first. It answers queries that visit few keys and return
 //! little data ([`Machine::query_small`](crate::kv::Machine::query_small)), which most do. It
-//! abandons any other query, which then waits for one of [`AT_ONCE`] places. With a place, the
+//! abandons any other query, which then waits for one of [`AT_ONCE`] permits. With a permit, the
 //! query gets a copy of the state, at a cost of O(1), and a thread of its own. That thread counts
 //! once, sorts once, and encodes the answer down to the bytes on the wire. The node's thread only
 //! passes them on.
@@ -19,11 +19,11 @@
 //! # Memory
 //! Only the maximum size of a message limits an answer, as in etcd. While it is made, an answer
 //! takes a few hundred bytes per item, its message, and the replaced data that the copy keeps
-//! alive. Queries that wait for a place take none of this. A finished answer leaves its place and
-//! counts as unread: see [`bounds`](super::bounds).
+//! alive. Queries that wait for a permit take none of this. A finished answer releases its permit
+//! and counts as unread: see [`bounds`](super::bounds).
 //!
 //! # Caveats
-//! A query that waits too long for a place times out. When the client goes away, the scan stops at
+//! A query that waits too long for a permit times out. When the client goes away, the scan stops at
 //! the next key, but a sort that has begun is not interrupted.
 
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use super::backend::Backend;
 use super::status;
 use crate::kv::{Answer, Machine, Patience, Query};
 
-/// Number of answers made at the same time. More would only compete for the processors.
+/// Number of answers made at the same time. More would only compete for the CPUs.
 pub const AT_ONCE: usize = 2;
 
 /// Expensive queries of one node, over all connections. See the [module](self).
@@ -53,10 +53,10 @@ impl Default for LargeQueries {
 
 impl LargeQueries {
     /// Answers a valid query on another thread and passes the answer to `make` there. The state is
-    /// that of the moment when a place is free. Waits for a place for at most `timeout`.
+    /// that of the moment when a permit is free. Waits for a permit for at most `timeout`.
     ///
     /// # Errors
-    /// No place in time, no local state, a refusal by the state machine, or an error from `make`.
+    /// No permit in time, no local state, a refusal by the state machine, or an error from `make`.
     pub async fn answer<T: Send + 'static>(
         &self,
         backend: &dyn Backend,
@@ -76,7 +76,7 @@ impl LargeQueries {
     /// Runs `work` on a copy of the state in the same way.
     ///
     /// # Errors
-    /// No place in time, no local state, or an error from `work`.
+    /// No permit in time, no local state, or an error from `work`.
     pub async fn compute<T: Send + 'static>(
         &self,
         backend: &dyn Backend,
@@ -92,7 +92,7 @@ impl LargeQueries {
             let made = work(copy, &|| !sender.is_closed());
             let _ = sender.send(made);
         });
-        let lost = |_| Err(Status::internal("etcdserver: whoever made the answer is gone"));
+        let lost = |_| Err(Status::internal("etcdserver: the query thread exited unexpectedly"));
         made.await.unwrap_or_else(lost)
     }
 }

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_hear_the_urls_that_they_gave() {
+    fn peer_urls_are_returned_as_given() {
         for urls in [
             &["http://127.0.0.1:2380"][..],
             &["unix:///tmp/a b/peer.sock"],

@@ -53,7 +53,7 @@ where
         if let Some(prefix) = Prefix::of(arrived.bytes(), may_be_compressed)?
             && arrived.bytes().len() - PREFIX_BYTES > prefix.length
         {
-            return Err(Status::internal("more than one message in a call of one"));
+            return Err(Status::internal("received more than one message in a unary call"));
         }
     }
     let mut bytes = match arrived {
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_arrives_in_however_many_frames() {
+    fn a_message_may_span_any_number_of_frames() {
         let whole = framed(&put()).unwrap();
         for size in [1, 3, 5, 6, 500, 2000] {
             let frames = whole.chunks(size).map(Bytes::copy_from_slice).collect();
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn malformed_messages_are_refused() {
         let whole = framed(&put()).unwrap();
         let large = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
         let twice = [&whole[..], &whole[..]].concat();
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_a_message_and_how_it_went() {
+    fn a_response_has_one_message_and_a_status() {
         let (head, body) = send(put().framed().unwrap()).into_parts();
         assert_eq!(head.headers["content-type"], "application/grpc");
         let body = body.collect().now_or_never().unwrap().unwrap();

@@ -94,7 +94,7 @@ impl Meter {
     pub const HANDLING_BUCKETS: [f64; 11] =
         [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-    /// Creates a meter with all counters at zero.
+    /// Creates the metrics with all counters at zero.
     pub fn new() -> Meter {
         let methods = catalog().methods().filter_map(|described| {
             let path = &described.path;
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_ends_once_and_whoever_leaves_it_has_canceled_it() {
+    fn a_call_is_counted_once_and_a_dropped_call_as_canceled() {
         let meter = Meter::new();
         let of = |path: &str| meter.methods[path].clone();
         meter.begins("/etcdserverpb.KV/Range").ends(Code::Ok);

@@ -13,7 +13,7 @@
 //! ```text
 //!   client ── HTTP/2 ──► server ───────────► routes ──► kv, watch, lease, … ──► backend (the node)
 //!          ── HTTP/1.1 ──► │ ──► gateway ──► │           ▲  convert, status, header
-//!                                            └── lock, election (turns, observing)
+//!                                            └── lock, election (waiter_queue, key_watcher)
 //! ```
 //!
 //! Messages are the generated types of `pb`; the gateway converts them from and to JSON. Expensive

@@ -47,7 +47,7 @@ impl Watched {
         range: Option<KeyRange>,
         after: Revision,
     ) -> Result<Watched, Status> {
-        let range = range.ok_or_else(|| Status::internal("etcdserver: an empty range"))?;
+        let range = range.ok_or_else(|| Status::internal("etcdserver: the key range is empty"))?;
         let changes = backend.hub().watch(range, Some(Revision(after.0 + 1)));
         let changes = changes.map_err(|why| no_watch(&why))?;
         Ok(Watched { changes, waiting: VecDeque::new() })

@@ -130,12 +130,12 @@ fn answer(question: pb::ServerReflectionRequest) -> pb::ServerReflectionResponse
             })
         }
         Some(MessageRequest::FileContainingExtension(_)) => None,
-        None => Some(refused(Code::InvalidArgument, "the question is empty")),
+        None => Some(refused(Code::InvalidArgument, "the request is empty")),
     };
     pb::ServerReflectionResponse {
         valid_host: question.host.clone(),
         original_request: Some(question),
-        message_response: answered.or_else(|| Some(refused(Code::NotFound, "there is no such"))),
+        message_response: answered.or_else(|| Some(refused(Code::NotFound, "not found"))),
     }
 }
 
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_listed_and_everything_leads_to_its_file() {
+    fn services_are_listed_and_every_symbol_resolves_to_its_file() {
         let MessageResponse::ListServicesResponse(list) =
             ask(MessageRequest::ListServices(String::new()))
         else {

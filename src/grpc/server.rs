@@ -57,7 +57,7 @@ const CONNECTION_WINDOW: u32 = 64 << 20;
 /// turn.
 const UNBEGUN_RESETS: usize = 4096;
 
-/// Maximum number of refused streams on which the client continued to send, over the life of a
+/// Maximum number of refused streams on which the client continued to send, over the lifetime of a
 /// connection. Each costs an answer, which waits if the client does not read.
 const LATE_FRAMES: usize = 65_536;
 
@@ -156,8 +156,8 @@ impl Server {
                     None => {
                         drop(stream);
                         tracing::warn!(
-                            "closed a client's connection: {} are open, which is the limit, and \
-                             all are in use; `max_connections` in cluster.toml allows more",
+                            "closed a client's connection: all {} allowed connections are in use; \
+                             raise `max_connections` in cluster.toml to allow more",
                             connections.limit()
                         );
                     }
@@ -250,7 +250,7 @@ impl Server {
             biased;
             ended = &mut served => tracing::trace!(?ended, "a gRPC connection ended"),
             () = taking.stalls(self.limits.stall) => {
-                tracing::warn!("a gRPC client asks, and does not take its answers");
+                tracing::warn!("closing a gRPC connection: the client stopped reading responses");
             }
             () = connection.must_leave() => {
                 served.as_mut().graceful_shutdown();

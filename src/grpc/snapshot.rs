@@ -115,9 +115,9 @@ fn message(remaining_bytes: u64, blob: Bytes) -> SnapshotResponse {
 pub enum Unwrapping {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("its SHA-256 is not that of what is in it")]
+    #[error("its SHA-256 checksum does not match its contents")]
     WrongSum,
-    #[error("it says that a snapshot of {said} bytes is in it, and it has {has}")]
+    #[error("its trailer declares a snapshot of {said} bytes, but it contains {has} bytes")]
     WrongLength { said: u64, has: u64 },
 }
 
@@ -185,19 +185,19 @@ mod tests {
     }
 
     #[test]
-    fn what_was_wrapped_is_found_again_whatever_its_length() {
+    fn snapshots_of_any_length_round_trip() {
         for length in [0, 1, 495, 496, 497, 512, 1000, 1008, 1009, 5000] {
             let content: Vec<u8> = (0..length).map(|at| (at % 251) as u8 + 1).collect();
             let all = wrapped(&content, 700);
-            assert_eq!(all.len() % 512, 32, "etcdctl wants it so");
-            assert_eq!(all, wrapped(&content, 3), "however it is cut");
+            assert_eq!(all.len() % 512, 32, "etcdctl requires this length");
+            assert_eq!(all, wrapped(&content, 3), "the chunk size must not matter");
             assert_eq!(all[..content.len()], content);
             assert_eq!(of(&all).unwrap(), Some(length));
         }
     }
 
     #[test]
-    fn damage_is_told_and_other_files_are_left_alone() {
+    fn damage_is_reported_and_other_files_are_ignored() {
         let all = wrapped(&[7; 1000], 512);
         for at in [0, 999, 1001, all.len() - 1] {
             let mut damaged = all.clone();

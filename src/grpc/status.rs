@@ -132,7 +132,7 @@ pub fn of_response(response: &Response) -> Status {
         // The request may have taken effect. etcd's clients know that this text leaves it open.
         Response::Unknown(_) => return timed_out(),
         Response::Written(_) | Response::Answer(_) | Response::Member(_) => {
-            (Code::Internal, "etcdserver: an answer of another kind".to_owned())
+            (Code::Internal, "etcdserver: the replica returned an unexpected response".to_owned())
         }
     };
     Status::new(why.0, why.1)

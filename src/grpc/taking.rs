@@ -94,7 +94,7 @@ impl Drop for Waiting {
 pub struct Answer {
     body: Body,
     /// `None` for a refusal, which has only a head, and for a call through the gateway, which
-    /// tracks its claim itself.
+    /// tracks its permit itself.
     claim: Option<Arc<Claim>>,
     taking: Rc<Taking>,
     underway: Rc<Underway>,
@@ -174,7 +174,7 @@ mod tests {
     const STALL: Duration = Duration::from_secs(60);
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_may_move_slowly_but_not_stand_still() {
+    async fn a_response_may_be_slow_but_must_not_stall() {
         let taking = Rc::new(Taking::default());
         let mut stalls = Box::pin(taking.stalls(STALL));
         let mut answers = [Waiting::begin(&taking), Waiting::begin(&taking)];
@@ -192,6 +192,6 @@ mod tests {
             moving.moves();
         }
         drop(standing);
-        panic!("one stands still");
+        panic!("the stalled response was not detected");
     }
 }

@@ -63,11 +63,15 @@ impl Hello {
 
 /// Converts a node ID. Zero denotes no node.
 pub(super) fn node(number: u64) -> Result<NodeId, CodecError> {
-    if number == 0 { Err(CodecError("node 0 is nobody".into())) } else { Ok(NodeId(number)) }
+    if number == 0 {
+        Err(CodecError("0 is not a valid node ID".into()))
+    } else {
+        Ok(NodeId(number))
+    }
 }
 
 pub(super) fn text(from: capnp::text::Reader<'_>) -> Result<String, CodecError> {
-    from.to_string().map_err(|_| CodecError("a text that is not UTF-8".into()))
+    from.to_string().map_err(|_| CodecError("a text field is not valid UTF-8".into()))
 }
 
 /// Request as a client sent it.
@@ -142,7 +146,8 @@ pub fn read_request(from: schema::request::Reader<'_>) -> Result<Asked, CodecErr
 
 fn bounded(bytes: &[u8]) -> Result<Bytes, CodecError> {
     if bytes.len() > MAX_REQUEST_BYTES {
-        let text = format!("a request of {} bytes; at most {MAX_REQUEST_BYTES}", bytes.len());
+        let text =
+            format!("the request has {} bytes; the limit is {MAX_REQUEST_BYTES}", bytes.len());
         return Err(CodecError(text));
     }
     Ok(Bytes::copy_from_slice(bytes))

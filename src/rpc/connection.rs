@@ -242,7 +242,7 @@ impl AsyncRead for Reader {
 }
 
 /// Running connection: a future that drives the connection and completes when it ends.
-#[must_use = "a conversation stands still unless it is polled"]
+#[must_use = "a connection makes no progress unless it is polled"]
 pub struct Served {
     system: RpcSystem<Side>,
     disconnector: Disconnector<Side>,
@@ -250,7 +250,7 @@ pub struct Served {
     owner: Option<oneshot::Receiver<()>>,
     stream: Rc<Stream>,
     outbox: Rc<RefCell<Outbox>>,
-    /// Place among the connections of a listener.
+    /// Slot among the connections of a listener.
     place: Option<Rc<connections::Connection>>,
 }
 
@@ -362,7 +362,7 @@ impl Connection {
         match (&mut self.task).await {
             Ok(Ok(())) => "the other side closed the connection".to_owned(),
             Ok(Err(error)) => error.to_string(),
-            Err(error) => format!("the conversation failed: {error}"),
+            Err(error) => format!("the connection task failed: {error}"),
         }
     }
 
@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outbox_keeps_its_bound_and_the_order_however_much_comes_and_goes() {
+    fn an_outbox_stays_within_its_limit_and_preserves_order() {
         let mut outbox = Outbox { limit: 1000, ..Outbox::default() };
         let message: Vec<u8> = (0..10_000).map(|i: u32| (i % 251) as u8).collect();
         let (mut given, mut left) = (0, Vec::new());
@@ -386,7 +386,7 @@ mod tests {
             given += outbox.take(&message[given..]);
             assert!(outbox.bytes.len() <= 1000, "{}", outbox.bytes.len());
             let waiting = outbox.bytes.len() - outbox.written;
-            assert_eq!(outbox.is_full(), given < message.len(), "{waiting} wait");
+            assert_eq!(outbox.is_full(), given < message.len(), "{waiting} bytes are queued");
             step = step * 7 % 503;
             let count = waiting.min(step);
             left.extend_from_slice(&outbox.bytes[outbox.written..outbox.written + count]);

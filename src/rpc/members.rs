@@ -46,7 +46,7 @@ pub fn read_order(from: schema::member_order::Reader<'_>) -> Result<MemberOrder,
 fn address(from: capnp::text::Reader<'_>) -> Result<String, CodecError> {
     let text = text(from)?;
     if text.len() > MAX_ADDRESS_BYTES {
-        return Err(CodecError(format!("an address of {} bytes", text.len())));
+        return Err(CodecError(format!("the address is too long ({} bytes)", text.len())));
     }
     text.parse::<PeerUrls>().map_err(|error| CodecError(error.to_string()))?;
     Ok(text)

@@ -262,7 +262,7 @@ pub fn read_batch(batch: schema::batch::Reader<'_>) -> Result<Batch, CodecError>
     let list = batch.get_messages()?;
     if list.len() as usize > MAX_MESSAGES {
         return Err(CodecError(format!(
-            "a batch of {} messages; at most {MAX_MESSAGES}",
+            "the batch has {} messages; the limit is {MAX_MESSAGES}",
             list.len()
         )));
     }
@@ -315,7 +315,7 @@ fn read_message(from: schema::message::Reader<'_>) -> Result<PeerMessage<Message
             let reply = reply?;
             let result = match reply.which()? {
                 Which::Received(bytes) => {
-                    SnapshotResult::Received { bytes: number("count of bytes", bytes)? }
+                    SnapshotResult::Received { bytes: number("byte count", bytes)? }
                 }
                 Which::Installed(()) => SnapshotResult::Installed,
             };
@@ -418,7 +418,7 @@ fn read_entries(
     list: capnp::struct_list::Reader<'_, log_capnp::entry::Owned>,
 ) -> Result<Vec<Entry>, CodecError> {
     if list.len() as usize > MAX_ENTRIES {
-        let text = format!("a message of {} entries; at most {MAX_ENTRIES}", list.len());
+        let text = format!("the message has {} entries; the limit is {MAX_ENTRIES}", list.len());
         return Err(CodecError(text));
     }
     let mut entries = Vec::with_capacity(list.len() as usize);
@@ -449,7 +449,7 @@ pub(super) fn index(value: u64) -> Result<LogIndex, CodecError> {
 
 pub(super) fn number(what: &str, value: u64) -> Result<u64, CodecError> {
     if value > MAX_NUMBER {
-        return Err(CodecError(format!("a {what} of {value}, which no cluster reaches")));
+        return Err(CodecError(format!("{what} {value} is implausibly large")));
     }
     Ok(value)
 }

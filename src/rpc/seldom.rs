@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_speaks_once_and_counts_what_it_held_back() {
+    fn at_most_one_line_is_allowed_per_interval() {
         let seldom = Seldom::new(Duration::from_secs(3600));
         assert_eq!(seldom.speak(), Some(0));
         assert_eq!(seldom.speak(), None);

@@ -102,7 +102,7 @@ impl Server {
                     self.counters.open.set(connections.len() as u64);
                 }
                 Err(error) => {
-                    self.complain(&format!("cannot take a connection: {error}"));
+                    self.complain(&format!("cannot accept a connection: {error}"));
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -115,11 +115,11 @@ impl Server {
             Ok(Err(error)) if error.kind == capnp::ErrorKind::Disconnected => {}
             Ok(Err(error)) => {
                 count(&self.counters.malformed);
-                self.complain(&format!("ended a connection: {error}"));
+                self.complain(&format!("closed a connection: {error}"));
             }
             Err(error) => {
                 count(&self.counters.malformed);
-                self.complain(&format!("ended a connection on which the protocol failed: {error}"));
+                self.complain(&format!("closed a connection after a protocol failure: {error}"));
             }
         }
     }

@@ -85,13 +85,13 @@ impl Place {
     pub fn of(path: &Path) -> io::Result<Place> {
         let path = &present(path);
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it names no file"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"));
         };
         let directory =
             open(parent, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())
                 .map_err(|errno| {
                     let error = io::Error::from(errno);
-                    let text = format!("its directory {}: {error}", parent.display());
+                    let text = format!("cannot open its directory {}: {error}", parent.display());
                     io::Error::new(error.kind(), text)
                 })?;
         let short = if path.as_os_str().len() <= MAX_PATH {
@@ -100,7 +100,7 @@ impl Place {
             PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name)
         };
         if short.as_os_str().len() > MAX_PATH {
-            let text = format!("the name of the socket itself has {} bytes", name.len());
+            let text = format!("the socket's file name is too long ({} bytes)", name.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         Ok(Place { directory, name: name.to_owned(), short })
@@ -127,17 +127,17 @@ impl Place {
         };
         let refuse = |text: &str| Err(io::Error::new(io::ErrorKind::AddrInUse, text));
         if there.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFSOCK.bits() {
-            return refuse("a file that is no socket is there; remove it or choose another path");
+            return refuse("the existing file is not a socket; remove it or choose another path");
         }
         if there.st_uid != geteuid().as_raw() {
-            return refuse("the socket of another user is there; choose another path");
+            return refuse("the existing socket belongs to another user; choose another path");
         }
         match UnixStream::connect(self.path()) {
-            Ok(_) => refuse("another process listens there; stop it or choose another path"),
+            Ok(_) => refuse("another process is listening there; stop it or choose another path"),
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => self.remove(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                refuse("another process listens there, and is overrun")
+                refuse("another process is listening there and is overloaded")
             }
             Err(error) => Err(error),
         }
@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_socket_below_a_former_place_is_looked_for_in_the_present_one() {
+    fn a_socket_in_a_former_directory_resolves_to_the_current_one() {
         let places = ["/now", "/a", "/b/c"].map(PathBuf::from);
         let found = |path: &str| moved(Path::new(path), &places).display().to_string();
         assert_eq!(found("/a/nodes/1/peer.sock"), "/now/nodes/1/peer.sock");

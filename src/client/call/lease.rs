@@ -20,9 +20,9 @@ impl Client {
                 Ok(Answer { refused: Some(Refusal::LeaseNotFound), .. }) => Ok(None),
                 Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),
                 Ok(answer) => Ok(answer.leases.into_iter().next()),
-                Err(error) => Err(ClientError::Refused(format!("the answer is damaged: {error}"))),
+                Err(error) => Err(ClientError::Refused(format!("malformed response: {error}"))),
             },
-            _ => Err(ClientError::Refused("the node answered with something else".to_owned())),
+            _ => Err(ClientError::Refused("the node sent an unexpected response".to_owned())),
         }
     }
 

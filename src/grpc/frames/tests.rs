@@ -66,7 +66,7 @@ fn the_authority_loses_its_scheme_and_nothing_else_changes() {
 }
 
 #[test]
-fn bytes_of_any_kind_are_passed_over() {
+fn random_bytes_never_panic() {
     let mut random = crate::types::Random::from_seed(3);
     for _ in 0..2000 {
         let bytes: Vec<u8> = (0..300).map(|_| random.below(256) as u8).collect();

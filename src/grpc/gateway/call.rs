@@ -61,7 +61,7 @@ impl Gateway {
     ) -> Result<Bytes, Status> {
         let answer = self.respond(method, headers, body, claim).await?.collect().await?.to_bytes();
         match answer.len() < PREFIX_BYTES {
-            true => Err(internal("a call without an answer")),
+            true => Err(internal("the call returned no response")),
             false => Ok(answer.slice(PREFIX_BYTES..)),
         }
     }
@@ -149,7 +149,8 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// Returns the rest of an answer that has begun. Holds the claim until the last piece is requested.
+/// Returns the rest of an answer that has begun. Holds the permit until the last piece is
+/// requested.
 fn pieces(
     begun: String,
     writer: Writer,

@@ -1,4 +1,4 @@
-//! Catalog of all messages and methods of the schema.
+//! Descriptors of all messages and methods of the schema.
 //!
 //! The gateway does not use the generated types of messages. It reads the descriptors, which are
 //! part of the program, and arranges them to find a field's number by its name, and its name by its
@@ -19,7 +19,7 @@ static DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/etcd.descr
 pub fn catalog() -> &'static Catalog {
     static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
         Catalog::read(DESCRIPTORS)
-            .unwrap_or_else(|why| panic!("the schema under schema/etcd: {why}"))
+            .unwrap_or_else(|why| panic!("cannot load the schema in schema/etcd: {why}"))
     });
     &CATALOG
 }
@@ -31,7 +31,7 @@ pub struct Catalog {
     methods: BTreeMap<String, Method>,
 }
 
-/// Index of a message in the catalog.
+/// Index of a message among the descriptors.
 pub type MessageIndex = usize;
 
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl Catalog {
             // The library sorts fields by number. Only the descriptor has the order of the text.
             for described in &message.descriptor_proto().field {
                 let number = u32::try_from(described.number()).map_err(|e| e.to_string())?;
-                let field = message.get_field(number).ok_or("a field without its description")?;
+                let field = message.get_field(number).ok_or("a field has no descriptor")?;
                 use prost_reflect::Kind as Its;
                 let kind = match field.kind() {
                     Its::Bool => Kind::Bool,
@@ -114,7 +114,9 @@ impl Catalog {
                     Its::Message(it) if !it.is_map_entry() => {
                         Kind::Message(index_of(it.full_name())?)
                     }
-                    other => return Err(format!("{} is a {other:?}", field.full_name())),
+                    other => {
+                        return Err(format!("{}: unsupported type {other:?}", field.full_name()));
+                    }
                 };
                 fields.push(Field {
                     name: field.name().to_owned(),
@@ -188,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_schema_is_read_as_it_is_written() {
+    fn descriptors_match_the_schema() {
         let catalog = catalog();
         let watch = catalog.method("/etcdserverpb.Watch/Watch").unwrap();
         assert!(watch.takes_many && watch.gives_many);

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_shapes_are_etcds() {
+    fn call_and_stream_errors_match_etcds_formats() {
         let text = "etcdserver: key is not provided";
         assert_eq!(
             of_call(&Status::invalid_argument(text)),

@@ -7,9 +7,9 @@
 //! only a table of their paths (`paths.rs`).
 //!
 //! ```text
-//!            JSON ──► reading ──► bytes ──► call ─┐
-//!   client        catalog: names and numbers      routes (as for gRPC)
-//!            JSON ◄── writing ◄── bytes ◄─────────┘
+//!            JSON ──► decoder ──► bytes ──► call ─┐
+//!   client    descriptors: names and numbers      routes (as for gRPC)
+//!            JSON ◄── encoder ◄── bytes ◄─────────┘
 //! ```
 //!
 //! # Limits

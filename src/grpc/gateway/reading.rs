@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_come_as_numbers_or_text_and_enums_as_names_too() {
+    fn numbers_accept_strings_and_enums_accept_names() {
         for text in [
             r#"{"limit":5,"revision":"-9223372036854775808","sort_order":"DESCEND"}"#,
             r#"{"limit":" 5","revision":-9223372036854775808,"sortOrder":2}"#,
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_and_messages_nest_and_of_a_oneof_one_wins() {
+    fn lists_and_messages_nest_and_the_last_oneof_field_wins() {
         let read = txn(concat!(
             r#"{"compare":[{"key":"Zm9v","target":"VERSION","version":"1","result":"EQUAL"}],"#,
             r#""success":[{"requestPut":{"key":"Zm9v","value":"YmFy"}},{"request_range":{}},"#,
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_etcd_refuses_is_refused_in_its_words() {
+    fn invalid_json_is_refused_with_etcds_messages() {
         let go = |found: &str, wanted: &str| {
             format!("json: cannot unmarshal {found} into Go value of type {wanted}")
         };
@@ -397,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_nested_without_end_is_refused_and_not_followed() {
+    fn deep_nesting_does_not_overflow_the_stack() {
         let deep = r#"{"success":[{"request_txn":"#.repeat(100_000);
         assert!(txn(&deep).unwrap_err().contains("recursion"));
         let ignored = format!("{{\"x\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));

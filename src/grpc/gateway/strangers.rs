@@ -52,7 +52,7 @@ fn changed(random: &mut Random, sample: &str) -> Vec<u8> {
 }
 
 #[test]
-fn what_strangers_send_is_refused_or_keeps_its_meaning() {
+fn mutated_json_is_refused_or_round_trips() {
     let mut random = Random::from_seed(7);
     let (mut taken, mut refused) = (0, 0);
     for round in 0..20_000 {
@@ -68,14 +68,14 @@ fn what_strangers_send_is_refused_or_keeps_its_meaning() {
         let mut writer = Writer::new(catalog(), message, wire.clone().into()).unwrap();
         assert_eq!(writer.write(&mut again, usize::MAX), Ok(true));
         let meaning = read(catalog(), message, again.as_bytes());
-        assert_eq!(meaning, Ok(wire), "{} is written {again}", text.escape_ascii());
+        assert_eq!(meaning, Ok(wire), "{} was re-encoded as {again}", text.escape_ascii());
     }
-    assert!(taken > 2000 && refused > 2000, "{taken} were taken, {refused} refused");
+    assert!(taken > 2000 && refused > 2000, "{taken} were accepted, {refused} refused");
 }
 
 /// The same for messages from the services: damaged bytes are rejected or become valid JSON.
 #[test]
-fn bytes_of_any_kind_are_written_or_refused() {
+fn corrupt_protobuf_is_refused_or_becomes_valid_json() {
     let mut random = Random::from_seed(8);
     let (mut written, mut refused) = (0, 0);
     for round in 0..20_000 {
@@ -93,7 +93,7 @@ fn bytes_of_any_kind_are_written_or_refused() {
         });
         match text {
             Ok(text) => {
-                serde_json::from_str::<serde_json::Value>(&text).expect("it is JSON");
+                serde_json::from_str::<serde_json::Value>(&text).expect("the output is valid JSON");
                 written += 1;
             }
             Err(_) => refused += 1,

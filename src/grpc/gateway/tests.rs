@@ -63,7 +63,7 @@ fn watches() -> Gateway {
 fn locally(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(3 * PATIENCE, test).await.expect("it hangs")
+        tokio::time::timeout(3 * PATIENCE, test).await.expect("the test timed out")
     });
 }
 
@@ -100,7 +100,7 @@ const STOPPED: &str = concat!(
 );
 
 #[test]
-fn a_stream_answers_each_message_at_once_and_tells_how_it_ended() {
+fn a_stream_answers_each_message_at_once_and_reports_its_final_status() {
     locally(async {
         let gateway = watches();
         let (client, body) = open_body();
@@ -113,7 +113,7 @@ fn a_stream_answers_each_message_at_once_and_tells_how_it_ended() {
         assert_eq!(next(&mut answer).await, line(1));
         client.unbounded_send("{}} ").unwrap();
         assert_eq!(next(&mut answer).await, line(2));
-        assert_eq!(gateway.bounds.free().0, PERMITS - 1, "while it lasts");
+        assert_eq!(gateway.bounds.free().0, PERMITS - 1, "an open stream holds a permit");
         drop(client);
         assert_eq!(next(&mut answer).await, STOPPED);
         assert!(answer.body_mut().frame().await.is_none());
@@ -121,7 +121,7 @@ fn a_stream_answers_each_message_at_once_and_tells_how_it_ended() {
 }
 
 #[test]
-fn what_is_no_message_is_refused_first_and_ends_the_messages_later() {
+fn an_invalid_first_message_is_refused_and_a_later_one_ends_the_input() {
     locally(async {
         let gateway = watches();
         let first = gateway.answer(post("/v3/watch", text(r#"{"create_request":7}{}"#))).await;
@@ -153,7 +153,7 @@ fn when_the_client_goes_away_its_stream_ends() {
 }
 
 #[test]
-fn calls_have_a_bound_all_together() {
+fn the_total_number_of_calls_is_limited() {
     locally(async {
         let gateway = watches();
         let mut open = Vec::new();
@@ -169,7 +169,7 @@ fn calls_have_a_bound_all_together() {
 }
 
 #[test]
-fn a_large_answer_comes_in_pieces_and_whole() {
+fn a_large_response_arrives_complete_in_chunks() {
     fn range() -> pb::RangeResponse {
         let kv = |number: i64| crate::grpc::pb::mvccpb::KeyValue {
             key: format!("key {number}").into(),
@@ -208,7 +208,7 @@ fn a_large_answer_comes_in_pieces_and_whole() {
 }
 
 #[test]
-fn what_a_service_sees_is_a_call_like_any_other() {
+fn a_service_sees_an_ordinary_grpc_call() {
     locally(async {
         let seen = Rc::new(Cell::new(None));
         let sees = Rc::clone(&seen);
@@ -245,7 +245,7 @@ fn what_a_service_sees_is_a_call_like_any_other() {
 }
 
 #[test]
-fn half_a_request_is_not_waited_for() {
+fn an_incomplete_request_times_out() {
     locally(async {
         let soon = Duration::from_millis(50);
         let gateway = gateway(soon, |call| {
@@ -264,7 +264,7 @@ fn half_a_request_is_not_waited_for() {
 }
 
 #[test]
-fn pages_and_refusals_are_etcds() {
+fn http_endpoints_and_errors_match_etcd() {
     locally(async {
         let gateway = watches();
         let ask = async |method: &str, path: &str| {
@@ -292,7 +292,7 @@ fn pages_and_refusals_are_etcds() {
 }
 
 #[test]
-fn health_is_alarms_a_leader_and_a_read() {
+fn health_checks_alarms_the_leader_and_a_read() {
     // Status that the member reports, and true if it has a quorum.
     let (said, has_quorum) = (Rc::new(RefCell::default()), Rc::new(Cell::new(false)));
     let say = |leader, alarms: &[&str]| {
@@ -322,7 +322,7 @@ fn health_is_alarms_a_leader_and_a_read() {
     locally(async {
         say(0, &[]);
         assert_eq!(ask("").await, ill("RAFT NO LEADER"));
-        assert_eq!(ask("?serializable=true").await, well, "this member alone is well");
+        assert_eq!(ask("?serializable=true").await, well, "the member itself is healthy");
         say(2, &[]);
         assert_eq!(ask("").await, ill("RANGE ERROR:etcdserver: request timed out"));
         assert_eq!(ask("?serializable=false").await.0, 503);
@@ -339,7 +339,7 @@ fn health_is_alarms_a_leader_and_a_read() {
 }
 
 #[test]
-fn a_page_of_checks_says_which_failed() {
+fn livez_and_readyz_list_the_failed_checks() {
     locally(async {
         let gateway = gateway(PATIENCE, |call| async {
             if call.request.uri().path().ends_with("/Status") {
@@ -411,7 +411,7 @@ fn one_connection_takes_many_requests() {
 }
 
 #[test]
-fn who_says_nothing_or_takes_nothing_is_cut() {
+fn silent_and_stalled_clients_are_disconnected() {
     locally(async {
         let soon = Duration::from_millis(100);
         let limits = GrpcLimits { head: soon, stall: soon, ..GrpcLimits::default() };
@@ -421,7 +421,7 @@ fn who_says_nothing_or_takes_nothing_is_cut() {
             stream.write_all(begun.as_bytes()).await.unwrap();
             let mut rest = Vec::new();
             let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
-            assert!(ended.is_ok(), "{begun:?} is waited for");
+            assert!(ended.is_ok(), "the connection stayed open after {begun:?}");
         }
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
@@ -431,6 +431,6 @@ fn who_says_nothing_or_takes_nothing_is_cut() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        assert!(tokio::time::timeout(PATIENCE, cut).await.is_ok(), "it is waited for");
+        assert!(tokio::time::timeout(PATIENCE, cut).await.is_ok(), "the connection stayed open");
     });
 }

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_told_apart_however_they_are_cut() {
+    fn values_are_split_correctly_at_any_chunk_size() {
         for (text, expected) in [
             ("", &[][..]),
             (" \n ", &[]),
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_end_is_refused() {
+    fn an_oversized_value_is_refused() {
         let body = Body::new(http_body_util::Full::new(Bytes::from(vec![b'['; 5 << 20])));
         let refused = futures::executor::block_on(Values::new(body).next()).unwrap_err();
         assert_eq!(refused.code(), Code::ResourceExhausted);

@@ -68,7 +68,7 @@ impl Gateway {
             return reply(
                 StatusCode::BAD_REQUEST,
                 TEXT,
-                "Bad Request: no WebSocket of version 13\n",
+                "Bad Request: expected a WebSocket handshake of version 13\n",
             );
         };
         let mut answer = Response::new(Body::empty());

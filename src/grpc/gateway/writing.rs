@@ -21,7 +21,7 @@ use super::catalog::{Catalog, Field, Kind, MessageIndex};
 
 /// Error: the bytes are not a message of the expected type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an answer that the schema does not describe")]
+#[error("the response does not match the schema")]
 pub struct Malformed;
 
 /// Encoder for one message.
@@ -249,7 +249,7 @@ mod tests {
     );
 
     #[test]
-    fn answers_look_as_in_the_specification() {
+    fn responses_match_the_specification() {
         let kv = |key: &'static str, value: &'static str| mvccpb::KeyValue {
             key: key.into(),
             value: value.into(),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn enums_are_names_and_text_is_text() {
+    fn enums_are_encoded_by_name_and_strings_are_escaped() {
         let watch = pb::WatchResponse {
             watch_id: -1,
             canceled: true,
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_such_message_is_an_error_and_no_text() {
+    fn a_malformed_message_is_an_error() {
         let output = catalog().method("/etcdserverpb.KV/Put").unwrap().output;
         let new = |wire: &'static [u8]| Writer::new(catalog(), output, Bytes::from_static(wire));
         for wire in [&b"\x0a\x7f"[..], b"\x0a", b"\xff", b"\x78\x01", b"\x0a\x00\x0a\x00"] {

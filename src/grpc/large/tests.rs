@@ -72,10 +72,10 @@ impl Backend for Node {
         Some(self.machine.borrow().clone())
     }
     fn ask(&self, _: Request, _: Duration) -> LocalBoxFuture<'static, Response> {
-        panic!("no test writes so")
+        panic!("not used by these tests")
     }
     fn status(&self) -> ReplicaStatus {
-        panic!("no test asks for it")
+        panic!("not used by these tests")
     }
     fn leader(&self) -> Option<NodeId> {
         None
@@ -87,19 +87,19 @@ impl Backend for Node {
         Quota::default()
     }
     fn order(&self, _: Order, _: Duration) -> LocalBoxFuture<'static, OrderResult> {
-        panic!("no test orders")
+        panic!("not used by these tests")
     }
     fn is_learner(&self) -> bool {
         false
     }
     fn open_snapshot(&self) -> Result<SnapshotBytes, String> {
-        panic!("no test asks for it")
+        panic!("not used by these tests")
     }
     fn leases(&self) -> (Revision, Vec<LeaseId>) {
-        panic!("no test asks for it")
+        panic!("not used by these tests")
     }
     fn hub(&self) -> &Rc<Hub> {
-        panic!("no test watches")
+        panic!("not used by these tests")
     }
     fn identity(&self) -> &Identity {
         &self.identity
@@ -189,7 +189,7 @@ fn locally(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().max_blocking_threads(1).build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(PATIENCE, test).await.expect("it hangs");
+        tokio::time::timeout(PATIENCE, test).await.expect("the test timed out");
     });
 }
 
@@ -205,7 +205,7 @@ fn numbers(response: &pb::RangeResponse) -> Vec<usize> {
 /// The node serves other requests while the answer is made, and their changes are not in the
 /// answer.
 #[test]
-fn a_large_range_is_of_its_moment_and_holds_up_nobody() {
+fn a_large_range_is_consistent_and_does_not_block_the_node() {
     locally(async {
         let world = World::new(KEYS);
         let now = world.node.revision();
@@ -320,7 +320,7 @@ fn a_small_range_needs_no_copy_and_no_thread() {
         let answer = range(&world.kv, first).await.unwrap();
         assert_eq!((answer.kvs.len(), answer.count), (1, SMALL_QUERY_VISITS as i64 + 1));
         assert_eq!(world.node.copies.get(), 0);
-        assert!(!world.ask(everything()).await.is_finished(), "one key more is large");
+        assert!(!world.ask(everything()).await.is_finished(), "one more key makes it large");
     });
 }
 
@@ -344,7 +344,7 @@ fn long_values_make_a_large_range() {
 }
 
 #[test]
-fn a_large_transaction_that_only_reads_holds_up_nobody() {
+fn a_large_read_only_transaction_does_not_block_the_node() {
     locally(async {
         let world = World::new(KEYS);
         let few = pb::RangeRequest { limit: 3, ..by(SortTarget::Value, SortOrder::Descend) };
@@ -365,7 +365,7 @@ fn a_large_transaction_that_only_reads_holds_up_nobody() {
             .into_iter()
             .map(|it| match it.response {
                 Some(response_op::Response::ResponseRange(range)) => range,
-                other => panic!("a range answers {other:?}"),
+                other => panic!("expected a range response, got {other:?}"),
             })
             .collect();
         let mut wanted: Vec<usize> = (0..KEYS).collect();
@@ -377,7 +377,7 @@ fn a_large_transaction_that_only_reads_holds_up_nobody() {
 
 /// A waiting query has no copy, which would keep replaced data in memory.
 #[tokio::test(start_paused = true)]
-async fn places_are_waited_for_but_not_for_ever() {
+async fn a_query_waits_for_a_permit_until_its_timeout() {
     tokio::task::LocalSet::new()
         .run_until(async {
             let world = World::new(SMALL_QUERY_VISITS as usize + 1);
@@ -399,7 +399,7 @@ async fn places_are_waited_for_but_not_for_ever() {
                 drop(all_places);
             };
             let (now, then, ()) = tokio::join!(now, then, later);
-            // State at the moment when a place became free.
+            // State at the moment when a permit became free.
             let now = now.unwrap();
             assert_eq!(now.count, SMALL_QUERY_VISITS as i64 + 2);
             assert_eq!(now.header.unwrap().revision, revision + 1);
@@ -412,7 +412,7 @@ async fn places_are_waited_for_but_not_for_ever() {
 }
 
 #[test]
-fn nobody_works_for_a_client_that_went_away() {
+fn a_query_is_abandoned_when_its_client_disconnects() {
     locally(async {
         let world = World::new(SMALL_QUERY_VISITS as usize + 1);
         let was_made = Arc::new(AtomicBool::new(false));
@@ -431,7 +431,7 @@ fn nobody_works_for_a_client_that_went_away() {
                 asking.abort();
                 assert!(asking.await.unwrap_err().is_cancelled());
             }
-            // The query keeps its place until its thread has finished.
+            // The query keeps its permit until its thread has finished.
             assert_eq!(world.kv.large.places.available_permits(), AT_ONCE - 1);
             drop(closed);
             drop(world.all_places().await);

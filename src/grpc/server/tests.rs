@@ -25,7 +25,7 @@ const WINDOWS: [u32; 3] = [0, 1, 65_535];
 
 /// Returns one key. The request's key is a number: the length of the value in bytes.
 fn found(query: Query) -> Found {
-    let Query::Range(range) = query else { panic!("no test asks for more") };
+    let Query::Range(range) = query else { panic!("expected a range query") };
     let bytes: usize = std::str::from_utf8(&range.start).unwrap().parse().unwrap();
     let value = Bytes::from(vec![b'x'; bytes]);
     let (create_revision, mod_revision) = (Revision(1), Revision(1));
@@ -123,7 +123,7 @@ const TOO_MANY: Option<&str> = Some("etcdserver:%20too%20many%20requests");
 fn locally(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(3 * PATIENCE, test).await.expect("it hangs");
+        tokio::time::timeout(3 * PATIENCE, test).await.expect("the test timed out");
     });
 }
 
@@ -157,7 +157,7 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
 }
 
 #[test]
-fn a_call_has_its_place_until_its_answer_is_taken() {
+fn a_call_holds_its_permit_until_its_response_is_read() {
     locally(async {
         let limits = GrpcLimits { all_streams: 4, ..GrpcLimits::default() };
         let listening = Listening::begin(limits).await;
@@ -179,7 +179,7 @@ fn a_call_has_its_place_until_its_answer_is_taken() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_of_an_answer_is_cut_but_one_of_a_stream_is_not() {
+fn a_stalled_unary_response_closes_the_connection_but_a_stalled_stream_does_not() {
     let soon = Duration::from_millis(50);
     locally(async {
         let listening = Listening::begin(GrpcLimits { stall: soon, ..GrpcLimits::default() }).await;
@@ -193,7 +193,7 @@ fn a_client_that_takes_nothing_of_an_answer_is_cut_but_one_of_a_stream_is_not() 
                 let mut bad = listening.client(window).await;
                 let _unread = bad.range(bytes).await;
                 let cut = tokio::time::timeout(PATIENCE, &mut bad.connection).await;
-                assert!(cut.is_ok(), "it is waited for");
+                assert!(cut.is_ok(), "the connection stayed open");
             }
         }
         assert_eq!(

@@ -54,7 +54,7 @@ pub enum Next {
     Compacted { watch: u64, at: Revision },
     /// Nothing yet, but the next call makes progress. Other tasks should run before it.
     Later,
-    /// Nothing until the bell rings.
+    /// Nothing until the hub wakes the feed.
     Nothing,
 }
 

@@ -51,9 +51,9 @@ impl Default for HubOptions {
 /// Reason why a watch cannot be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoWatch {
-    #[error("this node has as many watches as it can")]
+    #[error("this node has reached its watch limit")]
     TooMany,
-    #[error("this node repairs its log")]
+    #[error("this node is repairing its log")]
     Repairing,
     #[error("the state machine keeps no history yet")]
     NoHistory,

@@ -144,7 +144,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_whom_a_look_at_all_of_them_finds(
+        fn the_index_agrees_with_a_linear_scan(
             watches in proptest::collection::vec((range(), 0_usize..3, any::<bool>()), 0..60),
             asked in proptest::collection::vec(key(), 1..20),
         ) {

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_does_not_cost_a_look_at_every_range() {
+    fn a_lookup_does_not_visit_every_range() {
         const RANGES: usize = 10_000;
         let mut intervals = Intervals::default();
         for number in 0..RANGES {

@@ -121,7 +121,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pieces_have_all_events_in_order_and_are_as_large_as_can_be(
+        fn fragments_keep_all_events_in_order_and_are_as_large_as_possible(
             sizes in proptest::collection::vec(0_usize..300, 0..40),
             limit in 20_usize..1000,
         ) {

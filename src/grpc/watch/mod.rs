@@ -17,7 +17,7 @@
 //! of the event loop.
 //!
 //! ```text
-//!   event loop ──bell──► hub ──index──► queue of each feed ──► its stream ──► the client
+//!   event loop ──wake──► hub ──index──► queue of each feed ──► its stream ──► the client
 //!                         │                    ▲ full: the watch falls behind
 //!                      machine ──── history, in pieces, when the client has room
 //! ```

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_mean_what_etcds_do() {
+    fn ranges_follow_etcds_semantics() {
         let contains = |key: &[u8], end: &[u8], asked: &[u8]| {
             KeyRange::of(key, end).map(|range| range.contains(asked))
         };

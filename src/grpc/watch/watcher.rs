@@ -65,16 +65,16 @@ pub struct Outlet {
     pub watches: Cell<usize>,
     /// Watches that have to catch up, in the order of their turns.
     pub behind: RefCell<VecDeque<Rc<Watcher>>>,
-    /// Rings when new changes wait.
+    /// Notified when new changes wait.
     pub bell: Notify,
 }
 
-/// Maximum number of batches in an outlet: a fixed number, plus a number for each of its watches.
+/// Maximum number of batches in a queue: a fixed number, plus a number for each of its watches.
 /// If many watches have the same key, each of them thus has room for its changes.
 const BATCHES: usize = 128;
 const BATCHES_FOR_EACH: usize = 4;
 
-/// Maximum bytes of changes in an outlet, unless a single revision has more. A value counts once,
+/// Maximum bytes of changes in a queue, unless a single revision has more. A value counts once,
 /// however many watches it concerns.
 const BYTES: usize = 2 << 20;
 

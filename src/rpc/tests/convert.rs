@@ -206,20 +206,20 @@ fn damaged_batches_never_panic() {
 }
 
 #[test]
-fn absurd_numbers_and_nobody_are_refused() {
+fn implausible_numbers_and_node_zero_are_refused() {
     let absurd = |message| Batch { messages: vec![PeerMessage::Consensus(message)], ..batch() };
     let vote = Message::RequestVoteReply { term: Term(u64::MAX), granted: false };
     let error = decode(&encode(&absurd(vote))).unwrap_err();
-    assert!(error.to_string().contains("a term of 18446744073709551615"), "{error}");
+    assert!(error.to_string().contains("term 18446744073709551615"), "{error}");
     let nobody = Batch { from: NodeId(0), ..batch() };
-    assert!(decode(&encode(&nobody)).unwrap_err().to_string().contains("nobody"));
+    assert!(decode(&encode(&nobody)).unwrap_err().to_string().contains("not a valid node ID"));
 }
 
 #[test]
-fn too_much_in_one_batch_is_refused() {
+fn oversized_batches_and_requests_are_refused() {
     let reply = PeerMessage::Consensus(Message::RequestVoteReply { term: Term(1), granted: true });
     let many = Batch { messages: vec![reply; peer::MAX_MESSAGES + 1], ..batch() };
-    assert!(decode(&encode(&many)).unwrap_err().to_string().contains("at most 4096"));
+    assert!(decode(&encode(&many)).unwrap_err().to_string().contains("the limit is 4096"));
     let command = Bytes::from(vec![0; client::MAX_REQUEST_BYTES + 1]);
     let relay = PeerMessage::Relay {
         ticket: Ticket(1),
@@ -245,7 +245,7 @@ fn an_older_program_answers_a_relay() {
     peer::write_batch(route, batch.messages.iter(), message.init_root());
     let canonical = message.into_reader().canonicalize().unwrap();
     let segments = [Word::words_to_bytes(&canonical)];
-    assert!(segments[0].len() + 16 < encode(&batch).len(), "two fields are not there");
+    assert!(segments[0].len() + 16 < encode(&batch).len(), "two fields are omitted");
     let message = Reader::new(SegmentArray::new(&segments), ReaderOptions::new());
     assert_eq!(peer::read_batch(message.get_root().unwrap()), Ok(batch));
 }
@@ -253,7 +253,7 @@ fn an_older_program_answers_a_relay() {
 /// A program without support for leases reads a lease request as an empty query. It must refuse
 /// only that request, not the whole batch.
 #[test]
-fn an_older_program_refuses_a_question_about_a_lease() {
+fn an_older_program_refuses_a_lease_request() {
     let mut message = Builder::new_default();
     let question = Request::Lease { id: LeaseId(7), ask: LeaseAsk::KeepAlive };
     client::write_request(&question, Duration::from_secs(1), None, message.init_root());
@@ -264,7 +264,7 @@ fn an_older_program_refuses_a_question_about_a_lease() {
 }
 
 #[test]
-fn a_request_is_given_a_bounded_time() {
+fn request_timeouts_have_a_default_and_a_maximum() {
     let timeout_of = |millis| {
         let mut message = Builder::new_default();
         let mut request = message.init_root::<client_capnp::request::Builder<'_>>();
@@ -279,7 +279,7 @@ fn a_request_is_given_a_bounded_time() {
 
 /// An invalid trace must not keep a request from being served.
 #[test]
-fn what_is_no_trace_context_follows_nothing() {
+fn an_invalid_trace_context_is_ignored() {
     for text in ["", "00-nonsense", &"x".repeat(10_000)] {
         let mut message = Builder::new_default();
         let mut request = message.init_root::<client_capnp::request::Builder<'_>>();

@@ -20,8 +20,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    LocalSet::new()
-        .block_on(&runtime, async { tokio::time::timeout(PATIENCE, test).await.expect("it hangs") })
+    LocalSet::new().block_on(&runtime, async {
+        tokio::time::timeout(PATIENCE, test).await.expect("the test timed out")
+    })
 }
 
 fn unix(path: &Path) -> Address {
@@ -46,7 +47,7 @@ async fn greet(address: &Address, listener: &Listener) {
 }
 
 #[test]
-fn a_socket_path_may_be_longer_than_the_kernel_takes() {
+fn a_socket_path_may_exceed_the_kernels_limit() {
     let base = tempfile::tempdir().unwrap();
     let path = long_directory(base.path()).join("client.sock");
     assert!(path.as_os_str().len() > super::unix::MAX_PATH);
@@ -63,7 +64,7 @@ fn a_socket_path_may_be_longer_than_the_kernel_takes() {
 fn a_name_that_cannot_fit_is_refused() {
     let base = tempfile::tempdir().unwrap();
     let error = local(async { listen(&unix(&base.path().join("n".repeat(120)))).unwrap_err() });
-    assert!(error.to_string().contains("the name of the socket itself has 120 bytes"), "{error}");
+    assert!(error.to_string().contains("file name is too long (120 bytes)"), "{error}");
 }
 
 #[test]
@@ -85,7 +86,7 @@ fn only_the_owner_may_connect() {
 }
 
 #[test]
-fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
+fn a_stale_socket_is_replaced_and_a_live_one_is_not() {
     let base = tempfile::tempdir().unwrap();
     let path = base.path().join("s.sock");
     // The standard library's listener leaves its file behind, like a killed process.
@@ -94,7 +95,7 @@ fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
         let listener = listen(&unix(&path)).unwrap();
         greet(&unix(&path), &listener).await;
         let error = listen(&unix(&path)).unwrap_err();
-        assert!(error.to_string().contains("another process listens there"), "{error}");
+        assert!(error.to_string().contains("another process is listening there"), "{error}");
         // The second listener had to connect to find the first.
         drop(listener.accept().await.unwrap());
         greet(&unix(&path), &listener).await;
@@ -102,12 +103,12 @@ fn a_stale_socket_is_replaced_and_a_living_one_is_not() {
 }
 
 #[test]
-fn a_file_that_is_no_socket_is_left_alone() {
+fn a_file_that_is_not_a_socket_is_left_alone() {
     let base = tempfile::tempdir().unwrap();
     let path = base.path().join("s.sock");
     std::fs::write(&path, "precious").unwrap();
     let error = local(async { listen(&unix(&path)).unwrap_err() });
-    assert!(error.to_string().contains("no socket"), "{error}");
+    assert!(error.to_string().contains("not a socket"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
 }
 
@@ -127,7 +128,7 @@ fn a_listener_does_not_remove_its_successors_file() {
 }
 
 #[test]
-fn tcp_tells_the_port_that_it_was_given() {
+fn a_tcp_listener_reports_its_assigned_port() {
     local(async {
         let listener = listen(&"tcp:127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.address().clone();
@@ -141,7 +142,7 @@ fn tcp_tells_the_port_that_it_was_given() {
 }
 
 #[test]
-fn nobody_listening_is_told_apart() {
+fn a_missing_listener_is_detected() {
     let base = tempfile::tempdir().unwrap();
     local(async {
         let error = connect(&unix(&base.path().join("s.sock"))).await.unwrap_err();
@@ -193,7 +194,7 @@ async fn call(client: &client::Client) -> Result<usize, capnp::Error> {
     let response = client.execute_request().send().promise.await?;
     match response.get()?.get_response()?.which()? {
         crate::schema::client_capnp::response::Written(data) => Ok(data?.len()),
-        _ => Err(capnp::Error::failed("another answer".into())),
+        _ => Err(capnp::Error::failed("unexpected response".into())),
     }
 }
 
@@ -219,7 +220,7 @@ fn calls_arrive_and_answers_come_back() {
 }
 
 #[test]
-fn rubbish_ends_its_own_connection_and_no_other() {
+fn malformed_input_closes_only_its_own_connection() {
     local(async {
         let fixture = echo(64);
         let stream = connect(&fixture.address).await.unwrap();
@@ -258,7 +259,7 @@ fn a_message_that_claims_to_be_huge_is_refused_at_once() {
 }
 
 #[test]
-fn calls_under_way_fail_when_the_other_side_ends() {
+fn calls_in_flight_fail_when_the_peer_disconnects() {
     local(async {
         // Repeated, because the end of the stream and a failed write race each other.
         for round in 0..50 {
@@ -280,7 +281,7 @@ fn calls_under_way_fail_when_the_other_side_ends() {
 }
 
 #[test]
-fn calls_under_way_fail_when_their_own_connection_is_dropped() {
+fn calls_in_flight_fail_when_their_connection_is_dropped() {
     local(async {
         let directory = tempfile::tempdir().unwrap();
         let address = unix(&directory.path().join("s.sock"));
@@ -310,7 +311,7 @@ fn too_many_connections_are_closed() {
 }
 
 #[test]
-fn a_connection_on_which_nothing_was_said_makes_room() {
+fn an_unused_connection_is_evicted() {
     local(async {
         let fixture = echo(1);
         let mut silent = connect(&fixture.address).await.unwrap();
@@ -326,7 +327,7 @@ fn a_connection_on_which_nothing_was_said_makes_room() {
 }
 
 #[test]
-fn a_caller_that_never_reads_is_not_read_either() {
+fn the_server_stops_reading_from_a_client_that_never_reads() {
     local(async {
         let fixture = echo(4);
         // Sends requests that were recorded from a real connection, and never reads an answer.

@@ -64,7 +64,7 @@ async fn outcome(socket: &mut TcpStream, stream: u32) -> u8 {
         socket.read_exact(&mut payload).await.unwrap();
         let of = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
         match head[3] {
-            GO_AWAY => panic!("the connection ends: {}", payload.escape_ascii()),
+            GO_AWAY => panic!("the server closed the connection: {}", payload.escape_ascii()),
             kind @ (HEADERS | RESET) if of == stream => return kind,
             _ => {}
         }
@@ -90,7 +90,7 @@ fn a_client_may_name_the_server_by_its_url() {
 }
 
 #[test]
-fn calls_that_were_given_up_while_the_node_stood_still_end_no_connection() {
+fn calls_canceled_while_the_node_was_paused_do_not_close_the_connection() {
     const CALLS: u32 = 1000;
     locally(async {
         let listening = Listening::begin(GrpcLimits::default()).await;
@@ -138,7 +138,7 @@ async fn answered(listening: &Listening, path: &str) -> Option<TcpStream> {
 }
 
 #[test]
-fn an_idle_connection_makes_room_and_if_all_are_in_use_the_next_hears_so_at_once() {
+fn an_idle_connection_is_evicted_and_a_new_one_is_closed_if_all_are_busy() {
     const WATCH: &str = "/grpc.health.v1.Health/Watch";
     locally(async {
         let idle = Duration::from_millis(50);
@@ -153,7 +153,7 @@ fn an_idle_connection_makes_room_and_if_all_are_in_use_the_next_hears_so_at_once
         };
         let mut rest = Vec::new();
         let ended = tokio::time::timeout(PATIENCE, idle.read_to_end(&mut rest)).await;
-        assert!(ended.is_ok(), "it was to make room");
+        assert!(ended.is_ok(), "the idle connection was not evicted");
         for _ in 0..3 {
             assert!(answered(&listening, HEALTH).await.is_none());
         }

@@ -25,7 +25,7 @@ fn everything() -> KeyRange {
 }
 
 #[test]
-fn who_does_not_read_falls_behind_and_comes_back() {
+fn a_slow_reader_falls_behind_and_catches_up() {
     let (world, hub, mut reader) = fresh();
     reader.watch(&world, everything(), Wants::ALL, None);
     (0..5000).for_each(|number| world.put(number, 1));
@@ -43,7 +43,7 @@ fn who_does_not_read_falls_behind_and_comes_back() {
 }
 
 #[test]
-fn a_stream_holds_only_so_many_bytes_for_whoever_does_not_read() {
+fn the_bytes_queued_for_a_slow_reader_are_limited() {
     let (world, hub, mut reader) = fresh();
     for _ in 0..100 {
         reader.watch(&world, everything(), Wants::ALL, None);
@@ -88,7 +88,7 @@ fn a_synced_watch_outlives_a_compaction_that_comes_right_after_the_write() {
 }
 
 #[test]
-fn a_hub_that_is_overtaken_cancels_what_it_cannot_tell() {
+fn a_hub_overtaken_by_compaction_cancels_the_affected_watches() {
     let (world, hub, mut reader) = fresh();
     reader.watch(&world, everything(), Wants::ALL, None);
     // A watch that begins later is not affected.
@@ -104,7 +104,7 @@ fn a_hub_that_is_overtaken_cancels_what_it_cannot_tell() {
 }
 
 #[test]
-fn a_node_has_only_so_many_watches() {
+fn the_number_of_watches_is_limited() {
     let world = World::new();
     let options = HubOptions { watches: 10, range_bytes: 100, ..HubOptions::default() };
     let hub = Rc::new(Hub::new(world, options));
@@ -123,7 +123,7 @@ fn a_node_has_only_so_many_watches() {
 }
 
 #[test]
-fn a_watch_inside_the_node_hears_of_what_comes() {
+fn a_subscription_receives_new_changes() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let (world, hub, reader) = fresh();
     drop(reader);

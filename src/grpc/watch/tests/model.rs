@@ -36,11 +36,11 @@ impl Expectation {
         let all = self.all(world);
         assert!(
             !changes.is_empty() && all.starts_with(&self.told),
-            "skipped, twice, or in disorder"
+            "changes were skipped, duplicated or reordered"
         );
         let last = self.told.last().map(|change| change.item.mod_revision);
         let next = all.get(self.told.len()).map(|change| change.item.mod_revision);
-        assert!(last != next, "half of revision {last:?}");
+        assert!(last != next, "revision {last:?} was split");
     }
 }
 
@@ -66,14 +66,14 @@ impl Reader {
     pub fn read(&mut self, world: &World) -> bool {
         match self.feed.next() {
             Next::Events { watch, changes } => {
-                let watch = self.watches.get_mut(&watch).expect("a watch that is not over");
+                let watch = self.watches.get_mut(&watch).expect("the watch is still active");
                 watch.hears(world, &changes);
             }
             Next::Compacted { watch, at } => {
-                let watch = self.watches.remove(&watch).expect("a watch that is not over");
+                let watch = self.watches.remove(&watch).expect("the watch is still active");
                 assert_eq!(at, world.machine.borrow().compacted_revision());
                 let last = watch.told.last().map_or(watch.from, |it| it.item.mod_revision);
-                assert!(last < at, "it had heard of {last}, and {at} is there still");
+                assert!(last < at, "canceled at revision {last}, but {at} is still available");
             }
             Next::Later => {}
             Next::Nothing => return false,
@@ -187,7 +187,7 @@ fn live(deeds: Vec<Deed>) {
     for reader in &mut readers {
         while reader.read(&world) {}
         for watch in reader.watches.values() {
-            assert_eq!(watch.told, watch.all(&world), "something was never told");
+            assert_eq!(watch.told, watch.all(&world), "some changes were never delivered");
         }
         let is_here = |watch: &Expectation| watch.from.0 <= world.revision().0 + 1;
         if reader.watches.values().all(is_here) {
@@ -206,7 +206,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn each_watch_is_told_what_it_asked_for_and_nothing_else(
+    fn each_watch_receives_exactly_the_changes_it_requested(
         deeds in proptest::collection::vec(deed(), 1..80),
     ) {
         live(deeds);

@@ -28,7 +28,7 @@ fn no_metrics() -> MetricsPage {
 }
 
 #[test]
-fn who_is_silent_hears_so_again_and_again_though_it_has_said_all_that_it_will() {
+fn progress_notifications_continue_after_the_client_half_closes() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let world = World::new();
@@ -61,7 +61,7 @@ fn who_is_silent_hears_so_again_and_again_though_it_has_said_all_that_it_will() 
         let mut answers = answers.unwrap().into_inner();
         let mut next = async || {
             let next = tokio::time::timeout(PATIENCE, answers.next()).await;
-            next.expect("nothing comes").expect("the stream ends").unwrap()
+            next.expect("no message arrived").expect("the stream ended").unwrap()
         };
         assert!(next().await.created);
         for _ in 0..3 {
@@ -83,7 +83,7 @@ fn who_is_silent_hears_so_again_and_again_though_it_has_said_all_that_it_will() 
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, gone).await.expect("the watch is kept");
+        tokio::time::timeout(PATIENCE, gone).await.expect("the watch was not removed");
         assert_eq!(hub.figures().watches, 0);
         server.abort();
         running.abort();

@@ -95,7 +95,7 @@ fn events(message: &pb::WatchResponse) -> Vec<(Bytes, i64)> {
 }
 
 #[test]
-fn ids_are_given_from_zero_up_or_chosen() {
+fn ids_are_assigned_from_zero_or_chosen_by_the_client() {
     let mut talk = Talk::new();
     talk.create(key(0));
     let created = talk.hears_one();
@@ -117,11 +117,11 @@ fn ids_are_given_from_zero_up_or_chosen() {
 }
 
 #[test]
-fn what_cannot_be_watched_is_refused_and_the_stream_goes_on() {
+fn invalid_watches_are_refused_and_the_stream_stays_open() {
     let mut talk = Talk::with(HubOptions { watches: 2, ..HubOptions::default() });
     let taken = "mvcc: duplicate watch ID provided on the WatchStream";
     let empty = "mvcc: watcher range is empty";
-    let full = "kvraft: this node has as many watches as it can";
+    let full = "kvraft: this node has reached its watch limit";
     let before = |end| pb::WatchCreateRequest { range_end: Bytes::from_static(end), ..key(5) };
     talk.create(pb::WatchCreateRequest { watch_id: 7, ..key(0) });
     talk.create(pb::WatchCreateRequest { watch_id: 7, ..key(0) });
@@ -136,7 +136,7 @@ fn what_cannot_be_watched_is_refused_and_the_stream_goes_on() {
         assert!(refused.created && refused.canceled && refused.watch_id == -1);
         assert_eq!((revision(refused), refused.compact_revision), (talk.revision(), 0));
     }
-    assert_eq!(heard[4].watch_id, 0, "what was refused used no id");
+    assert_eq!(heard[4].watch_id, 0, "a refused watch uses no id");
     talk.stream.take(pb::WatchRequest::default()).unwrap();
     assert!(talk.hears().is_empty());
     talk.world.put(0, 1);
@@ -170,7 +170,7 @@ fn a_watch_begins_now_in_the_past_or_later() {
 }
 
 #[test]
-fn what_is_compacted_cannot_be_watched() {
+fn compacted_revisions_cannot_be_watched() {
     let mut talk = Talk::new();
     let from = |start_revision| pb::WatchCreateRequest { start_revision, ..all() };
     let over = |talk: &mut Talk, compacted: i64| {
@@ -196,7 +196,7 @@ fn what_is_compacted_cannot_be_watched() {
     }
     talk.create(from(5));
     assert_eq!(events(&talk.hears()[1])[0].1, 5);
-    assert_eq!(talk.hub.figures().watches, 2, "only those that live");
+    assert_eq!(talk.hub.figures().watches, 2, "only active watches count");
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_watch_that_catches_up_can_be_overtaken() {
     talk.create(pb::WatchCreateRequest { start_revision: 2, ..all() });
     assert!(talk.stream.next().unwrap().created);
     let first = std::iter::repeat_with(|| talk.stream.next()).flatten().next().unwrap();
-    assert_eq!(first.events.len(), 1000, "so many revisions at once");
+    assert_eq!(first.events.len(), 1000, "the limit on revisions per message");
     talk.compact(talk.revision() - 10);
     let last = talk.hears_one();
     assert!(last.canceled);
@@ -216,7 +216,7 @@ fn a_watch_that_catches_up_can_be_overtaken() {
 }
 
 #[test]
-fn events_look_as_etcds_do() {
+fn events_match_etcds_format() {
     let mut talk = Talk::new();
     talk.create(pb::WatchCreateRequest { prev_kv: true, ..all() });
     talk.hears();
@@ -234,7 +234,7 @@ fn events_look_as_etcds_do() {
     assert_eq!((gone.r#type, gone.kv), (1, Some(bare)));
     assert_eq!(gone.prev_kv.unwrap().version, 2);
     talk.world.put(1, 1);
-    assert_eq!(talk.hears_one().events[0].prev_kv, None, "it was not there");
+    assert_eq!(talk.hears_one().events[0].prev_kv, None, "the key did not exist");
     talk.world.put(1, 2);
     // The old version is compacted before the message is created.
     talk.compact(talk.revision());
@@ -263,7 +263,7 @@ fn a_transaction_is_one_message_in_the_order_of_its_operations() {
 }
 
 #[test]
-fn filters_leave_out_what_they_name() {
+fn filters_omit_their_event_types() {
     let mut talk = Talk::new();
     let (no_put, no_delete) = (FilterType::Noput as i32, FilterType::Nodelete as i32);
     for filters in [vec![no_put], vec![no_delete], vec![no_put, no_delete], vec![77]] {
@@ -279,7 +279,7 @@ fn filters_leave_out_what_they_name() {
 }
 
 #[test]
-fn a_large_message_comes_in_fragments_for_who_can_put_them_together() {
+fn a_large_message_is_fragmented_if_the_client_allows_it() {
     let mut talk = Talk::new();
     let value = Bytes::from(vec![7; 700 << 10]);
     let put = |number| {
@@ -300,7 +300,7 @@ fn a_large_message_comes_in_fragments_for_who_can_put_them_together() {
 }
 
 #[test]
-fn a_canceled_watch_is_told_nothing_more() {
+fn a_canceled_watch_receives_no_more_events() {
     let mut talk = Talk::new();
     (0..3000).for_each(|number| talk.world.put(number, 1));
     talk.create(all());
@@ -327,7 +327,7 @@ fn a_canceled_watch_is_told_nothing_more() {
 }
 
 #[test]
-fn progress_is_told_when_all_have_caught_up() {
+fn progress_is_reported_when_all_watches_have_caught_up() {
     let mut talk = Talk::new();
     talk.ask_for_progress();
     assert!(talk.hears().is_empty(), "without a watch");
@@ -345,7 +345,7 @@ fn progress_is_told_when_all_have_caught_up() {
     talk.world.put(1, 1);
     talk.hub.moved(talk.world.revision());
     talk.ask_for_progress();
-    assert!(!talk.stream.has_more(), "the hub has not looked yet");
+    assert!(!talk.stream.has_more(), "the hub has not run yet");
     let heard = talk.hears();
     let ids: Vec<i64> = heard.iter().map(|message| message.watch_id).collect();
     assert_eq!((ids.len(), ids[2], revision(&heard[2])), (3, -1, talk.revision()));
@@ -359,11 +359,11 @@ fn progress_is_told_when_all_have_caught_up() {
     assert_eq!(talk.hears().last().unwrap().watch_id, -1);
     talk.ask_for_progress();
     (0..3).for_each(|id| talk.cancel(id));
-    assert_eq!(talk.hears().len(), 3, "nobody is left to be told");
+    assert_eq!(talk.hears().len(), 3, "no progress is reported without watches");
 }
 
 #[test]
-fn who_wants_to_hear_that_there_was_nothing_does() {
+fn idle_watches_get_progress_notifications_on_request() {
     let mut talk = Talk::new();
     talk.create(pb::WatchCreateRequest { progress_notify: true, ..key(1) });
     talk.create(key(1));
@@ -377,11 +377,11 @@ fn who_wants_to_hear_that_there_was_nothing_does() {
         heard.iter().map(|message| message.watch_id).collect()
     };
     talk.stream.tick();
-    assert_eq!(ids(talk.hears()), [0], "the other has just heard of something");
+    assert_eq!(ids(talk.hears()), [0], "the other watch has just received an event");
     talk.stream.tick();
     assert_eq!(ids(talk.hears()), [0, 2]);
     talk.stream.tick();
     talk.cancel(2);
     let heard = talk.hears();
-    assert_eq!((heard.len(), heard[1].watch_id), (2, 0), "a watch that is over is told nothing");
+    assert_eq!((heard.len(), heard[1].watch_id), (2, 0), "a canceled watch receives nothing");
 }
