@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_installed_is_counted_over_the_lives_of_a_node() {
+    fn installed_snapshots_are_counted_across_restarts() {
         let mut casualties = Casualties::default();
         // Three snapshots from before the trial; then two, and one by the next process.
         let said = [(7, 3, 10), (7, 3, 20), (7, 5, 30), (8, 0, 40), (8, 1, 50), (8, 1, 60)];
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_and_processes_are_counted_as_the_supervisor_has_them() {
+    fn leader_changes_and_node_starts_are_counted_from_events() {
         let mut casualties = Casualties::default();
         for kind in ["node-started", "leader-changed", "leader-lost", "node-started"] {
             let (node, detail) = (Some(NodeId(1)), String::new());

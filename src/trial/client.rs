@@ -45,7 +45,7 @@ pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
             client.delete(key.to_owned()).await.map(|deleted| ok(Found::Nothing, deleted.revision))
         }
         other => {
-            let error = format!("the native client knows no {}", other.name());
+            let error = format!("the native client does not support {}", other.name());
             return Ended { outcome: Outcome::Failed, error: Some(error) };
         }
     };
@@ -87,7 +87,7 @@ async fn append(client: &Client, key: &str, more: &Bytes) -> Ended {
             done => return ended(done),
         }
     }
-    let error = format!("{SWAPS} swaps found that somebody else was faster");
+    let error = format!("all {SWAPS} swaps conflicted with another client");
     Ended { outcome: Outcome::Failed, error: Some(error) }
 }
 
@@ -117,7 +117,7 @@ mod tests {
     use crate::client::Trouble;
 
     #[test]
-    fn only_what_certainly_had_no_effect_is_a_failure() {
+    fn only_errors_that_rule_out_an_effect_are_failures() {
         let trouble = || {
             Box::new(Trouble {
                 is_write: true,

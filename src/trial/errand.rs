@@ -89,15 +89,15 @@ async fn once(
         }
         Errand::Promote { node } => {
             client.member_promote(*node, patience).await?;
-            Ok(format!("node {node} votes"))
+            Ok(format!("node {node} is a voter"))
         }
         Errand::Remove { node } => {
             client.member_remove(*node, false, patience).await?;
-            Ok(format!("node {node} is gone"))
+            Ok(format!("node {node} was removed"))
         }
         Errand::Snapshot => {
             let taken = client.take_snapshot(None, patience).await?;
-            Ok(format!("{} nodes have taken one", taken.len()))
+            Ok(format!("{} nodes took a snapshot", taken.len()))
         }
     }
 }

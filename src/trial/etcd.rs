@@ -77,11 +77,14 @@ pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
             only_if(client, is(&key(), Some(holder)), then, Outcome::Mismatch).await
         }
         Call::Append(_) | Call::Watch { .. } => {
-            return failed(format!("nobody {}s by etcd's API here", wish.call.name()));
+            return failed(format!(
+                "the trial's etcd client does not support {}",
+                wish.call.name()
+            ));
         }
     };
     match done {
-        Ok(Outcome::Failed) => failed("somebody else holds it".to_owned()),
+        Ok(Outcome::Failed) => failed("another client holds the lock".to_owned()),
         Ok(outcome) => Ended { outcome, error: None },
         Err(error) => went_wrong(&error),
     }
@@ -174,7 +177,7 @@ async fn transaction(client: &Client, wish: &Wish, steps: &[Step]) -> Ended {
             return Ended { outcome: Outcome::Mismatch, error: None };
         }
     }
-    failed(format!("{TRIES} transactions found that somebody else was faster"))
+    failed(format!("all {TRIES} transactions conflicted with another client"))
 }
 
 /// Returns the values that the reads of a transaction found.

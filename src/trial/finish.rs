@@ -116,7 +116,7 @@ async fn last_revision(client: &Client) -> Result<Revision, String> {
     let answer = client.range(request).await.map_err(|error| error.to_string())?;
     let revision = answer.header.map(|header| header.revision);
     let revision = revision.and_then(|revision| u64::try_from(revision).ok());
-    revision.map(Revision).ok_or_else(|| "an answer without a revision".to_owned())
+    revision.map(Revision).ok_or_else(|| "the response has no revision".to_owned())
 }
 
 /// Checks that all leases end without keep-alives, and that their keys disappear.
@@ -150,13 +150,15 @@ async fn leases_end(prefix: &str, nodes: &[Site], tape: &Tape) -> Result<String,
         }
         if living.is_empty() && keys == 0 {
             let millis = began.elapsed().as_millis();
-            return Ok(format!("none was left, and no key of one, {millis} ms after the clients"));
+            return Ok(format!(
+                "all leases and their keys were gone {millis} ms after the clients stopped"
+            ));
         }
         if began.elapsed() >= LEASES {
             living.sort_unstable();
             living.dedup();
             let count = living.len();
-            let why = format!("{count} leases that nobody keeps alive live on, and {keys} keys");
+            let why = format!("{count} leases and {keys} keys remain without keep-alives");
             return Err(Unmet::Broken(why));
         }
         sleep(GLANCE).await;
@@ -196,7 +198,8 @@ async fn read_everywhere(
     let done = match missing.is_empty() && !nodes.is_empty() {
         true => Ok(format!("{count} keys were read through each of {all} nodes")),
         false => {
-            let missing = if nodes.is_empty() { "no node runs".into() } else { missing.join(", ") };
+            let missing =
+                if nodes.is_empty() { "no node is running".into() } else { missing.join(", ") };
             let why = format!("of {count} keys that were read, {missing}");
             Err(if seen { Unmet::Broken(why) } else { Unmet::Unseen(why) })
         }
@@ -250,7 +253,7 @@ async fn compare(supervisor: &Address) -> Result<String, Unmet> {
             let goes_on =
                 |(node, at): (&NodeId, &LogIndex)| first.get(node).is_some_and(|it| it < at);
             if !last.is_empty() && last.iter().all(goes_on) {
-                let why = "somebody else writes: the replicas never stood still to be compared";
+                let why = "cannot compare the replicas: another client keeps writing";
                 return Err(Unmet::Unseen(why.to_owned()));
             }
             let applied = status.nodes.iter().map(|node| match &node.report {
@@ -259,7 +262,9 @@ async fn compare(supervisor: &Address) -> Result<String, Unmet> {
             });
             let applied: Vec<String> = applied.collect();
             let all = applied.join(", ");
-            return Err(Unmet::Broken(format!("they never had applied the same: {all}")));
+            return Err(Unmet::Broken(format!(
+                "the replicas' applied indexes still differ: {all}"
+            )));
         }
         sleep(GLANCE).await;
     }

@@ -113,7 +113,7 @@ pub fn doubt(process: u64, lease: LeaseId) -> [Event; 2] {
         rev: None,
         error,
     };
-    let why = "a clock is upset: from now on it may end at any moment".to_owned();
+    let why = "a clock fault is active: from now on the lease may end at any time".to_owned();
     [event(Type::Invoke, None), event(Type::Info, Some(why))]
 }
 
@@ -155,13 +155,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_ends_too_early_is_found_unless_a_clock_was_upset() {
+    fn early_lease_expiry_is_a_violation_unless_a_clock_was_faulty() {
         let is_valid = |all: &[Judged]| all.iter().all(|it| *it == Judged::Valid);
         let forever = |tape: &Tape| std::mem::forget(tape.upset());
         let over = |tape: &Tape| drop(tape.upset());
         assert!(!is_valid(&judged(|_| {}, false)));
         assert!(is_valid(&judged(forever, false)) && is_valid(&judged(over, false)));
         assert!(is_valid(&judged(forever, true)));
-        assert!(!is_valid(&judged(over, true)), "clocks are right again");
+        assert!(!is_valid(&judged(over, true)), "the clock fault has ended");
     }
 }

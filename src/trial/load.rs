@@ -54,7 +54,7 @@ pub struct Left {
     pub prefix: String,
     /// True if the clients may have left leases.
     pub has_leases: bool,
-    /// First unused lane of the tape.
+    /// First unused lane of the history.
     pub lane: u64,
     pub onlookers: Option<Onlookers>,
 }
@@ -162,7 +162,7 @@ impl Reach {
             (_, false) => perform(&self.native, &asked.wish, workload.reads).await,
             (Some(etcd), true) => etcd::perform(etcd, &asked.wish, workload.reads).await,
             (None, true) => {
-                let error = Some("it does not serve etcd's API".to_owned());
+                let error = Some("the node does not serve etcd's API".to_owned());
                 Ended { outcome: Outcome::Failed, error }
             }
         }

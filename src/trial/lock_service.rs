@@ -37,7 +37,7 @@ pub async fn acquire(client: &Client, name: Bytes, lease: LeaseId) -> Ended {
     let key = match timeout(PATIENCE, client.lock(name, lease)).await {
         Ok(Ok(key)) => key,
         Ok(Err(error)) => return went_wrong(&error),
-        Err(_) => return unknown("its turn did not come in time"),
+        Err(_) => return unknown("timed out waiting for the lock"),
     };
     // If the lease has ended since, the client does not hold the lock, and there is no token.
     let request = pb::RangeRequest { key, ..Default::default() };
@@ -53,7 +53,7 @@ pub async fn release(client: &Client, name: Bytes, lease: LeaseId) -> Ended {
     }
     match client.lease_ttl(lease, false).await {
         Ok(Some(_)) => Ended { outcome: ok(Found::Nothing, None), error: None },
-        _ => unknown("it was unlocked; perhaps its lease had ended before"),
+        _ => unknown("the unlock succeeded, but the lease may have ended before it"),
     }
 }
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_that_lets_two_in_is_found() {
+    fn two_simultaneous_holders_are_detected() {
         use Told::*;
         let both = [(1, Waits), (2, Waits), (1, Has(5)), (2, Has(6))];
         assert_eq!(violated(&both), Some(Property::Locks));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_gave_up_may_hold_it_until_its_lease_is_over() {
+    fn a_client_that_timed_out_may_hold_the_lock_until_its_lease_ends() {
         use Told::*;
         let never_had_it = [(1, Waits), (1, GivesUp), (2, Waits), (2, Has(6))];
         assert_eq!(violated(&never_had_it), None);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_a_lease_is_that_which_everybody_has_for_it() {
+    fn lock_keys_have_the_format_that_etcd_clients_use() {
         assert_eq!(key(&"door".into(), LeaseId(0x7fab)), Bytes::from("door/7fab"));
     }
 }

@@ -203,7 +203,7 @@ impl Performance {
             self.timeline.ended(fault.step, fault.ends);
             self.timeline.is_ready(now, false);
             self.touched = now;
-            told.push((now, format!("no longer: {}", fault.what)));
+            told.push((now, format!("fault ends: {}", fault.what)));
         }
     }
 
@@ -218,7 +218,7 @@ impl Performance {
             Deed::Nothing => {}
             Deed::Heal => {
                 self.heal().await?;
-                told.push((self.elapsed(), "all is healed".to_owned()));
+                told.push((self.elapsed(), "all faults are healed".to_owned()));
             }
             Deed::Fault(wish) => self.inject(place, step, wish, told).await?,
             Deed::Order(order) => {
@@ -405,7 +405,7 @@ fn resolve(order: &Order, status: &ClusterStatus) -> Result<Errand, String> {
     };
     let one = |who: Who| -> Result<NodeId, String> {
         let nodes = view.resolve_all(&[who])?;
-        nodes.into_iter().next().ok_or_else(|| format!("nobody is {who}"))
+        nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
     };
     match order {
         Order::Kill { nodes } => act(nodes, Action::Kill),

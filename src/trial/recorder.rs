@@ -1,6 +1,6 @@
 //! Recorder of a trial's history: writes, hashes and parses each line as it comes.
 //!
-//! The checker judges exactly what the file contains, because the same [`Reader`] that would read
+//! The checker checks exactly what the file contains, because the same [`Reader`] that would read
 //! the file parses each line. `kvctl check` on the file therefore cannot reach another verdict.
 
 use std::collections::BTreeSet;
@@ -137,7 +137,7 @@ impl Recorder {
             self.out = None;
         }
         if let Err(bad) = self.reader.line(line.trim_end().as_bytes()) {
-            self.trouble.get_or_insert(format!("the history makes no sense: {bad}"));
+            self.trouble.get_or_insert(format!("the history is invalid: {bad}"));
         }
     }
 
@@ -331,7 +331,7 @@ mod tests {
             let ended = Ended { outcome: outcome.clone(), error: None };
             recorder.complete(2 * now as u64 + 1, &asked, &ended);
         }
-        assert_eq!(recorder.progress().writes, 4, "to keep alive is no write");
+        assert_eq!(recorder.progress().writes, 4, "a keep-alive is not a write");
         let recording = recorder.finish();
         assert_eq!(recording.trouble, None);
         let History { keys, operations } = &recording.history;
@@ -343,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_that_cannot_be_written_is_known_not_to_be_whole() {
+    fn a_write_error_marks_the_history_as_incomplete() {
         struct Full;
         impl Write for Full {
             fn write(&mut self, _: &[u8]) -> std::io::Result<usize> {

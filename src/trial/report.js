@@ -1,10 +1,10 @@
-// Draws the report from its data. Whatever comes from the data reaches the page as text, never as
+// Draws the report from its data. The data always reaches the page as text and never as
 // markup.
 "use strict";
 const data = JSON.parse(document.getElementById("data").textContent);
 const { statistics, curves } = data;
 
-// ── words ──────────────────────────────────────────────────────────────────────────────────────
+// ── formatting ─────────────────────────────────────────────────────────────────────────────────
 const number = (n) => n.toLocaleString("en-US", { maximumFractionDigits: 0 });
 function time(seconds) {
   if (seconds === null || seconds === undefined) return "–";
@@ -37,9 +37,9 @@ function table(head, rows) {
 const sum = (of) => statistics.operations.reduce((total, row) => total + row[of], 0);
 const injected = statistics.faults.reduce((total, row) => total + row.injected, 0);
 const sentence = {
-  valid: "Every answer is explained by one order of all operations, and the cluster came back.",
-  violation: "Something that was promised did not hold: see below.",
-  unknown: "Nothing speaks against it, but not everything could be judged.",
+  valid: "One order of all operations explains every response, and the cluster recovered.",
+  violation: "A guarantee was violated: see below.",
+  unknown: "No violation was found, but some checks could not be completed.",
 }[data.verdict];
 
 function head() {
@@ -74,7 +74,7 @@ function tiles() {
     tile(time(gap.seconds), `longest without a write, at ${time(gap.began_seconds)}`));
 }
 
-function stories() {
+function violations() {
   if (data.violations.length === 0) return null;
   const story = (it) => element("div", { class: "story" },
     element("h3", null, `${it.property} of `, element("code", null, it.key), " is violated"),
@@ -85,14 +85,14 @@ function stories() {
       : null);
   const [first, more] = [data.violations.slice(0, 2), data.violations.slice(2)];
   const summary = element("summary", null, `${many(more.length, "more key")} with a contradiction`);
-  return card(element("h2", null, "The contradiction, made small"),
+  return card(element("h2", null, "Minimal counterexample"),
     ...first.map(story),
     more.length > 0 ? element("details", null, summary, ...more.map(story)) : null,
-    element("p", { class: "note" }, "Judge it again: ", element("code", null, data.check_again)));
+    element("p", { class: "note" }, "Check it again: ", element("code", null, data.check_again)));
 }
 
 function figures() {
-  const { watches, casualties: toll } = statistics;
+  const { watches, casualties: counts } = statistics;
   const spread = ({ median, max }) => [time(median), time(max)];
   const faults = statistics.faults.map((row) => [row.kind,
     number(row.injected) + (row.refused ? ` (+${row.refused} refused)` : ""),
@@ -100,51 +100,51 @@ function figures() {
   const operations = statistics.operations.map((row) =>
     [row.f, ...["ok", "fail", "mismatch", "info"].map((of) => number(row[of]))]);
   const led = statistics.leaders.nodes.map((row) => [`node ${row.node}`, time(row.seconds)]);
-  led.push(["nobody", time(statistics.leaders.leaderless_seconds)]);
+  led.push(["no leader", time(statistics.leaders.leaderless_seconds)]);
   const { workload, cluster } = data;
   const facts = [
     ["seed", String(data.seed)],
-    ["clients", `${workload.clients}, at most ${number(workload.rate)} operations a second`],
+    ["clients", `${workload.clients}, at most ${number(workload.rate)} operations/s`],
     ["workloads", `${workload.kinds.join(", ")}; ${workload.keys} keys each, ` +
-      `${workload.operations_per_key} operations a key; ${workload.reads} reads`],
-    ["time-outs", `${number(workload.timeout_millis / 4)} to ` +
+      `${workload.operations_per_key} operations per key; ${workload.reads} reads`],
+    ["timeouts", `${number(workload.timeout_millis / 4)} to ` +
       `${number(workload.timeout_millis)} ms`],
     ["faults", data.allowed_faults.join(", ") || "none"],
     ["cluster", `${cluster.nodes} nodes, transport ${cluster.transport}, ` +
       `durability ${cluster.durability}`],
     ["build", `nodes ${cluster.build}, kvctl ${data.build}`],
     ["history", `${number(data.history.lines)} lines, XXH3 ${data.history.xxh3}`],
-    ["lies at", data.history.path],
-    ["judge again", data.check_again],
+    ["history file", data.history.path],
+    ["check again", data.check_again],
   ];
   const list = element("dl", null, ...facts.flatMap(([name, value]) =>
     [element("dt", null, name), element("dd", null, value)]));
   return [
-    card(element("h2", null, "Faults, and how soon it was over"),
+    card(element("h2", null, "Faults and recovery times"),
       table(["kind", "injected", "silence", "at most", "recovery", "at most"], faults),
       element("p", { class: "note" }, "Silence: the longest time without an acknowledged write " +
-        "that touches the fault. Recovery: from its end to the next acknowledged write. Medians " +
+        "that overlaps the fault. Recovery: from its end to the next acknowledged write. Medians " +
         "and worst cases.")),
     element("div", { class: "columns" },
       element("div", null,
         card(element("h2", null, "Operations"),
           table(["function", "ok", "fail", "mismatch", "unknown"], operations),
-          element("p", { class: "note" }, "While faults are in force, some operations fail or " +
+          element("p", { class: "note" }, "While faults are active, some operations fail or " +
             "their outcome stays unknown. That is expected: the verdict depends only on whether " +
-            "all answers are consistent."),
+            "all responses are consistent."),
           element("p", { class: "note" }, `${number(statistics.final_reads)} of the reads came ` +
             "at the end: every key through every node."),
-          watches && element("p", { class: "note" }, `${number(watches.watches)} watches were ` +
-            `told ${number(watches.events)} events over ${number(watches.interruptions)} ` +
-            `interruptions; ${number(watches.compactions)} began again after a compaction. The ` +
-            `longest time that one heard nothing: ${time(watches.longest_silence_seconds)}.`)),
-        card(element("h2", null, "Who led"), table(["node", "for"], led),
-          element("p", { class: "note" }, `${number(toll.leader_changes)} changes of leader, ` +
-            `${number(toll.node_starts)} starts of nodes; at least ` +
-            `${number(toll.snapshots_installed)} snapshots were installed, ` +
-            `${number(toll.snapshots_installed_under_watches)} of them at a node where a watch ` +
-            "stood."))),
-      card(element("h2", null, "What was run"), list)),
+          watches && element("p", { class: "note" }, `${number(watches.watches)} watches got ` +
+            `${number(watches.events)} events despite ${number(watches.interruptions)} ` +
+            `interruptions; ${number(watches.compactions)} restarted after a compaction. The ` +
+            `longest silence on a watch was ${time(watches.longest_silence_seconds)}.`)),
+        card(element("h2", null, "Leaders"), table(["node", "time as leader"], led),
+          element("p", { class: "note" }, `${number(counts.leader_changes)} leader changes, ` +
+            `${number(counts.node_starts)} node starts; at least ` +
+            `${number(counts.snapshots_installed)} snapshots were installed, ` +
+            `${number(counts.snapshots_installed_under_watches)} of them on a node with an open ` +
+            "watch."))),
+      card(element("h2", null, "Configuration"), list)),
   ];
 }
 
@@ -152,7 +152,7 @@ function figures() {
 const style = getComputedStyle(document.documentElement);
 const color = (name) => style.getPropertyValue(`--${name}`).trim();
 const [OK, FAIL, MISMATCH] = [0, 1, 2];
-const TOLD = 10; // in a row: whether it is part of a contradiction
+const IN_VIOLATION = 10; // index of the flag in a row that marks part of a contradiction
 const LEFT = 124, RIGHT = 10, AXIS = 22, GAP = 18;
 const kinds = [...new Set(data.injuries.map((it) => it.kind))].sort();
 const faults = data.injuries.filter((it) => !it.refused).sort((a, b) => a.begun - b.begun);
@@ -160,18 +160,18 @@ const lanes = data.lanes.map(() => []);
 for (const row of data.operations.rows) lanes[row[0]].push(row);
 const total = Math.max(data.end, 0.001);
 let view = [0, total];
-let mark = null; // of the mouse or of a selection: seconds
+let mark = null; // position of the mouse or of a selection, in seconds
 let drag = null;
-let chosen = -1; // the fault that the keyboard is at
+let chosen = -1; // index of the fault selected with the keyboard
 
-const LOOKS = ["read", "watch"];
+const READS = ["read", "watch"];
 const LANE = data.lanes.length > 40 ? 7 : 12;
 const sections = [
-  { name: "leader", height: 20, draw: drawLeaders, tell: tellLeader },
-  { name: "faults", height: Math.max(1, kinds.length) * 13, draw: drawFaults, tell: tellFault },
-  { name: "operations a second", height: 96, draw: drawRates, tell: tellCurves },
-  { name: "latency", height: 96, draw: drawLatency, tell: tellCurves },
-  { name: "clients", height: data.lanes.length * LANE, draw: drawLanes, tell: tellOperation },
+  { name: "leader", height: 20, draw: drawLeaders, tip: leaderTip },
+  { name: "faults", height: Math.max(1, kinds.length) * 13, draw: drawFaults, tip: faultTip },
+  { name: "operations/s", height: 96, draw: drawRates, tip: curvesTip },
+  { name: "latency", height: 96, draw: drawLatency, tip: curvesTip },
+  { name: "clients", height: data.lanes.length * LANE, draw: drawLanes, tip: operationTip },
 ].filter((section) => section.height > 0);
 let height = AXIS;
 for (const section of sections) {
@@ -185,7 +185,7 @@ const tip = element("div", { id: "tip" });
 const plot = element("div", { id: "plot", tabindex: "0", role: "img",
   "aria-label": "Timeline: leaders, faults, rates, latencies, and each client's operations" },
 canvas, tip);
-const said = element("p", { class: "note", "aria-live": "polite" });
+const announcement = element("p", { class: "note", "aria-live": "polite" });
 const paint = canvas.getContext("2d");
 let width = 0;
 
@@ -259,8 +259,8 @@ function drawBands() {
 }
 
 const nodeColor = (node) => (node === null ? color("nobody") : color(`n${(node - 1) % 7 + 1}`));
-const leaders = data.leaderships.map((it, place) => ({ ...it,
-  until: place + 1 < data.leaderships.length ? data.leaderships[place + 1].since : total }));
+const leaders = data.leaderships.map((it, index) => ({ ...it,
+  until: index + 1 < data.leaderships.length ? data.leaderships[index + 1].since : total }));
 
 function drawLeaders({ top, height: tall }) {
   paint.textAlign = "left";
@@ -278,44 +278,44 @@ function drawLeaders({ top, height: tall }) {
   }
 }
 
-function tellLeader(seconds) {
+function leaderTip(seconds) {
   const it = leaders.find((one) => one.since <= seconds && seconds < one.until);
   if (!it) return null;
-  const who = it.leader === null ? "nobody leads" : `node ${it.leader} leads in term ${it.term}`;
+  const who = it.leader === null ? "no leader" : `node ${it.leader} leads in term ${it.term}`;
   return [who, `from ${at(it.since)} for ${time(it.until - it.since)}`];
 }
 
 sections.find((it) => it.name === "faults").labels = function labels() {
   paint.textAlign = "left";
-  kinds.forEach((kind, place) => paint.fillText(kind, 0, this.top + place * 13 + 6.5));
+  kinds.forEach((kind, index) => paint.fillText(kind, 0, this.top + index * 13 + 6.5));
   if (kinds.length === 0) paint.fillText("no faults", 0, this.top + 6.5);
 };
 
 function drawFaults({ top }) {
-  for (const [place, fault] of faults.entries()) {
+  for (const [index, fault] of faults.entries()) {
     const [left, right] = [x(fault.begun), x(fault.ended)];
-    paint.fillStyle = place === chosen ? color("accent") : color("fault");
+    paint.fillStyle = index === chosen ? color("accent") : color("fault");
     paint.fillRect(left, top + kinds.indexOf(fault.kind) * 13 + 2, Math.max(right - left, 2), 9);
   }
 }
 
-const tellOneFault = (it) => [it.what,
+const describeFault = (it) => [it.what,
   `from ${at(it.begun)} to ${at(it.ended)}: ${time(it.ended - it.begun)}`];
-function tellFault(seconds, y) {
+function faultTip(seconds, y) {
   const near = (view[1] - view[0]) / 300;
   const kind = kinds[Math.floor(y / 13)];
   const it = faults.find((one) => one.kind === kind && one.begun - near <= seconds &&
     seconds <= one.ended + near);
-  return it ? tellOneFault(it) : null;
+  return it ? describeFault(it) : null;
 }
 
 function curve(values, y, fill) {
   const step = curves.bucket_seconds;
   paint.beginPath();
   let open = false;
-  values.forEach((value, place) => {
+  values.forEach((value, index) => {
     if (value === null) { open = false; return; }
-    const px = x((place + .5) * step);
+    const px = x((index + .5) * step);
     if (open) paint.lineTo(px, y(value)); else paint.moveTo(px, y(value));
     open = true;
   });
@@ -327,7 +327,7 @@ function curve(values, y, fill) {
   } else paint.stroke();
 }
 
-const together = curves.reads.map((reads, place) => reads + curves.writes[place]);
+const together = curves.reads.map((reads, index) => reads + curves.writes[index]);
 const most = Math.max(1, ...together);
 function drawRates({ top, height: tall }) {
   const y = (value) => top + tall - value / most * (tall - 4);
@@ -337,10 +337,10 @@ function drawRates({ top, height: tall }) {
   curve(curves.writes, y, true);
   for (const [values, name] of [[curves.failed, "fail"], [curves.unknown, "unknown"]]) {
     paint.fillStyle = color(name);
-    values.forEach((value, place) => {
+    values.forEach((value, index) => {
       if (value === 0) return;
-      const left = x(place * curves.bucket_seconds);
-      const right = x((place + 1) * curves.bucket_seconds);
+      const left = x(index * curves.bucket_seconds);
+      const right = x((index + 1) * curves.bucket_seconds);
       const tallness = Math.max(3, value / most * (tall - 4));
       paint.fillRect(left, top + tall - tallness, Math.max(1.5, right - left - 1), tallness);
     });
@@ -370,30 +370,30 @@ sections.find((it) => it.name === "latency").labels = function labels() {
     if (y(line) > this.top + 22) paint.fillText(time(line / 1e3), LEFT - 8, y(line));
   }
 };
-sections.find((it) => it.name === "operations a second").labels = function labels() {
+sections.find((it) => it.name === "operations/s").labels = function labels() {
   paint.textAlign = "right";
   paint.fillStyle = color("faint");
   paint.fillText(`${number(most)}/s`, LEFT - 8, this.top + 26);
   paint.fillText("0", LEFT - 8, this.top + this.height - 4);
 };
 
-function tellCurves(seconds) {
-  const place = Math.floor(seconds / curves.bucket_seconds);
-  if (place < 0 || place >= curves.reads.length) return null;
-  const of = (name) => number(curves[name][place]);
+function curvesTip(seconds) {
+  const index = Math.floor(seconds / curves.bucket_seconds);
+  if (index < 0 || index >= curves.reads.length) return null;
+  const of = (name) => number(curves[name][index]);
   const milli = (value) => (value === null ? "–" : time(value / 1e3));
-  return [`at ${at(place * curves.bucket_seconds)}: ${of("reads")} reads and ` +
-    `${of("writes")} writes a second`,
-  `p50 ${milli(curves.p50[place])}, p99 ${milli(curves.p99[place])}`,
-  `${of("failed")} failed and ${of("unknown")} unknown a second`];
+  return [`at ${at(index * curves.bucket_seconds)}: ${of("reads")} reads and ` +
+    `${of("writes")} writes per second`,
+  `p50 ${milli(curves.p50[index])}, p99 ${milli(curves.p99[index])}`,
+  `${of("failed")} failed and ${of("unknown")} unknown per second`];
 }
 
 sections.find((it) => it.name === "clients").labels = function labels() {
   paint.textAlign = "left";
   paint.fillStyle = color("soft");
-  data.lanes.forEach((lane, place) => {
-    if (LANE >= 10 || place % 5 === 0) {
-      paint.fillText(lane, 0, this.top + place * LANE + LANE / 2);
+  data.lanes.forEach((lane, index) => {
+    if (LANE >= 10 || index % 5 === 0) {
+      paint.fillText(lane, 0, this.top + index * LANE + LANE / 2);
     }
   });
 };
@@ -402,7 +402,7 @@ function drawLanes({ top }) {
   const colors = { read: color("read"), write: color("write"), fail: color("fail"),
     mismatch: color("mismatch"), unknown: color("unknown") };
   const [from, to] = view;
-  const told = [];
+  const outlines = [];
   lanes.forEach((rows, lane) => {
     const y = top + lane * LANE + 1;
     for (const row of rows) {
@@ -410,20 +410,21 @@ function drawLanes({ top }) {
       const [begun, ended] = [start / 1e6, end < 0 ? total : end / 1e6];
       if (ended < from || begun > to) continue;
       const left = x(begun);
-      const name = outcome === OK ? (LOOKS.includes(data.operations.functions[f]) ? "read" : "write")
+      const name = outcome === OK
+        ? (READS.includes(data.operations.functions[f]) ? "read" : "write")
         : outcome === FAIL ? "fail" : outcome === MISMATCH ? "mismatch" : "unknown";
       paint.fillStyle = colors[name];
       paint.fillRect(left, y, Math.max(x(ended) - left, .8), LANE - 3);
-      if (row[TOLD]) told.push([left, y, Math.max(x(ended) - left, 3), LANE - 3]);
+      if (row[IN_VIOLATION]) outlines.push([left, y, Math.max(x(ended) - left, 3), LANE - 3]);
     }
   });
-  // Above all others.
+  // Draw the outlines last, so that nothing covers them.
   paint.strokeStyle = color("ink");
   paint.lineWidth = 2;
-  for (const box of told) paint.strokeRect(...box);
+  for (const box of outlines) paint.strokeRect(...box);
 }
 
-function tellOperation(seconds, y) {
+function operationTip(seconds, y) {
   const lane = Math.floor(y / LANE);
   const near = (view[1] - view[0]) / (width || 1) * 4;
   const distance = (row) => Math.max(row[4] / 1e6 - seconds,
@@ -434,17 +435,17 @@ function tellOperation(seconds, y) {
   }
   if (!best) return null;
   const [, process, f, outcome, start, end, key, node, line, value] = best;
-  const became = ["ok", "failed, certainly without effect", "found something else (mismatch)",
-    "unknown: it may have taken effect, or will"][outcome];
+  const became = ["ok", "failed, certainly without effect", "found another value (mismatch)",
+    "unknown: it may have taken effect, or may do so later"][outcome];
   const took = end < 0 ? "never ended" : `after ${time((end - start) / 1e6)}`;
   return [`process ${process}: ${data.operations.functions[f]}${value ? ` ${value}` : ""}`,
     `${data.operations.keys[key]}, at node ${node ?? "?"}`, `${became}, ${took}`,
     `from ${at(start / 1e6)}; line ${line} of the history`,
-    ...(best[TOLD] ? ["part of the contradiction"] : [])];
+    ...(best[IN_VIOLATION] ? ["part of the contradiction"] : [])];
 }
 
-// ── looking around ─────────────────────────────────────────────────────────────────────────────
-function look(from, to) {
+// ── navigation ─── ─────────────────────────────────────────────────────────────────────────────
+function setView(from, to) {
   const least = Math.min(total, 0.002);
   const span = Math.min(Math.max(to - from, least), total);
   const begin = Math.min(Math.max(from, 0), total - span);
@@ -454,11 +455,11 @@ function look(from, to) {
 function zoom(factor, center) {
   const span = (view[1] - view[0]) * factor;
   const share = (center - view[0]) / (view[1] - view[0]);
-  look(center - span * share, center + span * (1 - share));
+  setView(center - span * share, center + span * (1 - share));
 }
 function show([from, to]) {
   const margin = Math.max((to - from) * .5, .02);
-  look(from - margin, to + margin);
+  setView(from - margin, to + margin);
   plot.scrollIntoView({ behavior: "smooth", block: "nearest" });
   plot.focus({ preventScroll: true });
 }
@@ -468,12 +469,12 @@ function hover(event) {
   mark = px >= LEFT ? secondsAt(px) : null;
   if (drag && mark !== null) drag.to = Math.min(Math.max(mark, view[0]), view[1]);
   const section = sections.find((it) => py >= it.top && py < it.top + it.height);
-  const told = section && mark !== null && !drag ? section.tell(mark, py - section.top) : null;
+  const lines = section && mark !== null && !drag ? section.tip(mark, py - section.top) : null;
   draw();
-  tip.style.display = told ? "block" : "none";
-  if (!told) return;
-  tip.replaceChildren(element("b", null, told[0]),
-    ...told.slice(1).map((line) => element("div", null, line)));
+  tip.style.display = lines ? "block" : "none";
+  if (!lines) return;
+  tip.replaceChildren(element("b", null, lines[0]),
+    ...lines.slice(1).map((line) => element("div", null, line)));
   const right = px + 18 + tip.offsetWidth > width;
   tip.style.left = `${right ? Math.max(0, px - 14 - tip.offsetWidth) : px + 16}px`;
   tip.style.top = `${Math.min(py + 14, height - tip.offsetHeight)}px`;
@@ -493,10 +494,10 @@ canvas.addEventListener("mouseup", () => {
   if (!drag) return;
   const { from, to } = drag;
   drag = null;
-  if (Math.abs(x(to) - x(from)) > 6) look(Math.min(from, to), Math.max(from, to));
+  if (Math.abs(x(to) - x(from)) > 6) setView(Math.min(from, to), Math.max(from, to));
   else draw();
 });
-canvas.addEventListener("dblclick", () => look(0, total));
+canvas.addEventListener("dblclick", () => setView(0, total));
 canvas.addEventListener("wheel", (event) => {
   if (!event.ctrlKey && !event.shiftKey) return;
   event.preventDefault();
@@ -509,17 +510,18 @@ function choose(step) {
   const fault = faults[chosen];
   const half = Math.min(view[1] - view[0], Math.max(8 * (fault.ended - fault.begun), 1)) / 2;
   const middle = (fault.begun + fault.ended) / 2;
-  said.textContent = `Fault ${chosen + 1} of ${faults.length}: ${tellOneFault(fault).join(", ")}`;
-  look(middle - half, middle + half);
+  announcement.textContent =
+    `Fault ${chosen + 1} of ${faults.length}: ${describeFault(fault).join(", ")}`;
+  setView(middle - half, middle + half);
 }
 plot.addEventListener("keydown", (event) => {
   const span = view[1] - view[0];
   const middle = (view[0] + view[1]) / 2;
   const act = {
-    ArrowLeft: () => look(view[0] - span / 5, view[1] - span / 5),
-    ArrowRight: () => look(view[0] + span / 5, view[1] + span / 5),
+    ArrowLeft: () => setView(view[0] - span / 5, view[1] - span / 5),
+    ArrowRight: () => setView(view[0] + span / 5, view[1] + span / 5),
     "+": () => zoom(.5, middle), "=": () => zoom(.5, middle), "-": () => zoom(2, middle),
-    0: () => look(0, total), n: () => choose(1), p: () => choose(-1),
+    0: () => setView(0, total), n: () => choose(1), p: () => choose(-1),
   }[event.key];
   if (!act || event.ctrlKey || event.metaKey || event.altKey) return;
   event.preventDefault();
@@ -541,20 +543,20 @@ function timeline() {
   const { count, rows, left_out: leftOut } = data.operations;
   const thinned = leftOut ? ` ${leftOut}` : "";
   const key = (text) => element("kbd", null, text);
-  const keys = element("p", { class: "note keys" }, "Drag to zoom, double-click for the whole, ",
+  const keys = element("p", { class: "note keys" }, "Drag to zoom, double-click to reset, ",
     key("Ctrl"), " and wheel; with the keyboard ", key("←"), " ", key("→"), " ", key("+"), " ",
     key("-"), " ", key("0"), ", and ", key("n"), " ", key("p"), " from fault to fault.");
   return card(
-    element("div", { class: "bar" }, element("h2", null, "What happened"), legend(),
-      element("button", { onclick: () => look(0, total) }, "the whole")),
-    plot, said,
+    element("div", { class: "bar" }, element("h2", null, "Timeline"), legend(),
+      element("button", { onclick: () => setView(0, total) }, "reset zoom")),
+    plot, announcement,
     element("p", { class: "note" }, `${number(rows.length)} of ${number(count)} operations are ` +
-      `drawn.${thinned}${data.violations.length ? " Outlined: those of a contradiction." : ""}`),
+      `drawn.${thinned}${data.violations.length ? " Contradictory ones are outlined." : ""}`),
     keys);
 }
 
 document.title = `${data.verdict}: kvctl verify, seed ${data.seed}`;
-document.getElementById("main").replaceChildren(...[...head(), tiles(), stories(), timeline(),
+document.getElementById("main").replaceChildren(...[...head(), tiles(), violations(), timeline(),
   ...figures()].filter((it) => it !== null));
 draw();
 window.addEventListener("resize", draw);

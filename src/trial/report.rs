@@ -164,7 +164,7 @@ fn lanes(record: &Record) -> Vec<String> {
     let readers = clients + record.onlookers;
     let lane = |lane| match lane {
         client if client < clients => format!("client {client}"),
-        onlooker if onlooker < readers => format!("onlooker {}", onlooker - clients + 1),
+        onlooker if onlooker < readers => format!("watcher {}", onlooker - clients + 1),
         reader => format!("final reads {}", reader - readers + 1),
     };
     (0..record.lanes).map(lane).collect()
@@ -200,12 +200,12 @@ fn drawn(record: &Record, part: &BTreeSet<usize>) -> Drawn {
     let left_out = match (each_telling, each_other) {
         (1, 1) => String::new(),
         (1, other) => format!(
-            "All that failed, stayed unknown or took longer than 100 ms are among them; of the \
-             rest, one of {other}."
+            "They include all that failed, stayed unknown or took longer than 100 ms; of the rest, \
+             one in {other}."
         ),
         (telling, other) => format!(
-            "Of those that failed, stayed unknown or took longer than 100 ms, one of {telling}; \
-             of the rest, one of {other}."
+            "They include one in {telling} of those that failed, stayed unknown or took longer \
+             than 100 ms; of the rest, one in {other}."
         ),
     };
     let keys = history.keys.iter().map(ToString::to_string).collect();

@@ -29,7 +29,7 @@ pub enum TrialError {
     /// The current state of the cluster does not allow a trial.
     #[error("{0}")]
     NotNow(String),
-    #[error("there is nothing to judge: {0}")]
+    #[error("there is nothing to check: {0}")]
     Recording(String),
 }
 
@@ -70,13 +70,13 @@ impl Trial {
         let status = SupervisorClient::connect(&supervisor).await?.status().await?;
         let nodes = Site::running(&status);
         if nodes.is_empty() {
-            return Err(TrialError::Invalid("no node of the cluster runs".to_owned()));
+            return Err(TrialError::Invalid("no node of the cluster is running".to_owned()));
         }
         if let Some(site) = nodes.iter().find(|site| site.grpc.is_none())
             && let Some(kind) = workload.kinds.iter().find(|kind| kind.is_etcd())
         {
             let node = site.node;
-            let why = format!("node {node} does not serve etcd's API, by which {kind} goes in");
+            let why = format!("node {node} does not serve etcd's API, which workload {kind} needs");
             return Err(TrialError::NotNow(why));
         }
         let (clients, onlookers) = Load::lanes(&workload, &nodes);
@@ -129,7 +129,7 @@ impl Trial {
     /// through every node, and compares the replicas.
     pub async fn finish(mut self) -> Result<Record, TrialError> {
         let healed = self.heal().await;
-        let healed = healed.map(|()| "none of the faults is in force any more".to_owned());
+        let healed = healed.map(|()| "all faults have ended".to_owned());
         let mut expectations = vec![Expectation::new("healing", healed.map_err(Unmet::from))];
         let (nodes, tape) = (&self.nodes, &self.tape);
         let concluded =

@@ -135,6 +135,6 @@ impl Tape {
     /// Returns the history and ends the recording. Fails if the history was already returned.
     pub fn finish(&self) -> Result<Recording, String> {
         let recorder = self.inner.recorder.borrow_mut().take();
-        recorder.map(Recorder::finish).ok_or_else(|| "the history was taken before".to_owned())
+        recorder.map(Recorder::finish).ok_or_else(|| "the recording has already ended".to_owned())
     }
 }

@@ -86,7 +86,7 @@ fn page(record: &Record) -> (Verdict, String) {
 }
 
 #[test]
-fn silences_and_recoveries_are_those_of_the_writes() {
+fn silence_and_recovery_are_measured_by_acknowledged_writes() {
     let seconds = |n: f64| (n * SECOND as f64) as u64;
     let writes = [1.0, 2.0, 5.0, 5.5].map(|at| write(&at.to_string(), seconds(at)));
     let mut record = record(&writes.concat());
@@ -119,20 +119,20 @@ fn silences_and_recoveries_are_those_of_the_writes() {
 }
 
 #[test]
-fn a_planted_violation_is_found_and_its_story_is_on_the_page() {
+fn a_planted_violation_is_found_and_explained_in_the_report() {
     let mut events = generate(&Plan { keys: 3, unknown_percent: 0, ..Plan::default() });
     assert_eq!(page(&record(&events)).0, Verdict::Valid);
     let read = events.iter_mut().rev().find(|it| it.f == "read" && it.kind == Type::Ok).unwrap();
     read.value = Some("</script><b>never & written".into());
     let (verdict, page) = page(&record(&events));
     assert_eq!(verdict, Verdict::Violation);
-    assert!(page.contains("Nobody ever wrote `\\u003c/script>\\u003cb>never & written`."));
+    assert!(page.contains("No client ever wrote `\\u003c/script>\\u003cb>never & written`."));
     assert!(page.contains("kvctl check /h.jsonl"));
-    assert_eq!(page.matches("</script>").count(), 2, "data ends no element");
+    assert_eq!(page.matches("</script>").count(), 2, "the data must not close an element");
 }
 
 #[test]
-fn of_many_operations_a_part_is_drawn_and_the_page_says_so() {
+fn the_report_samples_a_large_history_and_says_so() {
     let plan = Plan { operations: 100_000, keys: 300, unknown_percent: 1, ..Plan::default() };
     let mut record = record(&generate(&plan));
     record.injuries = vec![injury(1, 2, None)];
@@ -140,13 +140,13 @@ fn of_many_operations_a_part_is_drawn_and_the_page_says_so() {
     let judgement = record.judge(Limits { steps: 0, go_on: &mut |_| false });
     assert_eq!(judgement.verdict, Verdict::Unknown);
     let page = html(&record, &judgement, &statistics, "/h.jsonl");
-    assert!(page.contains("\"count\":100000") && page.contains("of the rest, one of "));
+    assert!(page.contains("\"count\":100000") && page.contains("of the rest, one in "));
     assert!(page.contains("pause \\u003cleader>"));
     assert!(page.len() < 3_000_000, "{}", page.len());
 }
 
 #[test]
-fn a_record_of_nothing_has_figures_and_a_page() {
+fn an_empty_history_has_statistics_and_a_report() {
     let record = record(&[]);
     let (verdict, page) = page(&record);
     assert_eq!(verdict, Verdict::Unknown, "nothing was proved");

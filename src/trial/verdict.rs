@@ -35,7 +35,7 @@ pub enum Unmet {
 }
 
 impl From<ControlError> for Unmet {
-    /// A supervisor that has ended or does not respond proves nothing about the store.
+    /// A supervisor that has exited or does not respond proves nothing about the store.
     fn from(error: ControlError) -> Unmet {
         match error {
             ControlError::Refused(_) | ControlError::Unfinished(_) => {
@@ -182,7 +182,7 @@ mod tests {
     use crate::verify::judge::Why;
 
     #[test]
-    fn a_broken_expectation_is_a_violation_and_what_is_unknown_is_not_valid() {
+    fn a_failed_expectation_is_a_violation_and_an_unknown_result_is_not_valid() {
         let held = || Expectation::new("recovery", Ok(String::new()));
         let broken = || Expectation::new("recovery", Err(Unmet::Broken(String::new())));
         let unseen = || Expectation::new("recovery", Err(Unmet::Unseen(String::new())));

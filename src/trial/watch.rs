@@ -66,8 +66,7 @@ impl Claims {
         match self.broken {
             None => Ok(format!("leaders were seen in {} terms, one in each", self.first.len())),
             Some((term, [one, other])) => {
-                let both =
-                    format!("node {one} and node {other} both said that they led term {term}");
+                let both = format!("node {one} and node {other} both claimed to lead term {term}");
                 Err(Unmet::Broken(both))
             }
         }
@@ -174,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_happens_from_now_on_is_taken_note_of() {
+    fn events_from_before_the_trial_are_ignored() {
         let mut seen = Seen::default();
         let event = |sequence| Event {
             sequence,
@@ -191,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn two_that_say_that_they_led_the_same_term_are_one_too_many() {
+    fn two_leaders_in_one_term_are_a_violation() {
         let mut claims = Claims::default();
         for (node, term) in [(1, 2), (2, 3), (2, 3), (1, 4)] {
             claims.note(NodeId(node), Term(term));
@@ -204,7 +203,7 @@ mod tests {
             claims.note(NodeId(node), Term(term));
         }
         let broken = claims.one_leader_a_term().unwrap_err();
-        let words = "node 2 and node 3 both said that they led term 3";
+        let words = "node 2 and node 3 both claimed to lead term 3";
         assert_eq!(broken, Unmet::Broken(words.to_owned()));
     }
 }

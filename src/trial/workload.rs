@@ -81,7 +81,7 @@ impl FromStr for Kind {
     fn from_str(text: &str) -> Result<Kind, String> {
         Kind::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
             let known = Kind::ALL.map(Kind::name).join(", ");
-            format!("`{text}` is no workload: there are {known}")
+            format!("`{text}` is not a workload; choose from {known}")
         })
     }
 }
@@ -170,17 +170,17 @@ impl Workload {
         for (name, count, range) in counts {
             if !range.contains(&count) {
                 let (least, most) = range.into_inner();
-                return Err(format!("{name} is {least} to {most}, and cannot be {count}"));
+                return Err(format!("{name} must be between {least} and {most}, not {count}"));
             }
         }
         if self.kinds.is_empty() {
-            return Err("a workload is of at least one kind".to_owned());
+            return Err("a workload needs at least one kind of operation".to_owned());
         }
         let is_watchable = |kind: &Kind| !matches!(kind, Kind::Watch | Kind::LockService);
         match self.is_watched() && !self.kinds.iter().any(is_watchable) {
             true => {
-                let why = "watches need something to watch: name another kind beside them";
-                let but = "; what is beneath the locks of lock-service is the service's own";
+                let why = "watches need something to watch: add another workload";
+                let but = "; the keys of lock-service are internal to the service";
                 let but = if self.kinds.contains(&Kind::LockService) { but } else { "" };
                 Err(format!("{why}{but}"))
             }

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_seen() {
+    fn a_stale_read_is_detected() {
         let verdict = judge(vec![
             (1, 2, Action::Put(value("a")), NEW),
             (3, 4, Action::Put(value("b")), OLD),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_write_is_seen() {
+    fn a_lost_write_is_detected() {
         let verdict = judge(vec![
             (1, 2, Action::Put(value("a")), NEW),
             (3, 4, Action::Get, Told::Found(None)),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_knows_may_happen_late_or_never_but_not_before_its_call() {
+    fn an_unknown_write_may_take_effect_late_or_never_but_not_before_its_call() {
         let unknown = |at| (at, 0, Action::Put(value("u")), NEW);
         let put = |at| (at, at + 1, Action::Put(value("a")), NEW);
         let read = |at, told| (at, at + 1, Action::Get, told);

@@ -105,23 +105,25 @@ fn sentence(history: &History, operation: &Operation, answered: bool, names: boo
     let ended = operation.ended.map_or_else(String::new, moment);
     let rev = operation.outcome.rev().map_or_else(String::new, |rev| format!(" (revision {rev})"));
     let told = match &operation.outcome {
-        Outcome::Unknown => "and never learned what became of it".to_owned(),
-        _ if !answered => "and had no answer yet".to_owned(),
+        Outcome::Unknown => "and never learned the outcome".to_owned(),
+        _ if !answered => "and had no response yet".to_owned(),
         Outcome::Mismatch => match operation.call {
-            Call::KeepAlive | Call::Revoke => format!("and was told {ended} that it is gone"),
-            _ => format!("and was told {ended} that it was something else"),
+            Call::KeepAlive | Call::Revoke => {
+                format!("and learned {ended} that the lease was gone")
+            }
+            _ => format!("and learned {ended} that the value did not match"),
         },
-        Outcome::Failed => format!("and was told {ended} that it had failed"),
+        Outcome::Failed => format!("and learned {ended} that it had failed"),
         Outcome::Ok { found, .. } => match found {
-            Found::Value(found) => format!("and was told {}{rev} {ended}", shown_value(found)),
+            Found::Value(found) => format!("and received {}{rev} {ended}", shown_value(found)),
             Found::Values(found) if !found.is_empty() => {
                 let told = listed(found.iter().map(shown_value), ", ");
-                format!("and was told {told}{rev} {ended}")
+                format!("and received {told}{rev} {ended}")
             }
             Found::Changes { changes, upto } => {
-                format!("and was told {} up to revision {upto} {ended}", seen(history, changes))
+                format!("and received {} up to revision {upto} {ended}", seen(history, changes))
             }
-            _ => format!("and was told ok{rev} {ended}"),
+            _ => format!("and received ok{rev} {ended}"),
         },
     };
     format!("{who} {what} {called} {told}")
@@ -142,7 +144,7 @@ fn deed(history: &History, operation: &Operation, names: bool) -> String {
         Call::Cas { old, new } => {
             let verb = if operation.outcome.is_ok() { "changed" } else { "tried to change" };
             let what = if names { format!(" {key} from") } else { String::new() };
-            format!("{verb}{what} {} into {} (cas){attached}", shown_value(old), shown_value(new))
+            format!("{verb}{what} {} to {} (cas){attached}", shown_value(old), shown_value(new))
         }
         Call::Txn(steps) => {
             let step = |step: &Step| {
@@ -157,11 +159,11 @@ fn deed(history: &History, operation: &Operation, names: bool) -> String {
             };
             format!("began a transaction ({})", listed(steps.iter().map(step), "; "))
         }
-        Call::Grant(life) => format!("asked for {key} of {life:?}"),
-        Call::KeepAlive => format!("wanted to keep {key} alive"),
-        Call::Revoke => format!("wanted to revoke {key}"),
-        Call::Acquire(holder) => format!("wanted lock {key} for {}{attached}", text(holder)),
-        Call::Release(holder) => format!("wanted to release lock {key} of {}", text(holder)),
+        Call::Grant(life) => format!("requested {key} with a TTL of {life:?}"),
+        Call::KeepAlive => format!("asked to keep {key} alive"),
+        Call::Revoke => format!("asked to revoke {key}"),
+        Call::Acquire(holder) => format!("requested lock {key} for {}{attached}", text(holder)),
+        Call::Release(holder) => format!("asked to release lock {key} of {}", text(holder)),
         Call::Watch { from } => format!("began a {key} from revision {from}"),
     }
 }
@@ -194,7 +196,7 @@ fn end_of_lease(history: &History, expiry: &Expiry) -> String {
     let Expiry { lease, from, life } = expiry;
     if from.time.is_none() {
         return format!(
-            "{} may have ended at any time from line {} on, since nobody says when",
+            "{} may have ended at any time from line {} on, because timestamps are missing",
             history.keys[*lease], from.line
         );
     }
@@ -238,16 +240,18 @@ pub fn shown_value(value: &Option<Bytes>) -> String {
 /// Returns the reason why the operations on one key contradict each other.
 pub fn why_not(history: &History, key: usize, property: Property, part: &[Item]) -> String {
     match (property, part) {
-        (Property::Durability, _) => "What was acknowledged is not there when it is read \
-            afterwards, and nobody ever sees it again: it is lost."
-            .to_owned(),
+        (Property::Durability, _) => {
+            "An acknowledged write is missing from a later read and never \
+                                      appears again: it is lost."
+                .to_owned()
+        }
         (Property::Locks, [_, _, ..]) if are_two_holders(history, part) => format!(
-            "There is no order of these in which nobody holds the lock {} while another does.",
+            "In every order of these operations, two clients hold the lock {} at the same time.",
             history.keys[key]
         ),
         (_, [only]) => alone(history, key, only),
-        _ => "There is no order of these, each at one moment between \
-            its call and its answer, that explains what they were told."
+        _ => "No order of these operations, each taking effect between its call and its response, \
+              explains the responses."
             .to_owned(),
     }
 }
@@ -264,21 +268,22 @@ fn alone(history: &History, key: usize, item: &Item) -> String {
     let needed = match (&item.operation.action, &item.operation.returned) {
         (_, Some((_, register::Told::Found(value)))) => value,
         (Action::CompareAndSwap { expected, .. }, Some((_, register::Told::Swapped))) => expected,
-        _ => return "No value of the key explains this answer.".to_owned(),
+        _ => return "No value of the key explains this response.".to_owned(),
     };
     let shown = shown_value(needed);
     let mut writers = history.operations.iter().filter(|it| writes(it, key, needed));
     match writers.next() {
-        _ if history.keys[key].kind == Kind::Lease => "It was never granted.".to_owned(),
-        None => format!("Nobody ever wrote {shown}."),
+        _ if history.keys[key].kind == Kind::Lease => "The lease was never granted.".to_owned(),
+        None => format!("No client ever wrote {shown}."),
         Some(writer) if matches!(writer.outcome, Outcome::Failed | Outcome::Mismatch) => format!(
-            "{shown} comes from a {} of process {} (line {}), which was told that it had failed.",
+            "{shown} comes from a {} of process {} (line {}), which was reported as failed.",
             writer.call.name(),
             writer.process,
             writer.called.line,
         ),
         Some(writer) => format!(
-            "{shown} comes from a {} of process {} that began on line {}, after this had ended.",
+            "{shown} comes from a {} of process {} that began on line {}, after this operation \
+             had ended.",
             writer.call.name(),
             writer.process,
             writer.called.line,

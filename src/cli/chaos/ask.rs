@@ -19,7 +19,7 @@ use crate::types::NodeId;
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Parser for the arguments of faults. It checks nodes against the members, and its errors point to
-/// the mistake in the text.
+/// the position in the text.
 struct Reader {
     members: BTreeSet<NodeId>,
 }
@@ -120,7 +120,7 @@ impl Reader {
             | Chaos::Drill(_)
             | Chaos::Lint(_)
             | Chaos::Run(_) => {
-                unreachable!("these ask for no fault")
+                unreachable!("these commands inject no fault")
             }
         }
     }
@@ -170,7 +170,7 @@ fn report(global: &Global, injected: &Injected) -> Result<(), Failure> {
         output::warn(warning);
     }
     for node in &injected.unheard {
-        output::warn(format!("node {node} does not answer; it hears of this when it does"));
+        output::warn(format!("node {node} does not answer; it will get the change when it does"));
     }
     // Without quotes, the shell treats the `|` in `partition 1,2|3,4,5` as a pipe, which hides the
     // output. The partition is the intended one, so report it on standard error as well.

@@ -36,10 +36,10 @@ use crate::verify::judge::{Judged, Limits};
 Examples:
   kvctl chaos drill
   kvctl chaos drill --within 5m --patience 30m     while you do something else
-  kvctl chaos drill --exercise lost-majority       one that you know, to learn the commands
+  kvctl chaos drill --exercise lost-majority       a known failure, to learn the commands
 
-Exit codes: 0 mended, and nothing was lost; 4 not mended in time, or acknowledged writes are gone;
-5 the history could not be judged.
+Exit codes: 0 repaired without data loss; 4 not repaired in time, or acknowledged writes were lost;
+5 the history could not be checked.
 
 JSON fields: schema_version, exercise, what, fault, lesson, noticed_seconds, mended_seconds (null:
 not in time), deeds: time_millis, node, what, helped; needless, seed, acknowledged_writes,
@@ -114,7 +114,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
     };
     let mut interrupt = Interrupt::new()?;
     output::note(format!(
-        "a drill: something goes wrong within {}; find out what, and mend it from another terminal \
+        "drill: something will fail within {}; find the cause and repair it from another terminal \
          within {}{}",
         short_duration(command.within),
         short_duration(command.patience),
@@ -122,7 +122,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
     ));
     let mut keeper = Keeper::new(&directory, Start::default());
     // Keep the text constant, so that it does not reveal when the failure begins.
-    let progress = Progress::spinner("the drill is under way");
+    let progress = Progress::spinner("the drill is running");
     let mut drill = {
         let mut beginning = pin!(Drill::begin(plan));
         loop {
@@ -133,7 +133,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
                 () = interrupt.signalled() => {
                     // The fault may have just begun.
                     call_off(&supervisor).await?;
-                    return Err(Failure::new(Exit::Interrupted, "interrupted before it was told"));
+                    return Err(Failure::new(Exit::Interrupted, "the drill was interrupted"));
                 }
             }
         }
@@ -142,7 +142,8 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
     drop(progress);
     let (score, trial, injury) = drill.end(mended).await;
     let mut record = {
-        let _progress = Progress::spinner("it is over; every key is read through every node");
+        let _progress =
+            Progress::spinner("the drill is over; reading every key through every node");
         tokio::select! {
             record = trial.finish() => record?,
             () = interrupt.signalled() => return Err(verify::left(global, &places)),
@@ -234,8 +235,8 @@ fn tell(score: &Score, cost: &Cost, record: &Record) -> Result<(), Failure> {
     let or = |seconds: Option<f64>, none: &str| seconds.map_or(none.to_owned(), time);
     let mut rows = vec![
         ("what happened", format!("{} ({})", score.what, score.fault)),
-        ("noticed after", or(score.noticed_seconds, "nobody did anything")),
-        ("mended after", or(score.mended_seconds, "not in time")),
+        ("noticed after", or(score.noticed_seconds, "no action was taken")),
+        ("repaired after", or(score.mended_seconds, "not in time")),
         (
             "writes",
             format!(
@@ -248,13 +249,13 @@ fn tell(score: &Score, cost: &Cost, record: &Record) -> Result<(), Failure> {
         ),
     ];
     let lost = match (cost.verdict, cost.violated_keys) {
-        (Verdict::Valid, _) => "nothing that was acknowledged is gone".to_owned(),
+        (Verdict::Valid, _) => "no acknowledged writes".to_owned(),
         (_, 0) => record
             .expectations
             .iter()
             .find(|it| it.held == Held::No)
-            .map_or("could not be judged".to_owned(), |it| format!("{}: {}", it.name, it.detail)),
-        (_, keys) => format!("{keys} keys contradict what clients were told"),
+            .map_or("could not be checked".to_owned(), |it| format!("{}: {}", it.name, it.detail)),
+        (_, keys) => format!("{keys} keys contradict the responses that clients received"),
     };
     rows.push(("lost", lost));
     let needless: Vec<_> =
@@ -266,7 +267,7 @@ fn tell(score: &Score, cost: &Cost, record: &Record) -> Result<(), Failure> {
             false => format!("{}: {}", needless.len(), needless.join("; ")),
         },
     ));
-    rows.push(("what mends it", score.lesson.to_owned()));
+    rows.push(("remedy", score.lesson.to_owned()));
     let wide = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     rows.iter().try_for_each(|(name, words)| output::line(format!("{name:wide$}  {words}")))
 }

@@ -9,14 +9,14 @@ use crate::cli::{Global, cluster};
 
 pub async fn run(global: &Global, command: super::Heal) -> Outcome {
     let supervisor = cluster::supervisor(global).await?;
-    let next = format!("see what is in force: kvctl{} chaos status", global.flag());
+    let next = format!("list the active faults: kvctl{} chaos status", global.flag());
     let healed = match command.faults.is_empty() {
         true => supervisor.heal_all().await,
         false => supervisor.heal(&command.faults).await,
     };
     let receipt = healed.map_err(|error| Failure::from(error).next(next))?;
     for node in &receipt.unheard {
-        output::warn(format!("node {node} does not answer; it hears of this when it does"));
+        output::warn(format!("node {node} does not answer; it will get the change when it does"));
     }
     match global.output {
         Format::Json => output::json(&receipt)?,
@@ -26,17 +26,17 @@ pub async fn run(global: &Global, command: super::Heal) -> Outcome {
             }
         }
         Format::Table if receipt.healed.is_empty() && receipt.resumed.is_empty() => {
-            output::line("nothing was in force")?;
+            output::line("no fault was active")?;
         }
         Format::Table => {
             for healed in &receipt.healed {
                 let lasted = short_duration(Duration::from_millis(healed.lasted_millis));
                 let (id, what) = (healed.id, &healed.what);
-                output::line(format!("healed fault {id}: {what} (in force for {lasted})"))?;
+                output::line(format!("healed fault {id}: {what} (active for {lasted})"))?;
                 output::line(format!("  meanwhile: {healed}"))?;
             }
             for node in &receipt.resumed {
-                output::line(format!("resumed node {node}, which somebody had paused"))?;
+                output::line(format!("resumed node {node}, which had been paused"))?;
             }
         }
     }

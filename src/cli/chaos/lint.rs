@@ -46,10 +46,10 @@ pub fn run(global: &Global, command: &super::Lint) -> Outcome {
         if global.output == Format::Table {
             match &scenario {
                 Some(scenario) if elsewhere.is_empty() => {
-                    output::line(format!("{name}: {scenario} makes sense"))?;
+                    output::line(format!("{name}: {scenario} is valid"))?;
                 }
                 Some(scenario) => {
-                    output::line(format!("{name}: {scenario} makes sense, but"))?;
+                    output::line(format!("{name}: {scenario} is valid, but"))?;
                     output::line(show(source, &elsewhere))?;
                 }
                 None => output::line(show(source, &mistakes))?,
@@ -74,7 +74,7 @@ pub fn run(global: &Global, command: &super::Lint) -> Outcome {
     Ok(if is_wrong { Exit::Usage as u8 } else { 0 })
 }
 
-/// Reads a scenario, and rejects it if `refusals` returns mistakes.
+/// Reads a scenario, and rejects it if `refusals` returns errors.
 pub fn load(
     path: &Path,
     refusals: impl Fn(&Scenario) -> Vec<Mistake>,
@@ -83,7 +83,7 @@ pub fn load(
     let source = Source { name: &name, text: &text };
     let refuse = |mistakes: &[Mistake]| {
         Failure::usage(format!("{name} cannot be run\n{}", show(source, mistakes)))
-            .next("ops/scenarios/README.md says what can be written")
+            .next("see ops/scenarios/README.md for the format")
     };
     let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
     match refusals(&scenario).as_slice() {
@@ -98,7 +98,7 @@ fn text(path: &Path) -> Result<String, Failure> {
     };
     let length = std::fs::metadata(path).map_err(|error| cannot(&error))?.len();
     if length > MAX_BYTES {
-        return Err(cannot(&"it is longer than any scenario"));
+        return Err(cannot(&"the file is too large for a scenario"));
     }
     let file = std::fs::read(path).map_err(|error| cannot(&error))?;
     text::decode(&file).map_err(|why| cannot(&why))

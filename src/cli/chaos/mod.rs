@@ -24,20 +24,20 @@ use crate::link::Distribution;
 #[command(after_help = "\
 Examples:
   kvctl chaos partition '1,2|3,4,5'           two sides (also: 1,2 3,4,5 or 1,2/3,4,5)
-  kvctl chaos isolate leader --for 10s        the leader alone, for ten seconds
+  kvctl chaos isolate leader --for 10s        cut the leader off for ten seconds
   kvctl chaos delay 100ms --jitter 20ms       on all links
   kvctl chaos loss 5% --links leader-2,3:4    both ways between the leader and 2; from 3 to 4
-  kvctl chaos pause leader --for 5s           SIGSTOP, and SIGCONT in time
-  kvctl chaos kill all --for 1s               everybody at once
-  kvctl chaos clock drift 2 1.5               its clock runs half as fast again
+  kvctl chaos pause leader --for 5s           SIGSTOP, then SIGCONT after five seconds
+  kvctl chaos kill all --for 1s               all nodes at once
+  kvctl chaos clock drift 2 1.5               the clock of node 2 runs 50% faster
   kvctl chaos disk full leader --for 10s      no space left
-  kvctl chaos status                          what is in force, since when, by whom
-  kvctl chaos heal                            end all of it
-  kvctl chaos drill                           rehearse: find out what is wrong, and mend it
+  kvctl chaos status                          active faults, their start and their origin
+  kvctl chaos heal                            end all faults
+  kvctl chaos drill                           practise finding and repairing a failure
 
-Nodes are named by number or by what they are when the fault begins: leader, followers, majority,
-minority, all. Faults add up. One without --for stays until `heal`, across restarts of nodes and of
-the supervisor; none outlives its cluster.")]
+Select nodes by ID or by their role when the fault begins: leader, followers, majority,
+minority, all. Faults can be combined. A fault without --for lasts until `heal`, across restarts of
+nodes and of the supervisor; no fault outlives its cluster.")]
 pub enum Chaos {
     Partition(Partition),
     Isolate(Isolate),
@@ -110,8 +110,8 @@ Examples:
   kvctl chaos partition 1 2 3,4,5 -o json | jq .fault.id
 
 JSON fields: schema_version, fault (id, wish, links, policy, nodes, flap, since_millis,
-until_millis, by, at_begin), warning, unheard (nodes that live and did not answer: they get it when
-they do)")]
+until_millis, by, at_begin), warning, unheard (running nodes that did not answer: they get the
+fault when they do)")]
 pub struct Partition {
     /// Groups of nodes, separated by `|`, `/` or a space
     #[arg(required = true, value_name = "GROUPS")]
@@ -138,7 +138,7 @@ pub struct Isolate {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl chaos one-way leader followers        a leader that hears and is not heard
+  kvctl chaos one-way leader followers        the leader can receive but not send
   kvctl chaos one-way 3 1,2 --for 10s")]
 pub struct OneWay {
     /// Nodes whose messages are lost
@@ -308,20 +308,20 @@ Examples:
   kvctl chaos heal
   kvctl chaos heal 3 4
 
-What the cluster did meanwhile is as of its nodes' last reports, which may be 250 ms old.
+The summary of the cluster's activity is based on the nodes' last reports, which may be 250 ms old.
 
 JSON fields: schema_version, healed (each: id, what, lasted_millis, at_begin and at_end: term,
-leader, commit_index, starts), unheard (nodes that live and did not answer: for them it ends when
-they do), resumed (nodes that somebody had paused)")]
+leader, commit_index, starts), unheard (running nodes that did not answer: their fault ends when
+they do), resumed (nodes that had been paused)")]
 pub struct Heal {
     /// IDs of the faults, as shown by `chaos status` [default: all]
     #[arg(value_name = "ID", value_parser = parse_id)]
     pub faults: Vec<FaultId>,
 }
 
-/// Check scenario files and report their mistakes
+/// Check scenario files and report their errors
 ///
-/// All mistakes are reported at once, each with its line. A valid scenario runs on a live cluster
+/// All errors are reported at once, each with its line. A valid scenario runs on a live cluster
 /// and, unless the output says otherwise, in the simulator (`kvctl sim --scenario FILE`). The
 /// format is described in ops/scenarios/README.md.
 #[derive(Debug, clap::Args)]
@@ -330,10 +330,10 @@ Examples:
   kvctl chaos lint ops/scenarios/half-dead-leader.toml
   kvctl chaos lint ops/scenarios/*.toml -o json
 
-Exit codes: 0 all of them make sense, 2 one does not.
+Exit codes: 0 all scenarios are valid, 2 at least one is invalid.
 
-JSON fields: schema_version, files (each: file, name, simulated: whether the simulator can perform
-it; mistakes: line, column, what, help)")]
+JSON fields: schema_version, files (each: file, name, simulated: whether the simulator can run it;
+mistakes: line, column, what, help)")]
 pub struct Lint {
     /// Scenario files to check
     #[arg(required = true, value_name = "FILE")]
@@ -341,7 +341,7 @@ pub struct Lint {
 }
 
 fn parse_id(text: &str) -> Result<FaultId, String> {
-    text.parse().map(FaultId).map_err(|_| "write the number of a fault".to_owned())
+    text.parse().map(FaultId).map_err(|_| "expected the numeric ID of a fault".to_owned())
 }
 
 pub async fn run(global: &Global, command: Chaos) -> Outcome {

@@ -26,7 +26,7 @@ pub struct OnNodes {
 #[command(after_help = "\
 Examples:
   kvctl chaos kill leader --for 5s
-  kvctl chaos kill all                        everybody, until `chaos heal`")]
+  kvctl chaos kill all                        all nodes, until `chaos heal`")]
 pub struct Kill {
     #[command(flatten)]
     pub on: OnNodes,
@@ -90,13 +90,13 @@ pub struct Corrupt {
 /// Disturb the clocks of nodes
 ///
 /// A node times elections, heartbeats and leases with a monotonic clock. This clock can run fast or
-/// slow, jump ahead and stand still, but not go back. If it is set back, it stands still for that
+/// slow, jump ahead and pause, but not go back. If it is set back, it pauses for that
 /// time instead.
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
 Examples:
   kvctl chaos clock jump leader 2s            once; -2s sets it back
-  kvctl chaos clock drift 2 1.5 --for 30s     half as fast again
+  kvctl chaos clock drift 2 1.5 --for 30s     50% faster
   kvctl chaos clock stop leader --for 2s
   kvctl chaos clock strobe 3 200ms --every 100ms")]
 pub enum Clock {

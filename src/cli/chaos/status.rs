@@ -25,7 +25,7 @@ pub async fn run(global: &Global) -> Outcome {
                 output::line(fault.id.to_string())?;
             }
         }
-        Format::Table if faults.is_empty() => output::line("no fault is in force")?,
+        Format::Table if faults.is_empty() => output::line("no fault is active")?,
         Format::Table => {
             let mut table = output::table(&["id", "fault", "links", "since", "ends in", "by"]);
             for fault in &faults {

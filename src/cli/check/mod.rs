@@ -1,4 +1,4 @@
-//! `kvctl check`: judges a recorded history.
+//! `kvctl check`: checks a recorded history.
 //!
 //! [`verify`](crate::verify) does the work. This module reads the file, enforces the time limit and
 //! prints the verdict. The search runs in its own thread, so that it does not block the progress
@@ -28,7 +28,8 @@ use crate::verify::judge::{Judged, Limits, Subject, judge};
 /// Reads the requests of clients and their responses as JSON Lines. Searches for an order of the
 /// operations, each at one moment between its call and its response, that explains every response.
 /// If there is none, prints the smallest contradictory part. Transactions, leases and locks are
-/// judged with the keys that they touch, watches by the revisions of the events that they received.
+/// checked with the keys that they touch, watches by the revisions of the events that they
+/// received.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -37,48 +38,47 @@ Examples:
   kvctl check history.jsonl --timeout 10m --junit report.xml
   kvctl check history.jsonl -o json
 
-A line of a history, and its answer:
+A request and its response in a history:
   {\"process\":3,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"k\",\"value\":\"a\",\"time\":12}
   {\"process\":3,\"type\":\"ok\",\"f\":\"write\",\"key\":\"k\",\"time\":19,\"rev\":7}
-type: invoke, and then ok, fail (certainly no effect) or info (nobody knows; the process ends).
-Lines stand in the order in which things happened; time (nanoseconds), node and rev (the store's
-revision, in an ok) may be left out. null is absent. f, and its value:
-  read    in the ok: what was found         write   a string
+type: invoke, followed by ok, fail (certainly no effect) or info (unknown outcome; the process
+ends). Lines must be in chronological order; time (nanoseconds), node and rev (the store's revision,
+in an ok) are optional. null means absent. The value depends on f:
+  read    in the ok: the value read         write   a string
   delete  none                              append  a string, added to the end
   cas     [old, new]
   txn     without a key, a list of steps: [\"check\",KEY,VALUE] first, then [\"read\",KEY],
           [\"write\",KEY,STRING], [\"append\",KEY,STRING], [\"delete\",KEY]; in the ok each read
-          with what it found: [\"read\",KEY,VALUE]
+          with its result: [\"read\",KEY,VALUE]
   lease   [\"grant\",MILLISECONDS], [\"keep-alive\"] or [\"revoke\"]; the key is its name.
           A write, cas, append or lock with \"lease\":NAME attaches its key to it
   lock    [\"acquire\",HOLDER] or [\"release\",HOLDER]; the rev of an acquire is its fencing token.
           The key is a key of the store, or the name of a service's lock, which no watch covers
   watch   {\"from\":REVISION,\"prefix\":BOOL}; in the ok {\"events\":[[REVISION,KEY,VALUE],...],
-          \"upto\":REVISION}: all that it was told of these revisions
-What was not as a cas, a check, a keep-alive, a revoke or a release wanted it is fail with
+          \"upto\":REVISION}: all events that the watch received for these revisions
+A cas, check, keep-alive, revoke or release whose condition does not hold is a fail with
 \"error\":\"mismatch\". A lease is granted once.
-Histories of Jepsen are read as well (history.edn, or its lines as JSON): with numbers as values,
-without keys, and with lines of the nemesis.
-The whole format: cargo doc, kvraft::verify::history.
+Jepsen histories are accepted too (history.edn, or its lines as JSON), including numeric values,
+operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
 Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, or there are no operations), 2
-the history makes no sense.
+the history is malformed.
 
 JSON fields: schema_version, verdict (valid, violation, unknown), operations: f, ok, fail, mismatch,
 info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);
-violations: key (or keys that were judged together), property (linearizability, durability,
+violations: key (or keys that were checked together), property (linearizability, durability,
 revisions, transactions, leases, locks, watches), story, why, part: process, f, line (of its call),
 ended_line")]
 pub struct Check {
     /// History to check; `-` reads standard input
     #[arg(value_name = "HISTORY")]
     pub file: PathBuf,
-    /// Time limit; keys that are not judged by then are unknown
+    /// Time limit; keys that are not checked by then are unknown
     #[arg(long, default_value = "60s", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
     pub timeout: Duration,
-    /// Maximum search steps for each key or group of keys judged together; each step takes about 64
-    /// bytes of memory
+    /// Maximum search steps for each key or group of keys checked together; each step takes about
+    /// 64 bytes of memory
     #[arg(long, default_value_t = 10_000_000, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub max_steps: u64,

@@ -158,11 +158,11 @@ pub fn stories(printed: &Printed<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Suggests how to judge the unknown keys. `again` is the command that repeats the check.
+/// Suggests how to check the unknown keys. `again` is the command that repeats the check.
 pub fn hints(printed: &Printed<'_>, again: &str) {
     let stopped = printed.unknown.iter().filter(|unknown| unknown.why == "stopped").count();
     if stopped > 0 {
-        output::note(format!("{stopped} keys were not judged in time: try {again} --timeout 1h"));
+        output::note(format!("{stopped} keys were not checked in time: try {again} --timeout 1h"));
     }
     if printed.unknown.len() > stopped {
         let steps = printed.unknown.len() - stopped;
@@ -173,7 +173,8 @@ pub fn hints(printed: &Printed<'_>, again: &str) {
 }
 
 /// Returns the verdict as JUnit XML, with a test case for each property and one for each key that
-/// violates it or could not be judged. An unknown key is an error: neither a failure nor a success.
+/// violates it or could not be checked. An unknown key is an error: neither a failure nor a
+/// success.
 pub fn junit(name: &str, checked: &Checked<'_>) -> Report {
     let mut report = Report::new(name);
     report.set_time(checked.elapsed);

@@ -24,7 +24,7 @@ pub struct Keeper<'d> {
 }
 
 impl<'d> Keeper<'d> {
-    /// Creates a keeper. `how` contains the options for starting a new supervisor.
+    /// Creates a watchdog. `how` contains the options for starting a new supervisor.
     pub fn new(directory: &'d ClusterDirectory, how: Start) -> Keeper<'d> {
         Keeper { directory, how, next: Instant::now() + GLANCE }
     }
@@ -46,15 +46,17 @@ impl<'d> Keeper<'d> {
         match kept {
             Ok((_, false)) => true,
             Ok((_, true)) => {
-                output::note("the supervisor was gone; a new one looks after the nodes");
+                output::note("the supervisor was gone; a new one has adopted the nodes");
                 true
             }
             Err(LaunchError::NotRunning { .. } | LaunchError::NoSuchCluster { .. }) => {
-                output::warn("the cluster was taken down meanwhile");
+                output::warn("the cluster was taken down during the run");
                 false
             }
             Err(error) => {
-                output::warn(format!("the supervisor is gone, and no other starts: {error}"));
+                output::warn(format!(
+                    "the supervisor is gone, and a new one failed to start: {error}"
+                ));
                 true
             }
         }

@@ -1,4 +1,4 @@
-//! `kvctl verify`: runs clients and faults, and judges the results.
+//! `kvctl verify`: runs clients and faults, and checks the results.
 //!
 //! [`trial`](crate::trial) and [`verify`](crate::verify) do the work. This module selects the
 //! files, decides when the run ends and prints the results.
@@ -40,8 +40,8 @@ use crate::verify::judge::{self, Limits};
 ///
 /// At the end, the cluster must recover, leases must expire, and every watch must have reached the
 /// last revision. The command then reads every key through every node, compares the replicas and
-/// judges the history: is there an order that explains every response? Ctrl-C heals all faults and
-/// judges the history so far; a second Ctrl-C exits. The keys verify/… are kept.
+/// checks the history: is there an order that explains every response? Ctrl-C heals all faults and
+/// checks the history so far; a second Ctrl-C exits. The keys verify/… are kept.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -49,25 +49,26 @@ Examples:
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
   kvctl verify --faults none --rate 5000 -o json
-  kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see it told
+  kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
 
-Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appends, deletes) by the
-native protocol; by etcd's API txn (transactions over some keys), lease (keys that go with their
-leases, which are kept alive, revoked, or left to end), lock (locks under leases, by transactions;
-some holders die) and lock-service (the same by etcd's service for locks, where clients wait for
-their turn); watch (two watches at each node, of what the others do); all.
+Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appends, deletes) use the
+native protocol. txn (transactions on several keys), lease (keys attached to leases that are kept
+alive, revoked or left to expire), lock (locks built from leases and transactions; some holders
+crash) and lock-service (the same with etcd's lock service, where clients wait for their turn) use
+etcd's API. watch observes the other workloads with two watches on each node. all selects every
+workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
-power-cut (disks forget what is not synced, and all are killed); all, none.
+power-cut (all nodes are killed and lose unsynced writes); all, none.
 
-Without --history and --report both are written to the cluster's directory (verify/…), where those
-of the last five runs are kept. `kvctl check HISTORY` judges a history again.
+Without --history and --report, both files are written to the cluster's directory (verify/…), where
+the files of the last five runs are kept. `kvctl check HISTORY` checks a history again.
 
-Exit codes: 0 valid; 4 a contradiction, or an expectation that was broken (no recovery, a lease that
-nobody keeps alive and that does not end, a watch that does not come to the end, a final read
-without an answer, replicas that differ, two leaders of a term); 5 unknown (out of time or steps, or
-the cluster is gone).
+Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
+without keep-alives, a watch that does not reach the last revision, an unanswered final read,
+replicas that differ, two leaders in one term); 5 unknown (out of time or steps, or the cluster is
+gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -78,8 +79,8 @@ longest_gap (without an acknowledged write): seconds, began_seconds; watches (nu
 watches, events, interruptions, compactions, longest_silence_seconds; faults: kind, injected,
 refused, silence_seconds, recovery_seconds: median max; leaders: leaderships, first_term, last_term,
 leaderless_seconds, nodes: node, seconds; casualties: leader_changes, node_starts,
-snapshots_installed (at least: what a process installed right before it died is not known),
-snapshots_installed_under_watches (at a node where a watch stood meanwhile); expectations: name,
+snapshots_installed (a lower bound: an install right before a crash may be missed),
+snapshots_installed_under_watches (on a node with an open watch); expectations: name,
 held (yes, no, unknown), detail; check: as in kvctl check; history: path, lines, xxh3; report,
 check_again")]
 pub struct Verify {
@@ -112,7 +113,7 @@ pub struct Verify {
     /// File for the verdict as JUnit XML
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
-    /// Time limit for judging; keys that are not judged by then are unknown
+    /// Time limit for checking; keys that are not checked by then are unknown
     #[arg(long, default_value = "5m", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
     pub check_timeout: Duration,
@@ -174,7 +175,7 @@ fn row(name: &str) -> Result<&'static Row, Failure> {
     table::row(name).ok_or_else(|| {
         let known: Vec<_> = table::TABLE.iter().map(|row| row.name).collect();
         let known = known.join(", ");
-        Failure::usage(format!("`{name}` is no kind of fault: there are {known}; all, none"))
+        Failure::usage(format!("`{name}` is not a kind of fault; choose from {known}; all, none"))
     })
 }
 
@@ -223,7 +224,7 @@ pub async fn run(global: &Global, command: Verify) -> Outcome {
     if let Ok(supervisor) = cluster::supervisor(global).await
         && let Err(error) = supervisor.judged(&judged(&record, &judgement)).await
     {
-        output::warn(format!("the cluster's history does not hold the verdict: {error}"));
+        output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
     Ok(match judgement.verdict {
         Verdict::Valid => 0,
@@ -282,7 +283,7 @@ async fn finish(
     places: &Places,
 ) -> Result<Record, Failure> {
     let _progress =
-        Progress::spinner("the faults are healed; every key is read through every node");
+        Progress::spinner("healing the faults and reading every key through every node");
     // A fault that cannot be healed ends by itself. The record will report it.
     let _ = trial.heal().await;
     tokio::select! {
@@ -291,7 +292,7 @@ async fn finish(
     }
 }
 
-/// Judges the history in its own thread.
+/// Checks the history in its own thread.
 pub async fn judge(
     record: Record,
     timeout: Duration,
@@ -316,7 +317,7 @@ pub async fn judge(
         tokio::select! {
             judged = &mut work => return judged,
             _ = tick.tick() => progress.position(done.load(Ordering::Relaxed) as u64),
-            // Keys that are not judged by now remain unknown.
+            // Keys that are not checked by now remain unknown.
             () = interrupt.signalled() => stop.store(true, Ordering::Relaxed),
         }
     }
@@ -325,9 +326,10 @@ pub async fn judge(
 /// Creates the failure for a user who leaves before the end.
 pub fn left(global: &Global, places: &Places) -> Failure {
     let status = format!("kvctl{} chaos status", global.flag());
-    let what = format!("interrupted; no fault is begun any more ({status}), nothing was judged");
+    let what =
+        format!("interrupted; no more faults will begin ({status}), and nothing was checked");
     Failure::new(Exit::Interrupted, what)
-        .next(format!("judge what was recorded: kvctl check {}", places.history.display()))
+        .next(format!("check the recorded history: kvctl check {}", places.history.display()))
 }
 
 impl From<TrialError> for Failure {

@@ -120,7 +120,7 @@ impl Told<'_> {
             self.statistics;
         tell::operations(&self.statistics.operations)?;
         output::line(format!(
-            "{:.0} a second, answered in {} (p50), {} (p99), {} at most; {} final reads",
+            "{:.0} per second, answered in {} (p50), {} (p99), {} at most; {} final reads",
             self.statistics.ops_per_second,
             time(latency.p50),
             time(latency.p99),
@@ -129,14 +129,14 @@ impl Told<'_> {
         ))?;
         self.faults()?;
         output::line(format!(
-            "\nlongest time without an acknowledged write: {}, from {} on",
+            "\nlongest time without an acknowledged write: {}, starting at {}",
             time(gap.seconds),
             time(gap.began_seconds),
         ))?;
         if let Some(watches) = &self.statistics.watches {
             output::line(format!(
-                "{} watches were told {} events over {} interruptions; {} began again after a \
-                 compaction; longest time that one heard nothing: {}",
+                "{} watches received {} events despite {} interruptions; {} restarted after a \
+                 compaction; longest silence on a watch: {}",
                 watches.watches,
                 watches.events,
                 watches.interruptions,
@@ -147,7 +147,7 @@ impl Told<'_> {
         let led =
             leaders.nodes.iter().map(|led| format!("node {} {}", led.node, time(led.seconds)));
         output::line(format!(
-            "{} leaderships in terms {} to {}: {}; nobody {}",
+            "{} leaderships in terms {} to {}: {}; no leader {}",
             leaders.leaderships,
             leaders.first_term,
             leaders.last_term,
@@ -237,8 +237,8 @@ fn time(seconds: f64) -> String {
 /// Describes the effects of the trial on the nodes.
 fn casualties(toll: &Toll) -> String {
     format!(
-        "{} changes of leader, {} starts of nodes; at least {} snapshots were installed, {} of \
-         them at a node where a watch stood",
+        "{} leader changes, {} node starts; at least {} snapshots were installed, {} of them on a \
+         node with an open watch",
         toll.leader_changes,
         toll.node_starts,
         toll.snapshots_installed,
@@ -251,7 +251,7 @@ pub fn held(held: Held) -> &'static str {
     match held {
         Held::Yes => "held",
         Held::No => "BROKEN",
-        Held::Unknown => "not seen",
+        Held::Unknown => "not checked",
     }
 }
 

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deed_helps_if_it_is_done_to_who_needs_it() {
+    fn an_action_helps_only_if_it_targets_the_fault() {
         let of = |event: &Event, remedy| deed(event, &fault(), remedy).map(|deed| deed.helped);
         let start = |node| event(node, "node-started", "pid 12 (asked)");
         assert_eq!(of(&start(2), Remedy::Node), Some(true));

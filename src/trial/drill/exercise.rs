@@ -51,73 +51,74 @@ pub const EXERCISES: &[Exercise] = &[
         name: "dead-leader",
         what: "the leader was killed and did not come back",
         remedy: Remedy::Node,
-        lesson: "kvctl node start N: the others elected a leader within a second, and have one \
-                 vote less to lose",
+        lesson: "kvctl node start N: the other nodes elected a leader within a second, but now \
+                 tolerate one failure fewer",
         wish: |_| on(Who::Leader, NodeFault::Kill),
     },
     Exercise {
         name: "frozen-leader",
-        what: "the leader's process stood still, with its sockets open",
+        what: "the leader's process was paused, with its sockets open",
         remedy: Remedy::Node,
-        lesson: "kvctl node resume N: a process that lives is not one that works",
+        lesson: "kvctl node resume N: a process can be alive without doing any work",
         wish: |_| on(Who::Leader, NodeFault::Pause),
     },
     Exercise {
         name: "lost-majority",
         what: "a majority was killed and did not come back",
         remedy: Remedy::Node,
-        lesson: "kvctl node start N, for enough of them: as long as their disks are there, this is \
-                 an outage and no loss. kvctl cluster recover would have lost writes",
+        lesson: "kvctl node start N, until a majority runs: as long as the disks are intact, this \
+                 is an outage without data loss. kvctl cluster recover would have lost writes",
         wish: |_| on(Who::Majority, NodeFault::Kill),
     },
     Exercise {
         name: "rotten-log",
         what: "a follower died, and a bit of its log flipped while it was down",
         remedy: Remedy::Node,
-        lesson: "kvctl node start N: it asks the others for what it lost before it takes part",
+        lesson: "kvctl node start N: the node fetches the lost data from its peers before it \
+                 rejoins",
         wish: |follower| on(follower, NodeFault::Corrupt { segment: None }),
     },
     Exercise {
         name: "cut-off-leader",
         what: "the network cut the leader off",
         remedy: Remedy::Heal,
-        lesson: "the network has to be mended (kvctl chaos heal, here); the majority went on",
+        lesson: "repair the network (here: kvctl chaos heal); the majority kept working",
         wish: |_| Wish::Isolate { nodes: vec![Who::Leader] },
     },
     Exercise {
         name: "deaf-leader",
-        what: "what the followers sent did not reach the leader",
+        what: "the followers' messages did not reach the leader",
         remedy: Remedy::Heal,
-        lesson: "the network has to be mended (kvctl chaos heal, here); half a connection is none",
+        lesson: "repair the network (here: kvctl chaos heal); a one-way link is useless",
         wish: |_| Wish::OneWay { from: vec![Who::Followers], to: vec![Who::Leader] },
     },
     Exercise {
         name: "slow-network",
         what: "messages to and from the leader took a fifth of a second longer",
         remedy: Remedy::Heal,
-        lesson: "the network has to be mended (kvctl chaos heal, here); every write waits for it",
+        lesson: "repair the network (here: kvctl chaos heal); its delay slows every write",
         wish: |_| of_leader(Policy { delay: Duration::from_millis(100), ..Policy::default() }),
     },
     Exercise {
         name: "lossy-network",
         what: "every third message to and from the leader was lost",
         remedy: Remedy::Heal,
-        lesson: "the network has to be mended (kvctl chaos heal, here)",
+        lesson: "repair the network (here: kvctl chaos heal)",
         wish: |_| of_leader(Policy { loss: 0.33, ..Policy::default() }),
     },
     Exercise {
         name: "full-disk",
         what: "the leader's disk was full",
         remedy: Remedy::Heal,
-        lesson: "room has to be made (kvctl chaos heal, here); kvctl leader transfer lets another \
-                 one lead meanwhile",
+        lesson: "free disk space (here: kvctl chaos heal); kvctl leader transfer lets another node \
+                 lead meanwhile",
         wish: |_| on(Who::Leader, NodeFault::Disk(Trouble { full: true, ..Trouble::default() })),
     },
     Exercise {
         name: "slow-disks",
         what: "every disk took a tenth of a second longer for each operation",
         remedy: Remedy::Heal,
-        lesson: "the disks have to be mended (kvctl chaos heal, here)",
+        lesson: "repair the disks (here: kvctl chaos heal)",
         wish: |_| {
             on(Who::All, NodeFault::Disk(Trouble { delay_millis: 100, ..Trouble::default() }))
         },
@@ -136,7 +137,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn every_exercise_can_be_begun_and_is_hidden() {
+    fn every_exercise_can_be_injected_and_is_hidden() {
         let all: std::collections::BTreeSet<_> = (1..=5).map(NodeId).collect();
         let view = View { voters: all.clone(), all, leader: Some(NodeId(2)), ..View::default() };
         for it in EXERCISES {

@@ -112,7 +112,7 @@ impl Drill {
         let followers: Vec<NodeId> =
             nodes.map(|node| node.node).filter(|node| Some(*node) != status.leader).collect();
         if followers.len() < 2 {
-            let why = "a drill takes a leader and two followers at least";
+            let why = "a drill needs a leader and at least two followers";
             return Err(TrialError::NotNow(why.to_owned()));
         }
         let follower = followers[random.below(followers.len() as u64) as usize];
@@ -129,7 +129,7 @@ impl Drill {
             Err(ControlError::Broken { .. } | ControlError::Timeout { .. }) => {
                 let ask = async |it: &SupervisorClient| unanswered(it, before).await;
                 let (supervisor, fault) = persist(&plan.supervisor, ask).await?;
-                let why = || "the supervisor ended before anything went wrong".to_owned();
+                let why = || "the supervisor exited before the fault began".to_owned();
                 (supervisor, fault.ok_or_else(|| TrialError::NotNow(why()))?)
             }
             Err(error) => return Err(error.into()),
@@ -138,7 +138,7 @@ impl Drill {
         let seen = match began(&supervisor, before, fault.id).await {
             Ok(seen) => seen,
             // The fault is active from here on, so the drill continues even if its supervisor has
-            // ended.
+            // exited.
             Err(_) => {
                 let ask = async |it: &SupervisorClient| began(it, before, fault.id).await;
                 persist(&plan.supervisor, ask).await?.1
@@ -234,7 +234,7 @@ pub async fn call_off(supervisor: &Address) -> Result<(), ControlError> {
 pub async fn may_begin(supervisor: &SupervisorClient) -> Result<(), TrialError> {
     let in_force = supervisor.faults().await?.len();
     if in_force > 0 {
-        let why = format!("faults in force already: {in_force}; end them: kvctl chaos heal");
+        let why = format!("faults already active: {in_force}; end them: kvctl chaos heal");
         return Err(TrialError::NotNow(why));
     }
     launch::wait(supervisor, Until::Ready, PATIENCE, |_| {})

@@ -57,7 +57,7 @@ fn with_ends(kind: Kind, count: usize, end: impl Fn(&Wish) -> Ended) -> Vec<Wish
 }
 
 #[test]
-fn a_seed_gives_the_same_wishes_and_each_client_its_own() {
+fn the_seed_and_the_client_determine_the_operations() {
     assert_eq!(drawn(1, 0, 500), drawn(1, 0, 500));
     assert_ne!(drawn(1, 0, 500), drawn(2, 0, 500));
     let calls = |client| -> Vec<_> {
@@ -65,11 +65,11 @@ fn a_seed_gives_the_same_wishes_and_each_client_its_own() {
     };
     assert_ne!(calls(0), calls(1));
     let kinds: BTreeSet<Kind> = drawn(1, 0, 500).into_iter().map(|wish| wish.kind).collect();
-    assert_eq!(kinds.len(), 7, "nobody is asked to watch: {kinds:?}");
+    assert_eq!(kinds.len(), 7, "the generator draws no watches: {kinds:?}");
 }
 
 #[test]
-fn a_key_is_left_alone_after_its_time_and_no_value_comes_twice() {
+fn keys_are_retired_at_their_limit_and_values_are_unique() {
     let workload = Workload { operations_per_key: 10, ..Workload::default() };
     let mut keys = keys(&workload);
     let mut generator = Generator::new(7, 3, &workload);
@@ -90,7 +90,7 @@ fn a_key_is_left_alone_after_its_time_and_no_value_comes_twice() {
 }
 
 #[test]
-fn what_is_tied_together_is_left_alone_sooner_and_sooner_yet_in_doubt() {
+fn key_groups_are_retired_early_especially_after_unknown_outcomes() {
     for kind in [Kind::Transaction, Kind::Lease, Kind::Lock, Kind::LockService] {
         let workload = Workload { operations_per_key: 1_000_000, ..of(&[kind], 1) };
         let longest = |end: fn(&Wish) -> Ended| {
@@ -111,7 +111,7 @@ fn what_is_tied_together_is_left_alone_sooner_and_sooner_yet_in_doubt() {
 }
 
 #[test]
-fn a_swap_expects_what_was_last_heard_and_nothing_of_an_older_key() {
+fn a_swap_expects_the_last_known_value_of_its_own_key() {
     let workload = Workload { operations_per_key: 20, ..of(&[Kind::CompareAndSwap], 1) };
     let mut keys = keys(&workload);
     let mut generator = Generator::new(7, 0, &workload);
@@ -139,7 +139,7 @@ fn a_swap_expects_what_was_last_heard_and_nothing_of_an_older_key() {
 }
 
 #[test]
-fn a_transaction_is_one_that_a_store_takes() {
+fn generated_transactions_are_valid() {
     let mut seen = BTreeSet::new();
     for wish in with_ends(Kind::Transaction, 2_000, well) {
         let Call::Txn(steps) = &wish.call else { panic!("{wish:?}") };
@@ -150,7 +150,7 @@ fn a_transaction_is_one_that_a_store_takes() {
         let different: BTreeSet<usize> = written.iter().copied().collect();
         assert_eq!(written.len(), different.len(), "no key is written twice: {wish:?}");
         let checks = steps.iter().map(|step| matches!(step.deed, Deed::Check(_)));
-        assert!(checks.rev().is_sorted(), "checks stand first: {wish:?}");
+        assert!(checks.rev().is_sorted(), "checks must come first: {wish:?}");
         assert!(!matches!(steps.last().unwrap().deed, Deed::Check(_)), "{wish:?}");
     }
     assert_eq!(seen.len(), 5, "{seen:?}");
@@ -166,7 +166,7 @@ fn a_lease_is_kept_alive_and_then_revoked_or_left_to_end() {
         match &wish.call {
             Call::Grant(life) => {
                 assert!((2..5).contains(&life.as_secs()));
-                assert!(granted.insert(wish.lease), "a name for each");
+                assert!(granted.insert(wish.lease), "each lease has its own name");
                 living = wish.lease;
             }
             Call::Revoke => revoked += 1,
@@ -190,7 +190,7 @@ fn a_lease_is_kept_alive_and_then_revoked_or_left_to_end() {
 }
 
 #[test]
-fn a_lock_is_released_by_whoever_holds_it_and_some_die() {
+fn a_holder_releases_its_lock_or_crashes() {
     let mut holds: Option<(Bytes, _)> = None;
     let (mut released, mut died) = (0, 0);
     let both = [Kind::Lock, Kind::LockService].map(|kind| with_ends(kind, 5_000, well));
@@ -221,7 +221,7 @@ fn a_lock_is_released_by_whoever_holds_it_and_some_die() {
 }
 
 #[test]
-fn who_waited_in_vain_for_the_service_revokes_its_lease() {
+fn a_client_revokes_its_lease_after_a_lock_service_timeout() {
     let late = |wish: &Wish| match wish.call {
         Call::Acquire(_) => done(Outcome::Unknown),
         _ => well(wish),
@@ -229,15 +229,15 @@ fn who_waited_in_vain_for_the_service_revokes_its_lease() {
     let wishes = with_ends(Kind::LockService, 500, late);
     let after = |call: &Call| matches!(call, Call::Revoke | Call::Grant(_));
     let pairs = || wishes.windows(2).filter(|pair| matches!(pair[0].call, Call::Acquire(_)));
-    assert!(pairs().all(|pair| after(&pair[1].call)), "it dies, or gives the lease back");
+    assert!(pairs().all(|pair| after(&pair[1].call)), "the client crashes or revokes");
     let revoked = pairs().filter(|pair| pair[1].call == Call::Revoke);
     assert!(revoked.filter(|pair| pair[0].lease == pair[1].lease).count() > 50);
     let others = with_ends(Kind::Lock, 500, late);
-    assert!(others.iter().all(|wish| wish.call != Call::Revoke), "a transaction waits for nobody");
+    assert!(others.iter().all(|wish| wish.call != Call::Revoke), "a transaction never waits");
 }
 
 #[test]
-fn nobody_watches_what_is_beneath_the_locks_of_the_service() {
+fn lock_service_keys_are_not_watched() {
     let workload = of(&[Kind::Register, Kind::LockService, Kind::Watch], 3);
     let keys = keys(&workload);
     let mut random = Random::from_seed(7);

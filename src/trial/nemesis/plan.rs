@@ -115,11 +115,11 @@ mod tests {
         assert_ne!(rounds(7), rounds(8));
         let seen: BTreeSet<&str> =
             rounds(7).iter().flat_map(|round| &round.faults).map(|fault| fault.kind).collect();
-        assert_eq!(seen.len(), TABLE.len(), "every kind comes");
+        assert_eq!(seen.len(), TABLE.len(), "every kind occurs");
     }
 
     #[test]
-    fn five_minutes_are_two_hundred_faults_and_more() {
+    fn five_minutes_contain_at_least_two_hundred_faults() {
         for seed in 0..20 {
             let mut time = Duration::ZERO;
             let mut faults = 0;
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn small_clusters_get_what_makes_sense_there_and_no_kinds_no_faults() {
+    fn a_plan_uses_only_allowed_kinds_that_fit_the_cluster() {
         let kinds: BTreeSet<&str> =
             plan(1, 3).take(300).flat_map(|round| round.faults).map(|fault| fault.kind).collect();
         assert!(!kinds.contains("rings") && kinds.contains("bridge"), "{kinds:?}");

@@ -257,7 +257,7 @@ mod tests {
     use crate::chaos::{FaultId, Injection, View};
 
     #[test]
-    fn whatever_is_drawn_can_be_injected() {
+    fn every_generated_fault_can_be_injected() {
         for count in 3..=7 {
             let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
             let all = nodes.iter().copied().collect::<std::collections::BTreeSet<_>>();

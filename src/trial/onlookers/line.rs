@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_down_is_what_was_told_and_one_event_too_few_is_found() {
+    fn received_events_are_recorded_and_a_missing_one_is_detected() {
         assert!(judged(None).iter().all(|it| *it == Judged::Valid));
         let is_watches = |it: &Judged| match it {
             Judged::Violated(violation) => violation.property == Property::Watches,

@@ -2,9 +2,9 @@
 //! receive.
 //!
 //! Each node has two of them. The *steady* one watches all keys of the trial from beginning to end.
-//! The *fickle* one watches a key or a prefix, from now on or from a past revision, and switches to
-//! another range after some seconds. If the connection breaks, both continue on another node from
-//! their last position. Even then, no event may be missing, repeated or out of order.
+//! The *roaming* one watches a key or a prefix, from now on or from a past revision, and switches
+//! to another range after some seconds. If the connection breaks, both continue on another node
+//! from their last position. Even then, no event may be missing, repeated or out of order.
 //!
 //! # Progress
 //!
@@ -66,7 +66,7 @@ pub struct Seen {
     pub longest_silence_seconds: f64,
     #[serde(skip)]
     pub stands: Vec<Stand>,
-    /// First and last revision from which a watch of the past can start.
+    /// First and last revision from which a historical watch can start.
     #[serde(skip)]
     past: Option<(u64, u64)>,
     /// Watches that the server ended, with the reason.
@@ -154,7 +154,7 @@ impl Onlookers {
         wrong.extend(late);
         let reached = match wrong.is_empty() {
             true => Ok(format!(
-                "{} watches were told {} events; all came to revision {last}",
+                "{} watches received {} events; all reached revision {last}",
                 seen.watches, seen.events
             )),
             false => Err(Unmet::Broken(wrong.join("; "))),

@@ -17,7 +17,7 @@ use crate::trial::site::Site;
 use crate::trial::tape::Tape;
 use crate::types::{Random, Revision};
 
-/// Time for which a fickle watch client watches the same range.
+/// Time for which a roaming watch client watches the same range.
 const STAY: std::ops::Range<Duration> = Duration::from_secs(2)..Duration::from_secs(12);
 /// Interval between progress requests while the watch is established.
 const BEAT: Duration = Duration::from_millis(250);
@@ -53,7 +53,7 @@ struct Sight {
     stands: bool,
     /// Index of the record of this period.
     stand: Option<usize>,
-    /// Time at which a fickle watch client switches to another range.
+    /// Time at which a roaming watch client switches to another range.
     enough: Instant,
 }
 
@@ -84,7 +84,7 @@ impl Onlooker {
                     let at = sight.watcher.position().map_or(0, |next| next.0.saturating_sub(1));
                     let node = self.nodes[self.home].node;
                     return Err(format!(
-                        "the watch of {} that began at node {node} came to revision {at}",
+                        "the watch of {} that began on node {node} reached only revision {at}",
                         aim.name
                     ));
                 }

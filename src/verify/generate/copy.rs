@@ -138,7 +138,7 @@ impl OneCopy {
             (true, None) if lease.as_ref().is_none_or(|it| self.leases.contains_key(it)) => {
                 self.set(key, holder, lease);
             }
-            (true, _) => return Err("somebody else holds it"),
+            (true, _) => return Err("another client holds the lock"),
             (false, present) if present != holder.as_ref() => return Err("mismatch"),
             (false, _) => self.set(key, None, None),
         }

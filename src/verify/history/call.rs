@@ -42,8 +42,8 @@ pub fn attached(
         Call::Write(_) | Call::Cas { .. } | Call::Append(_) | Call::Acquire(_) => {
             Ok(Some(places(Key { kind: Kind::Lease, name })))
         }
-        Call::Release(_) => Err("a release attaches nothing to a \"lease\"".to_owned()),
-        _ => Err(format!("a {} attaches nothing to a \"lease\"", event.f)),
+        Call::Release(_) => Err("a release cannot have a \"lease\"".to_owned()),
+        _ => Err(format!("a {} cannot have a \"lease\"", event.f)),
     }
 }
 
@@ -67,7 +67,7 @@ pub fn told(event: &Event, call: &Call, places: &mut Places<'_>) -> Result<Found
         Call::Read => {
             let value = event.value.as_ref().and_then(optional);
             value.map(Found::Value).ok_or_else(|| {
-                "a read that is ok needs a \"value\": the string that it found, or null".to_owned()
+                "a successful read needs a \"value\": the string that it found, or null".to_owned()
             })
         }
         Call::Txn(_) => {
@@ -75,7 +75,7 @@ pub fn told(event: &Event, call: &Call, places: &mut Places<'_>) -> Result<Found
             let reads = steps.filter(|step| step[0] == "read" || step[0] == "r");
             let found: Option<Vec<_>> = reads.map(|step| step.get(2).and_then(optional)).collect();
             let said = found.filter(|_| event.value.is_some()).ok_or(
-                "a txn that is ok repeats its steps, and of each read says what it found: \
+                "a successful txn must repeat its steps, with the result of each read: \
                  [\"read\",key,value]",
             );
             Ok(Found::Values(said?))
@@ -94,17 +94,18 @@ fn plain(event: &Event) -> Result<Call, String> {
     match (event.f.as_str(), &event.value) {
         ("write" | "append", value) => {
             let written = value.as_ref().and_then(scalar).map(Bytes::from);
-            let written = written
-                .ok_or_else(|| format!("a {} needs a \"value\", and it is a string", event.f))?;
+            let written =
+                written.ok_or_else(|| format!("a {} needs a \"value\": a string", event.f))?;
             Ok(if event.f == "write" { Call::Write(written) } else { Call::Append(written) })
         }
         ("cas", Some(Value::Array(pair))) if pair.len() == 2 => {
             let value = |value: &Value| {
-                optional(value).ok_or("of a cas, old and new are strings or null".to_owned())
+                optional(value)
+                    .ok_or("the old and new values of a cas must be strings or null".to_owned())
             };
             Ok(Call::Cas { old: value(&pair[0])?, new: value(&pair[1])? })
         }
-        ("cas", _) => Err("a cas needs a \"value\", and it is [old, new]".to_owned()),
+        ("cas", _) => Err("a cas needs a \"value\": [old, new]".to_owned()),
         ("lock", value) => {
             match words(value) {
                 Some(("acquire", [Value::String(holder)])) => Ok(Call::Acquire(bytes(holder))),
@@ -133,14 +134,14 @@ fn lease(event: &Event) -> Result<Call, String> {
 
 fn steps(event: &Event, places: &mut Places<'_>) -> Result<Vec<Step>, String> {
     let Some(Value::Array(list)) = &event.value else {
-        return Err("a txn needs a \"value\", and it is a list of steps".to_owned());
+        return Err("a txn needs a \"value\": a list of steps".to_owned());
     };
     let mut steps = Vec::with_capacity(list.len());
     for (number, value) in (1..).zip(list) {
         let step = step(value, places).map_err(|why| format!("step {number}: {why}"))?;
         let is_check = |step: &Step| matches!(step.deed, Deed::Check(_));
         if is_check(&step) && !steps.last().is_none_or(is_check) {
-            return Err(format!("step {number}: checks stand first"));
+            return Err(format!("step {number}: checks must come first"));
         }
         steps.push(step);
     }
@@ -148,7 +149,7 @@ fn steps(event: &Event, places: &mut Places<'_>) -> Result<Vec<Step>, String> {
 }
 
 fn step(value: &Value, places: &mut Places<'_>) -> Result<Step, String> {
-    let why = "it is [\"check\",key,value], [\"read\",key], [\"write\",key,string], \
+    let why = "expected [\"check\",key,value], [\"read\",key], [\"write\",key,string], \
                [\"append\",key,string] or [\"delete\",key]";
     let list = value.as_array().map(Vec::as_slice).unwrap_or_default();
     let (Some(Value::String(f)), Some(name)) = (list.first(), list.get(1).and_then(scalar)) else {
@@ -172,17 +173,15 @@ fn watch(event: &Event) -> Result<(bool, u64), String> {
     let prefix = value.and_then(|value| value.get("prefix"));
     match (from, prefix.map_or(Some(false), Value::as_bool)) {
         (Some(from), Some(prefix)) => Ok((prefix, from)),
-        _ => {
-            Err("a watch needs a \"value\": {\"from\":revision}, and \"prefix\":true if it is of \
-                  all keys that begin so"
-                .to_owned())
-        }
+        _ => Err("a watch needs a \"value\": {\"from\":revision}, with \"prefix\":true to watch \
+                 a prefix"
+            .to_owned()),
     }
 }
 
 /// Parses the changes that a watch received.
 fn seen(event: &Event, places: &mut Places<'_>) -> Result<Found, String> {
-    let why = "a watch that is ok needs a \"value\": \
+    let why = "a successful watch needs a \"value\": \
                {\"events\":[[revision,key,value],…],\"upto\":revision}";
     let value = event.value.as_ref().ok_or(why)?;
     let upto = value.get("upto").and_then(Value::as_u64).ok_or(why)?;

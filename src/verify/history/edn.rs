@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_edn_is_nothing() {
+    fn invalid_edn_is_refused() {
         let deep = "[".repeat(10_000);
         for text in ["", "{", "{:a}", "[1 2", "\"open", "1 2", "]", &deep] {
             assert_eq!(parse(text), None, "{text}");

@@ -57,7 +57,7 @@ impl Reader {
 
     fn take(&mut self, text: &[u8]) -> Result<(), String> {
         if text.len() > MAX_LINE {
-            return Err(format!("it is longer than {MAX_LINE} bytes"));
+            return Err(format!("the line is longer than {MAX_LINE} bytes"));
         }
         if text.trim_ascii().is_empty() {
             return Ok(());
@@ -73,12 +73,12 @@ impl Reader {
         jepsen::split_key(&mut event);
         if !FUNCTIONS.contains(&event.f.as_str()) {
             let known = FUNCTIONS.join(", ");
-            return Err(format!("`{}` is no function that is known: {known}", event.f));
+            return Err(format!("`{}` is not a known function; expected one of {known}", event.f));
         }
         if let (Some(before), Some(now)) = (self.time, event.time)
             && now < before
         {
-            return Err(format!("time goes back, from {before} to {now}"));
+            return Err(format!("time goes backwards, from {before} to {now}"));
         }
         self.time = event.time.or(self.time);
         match event.kind {
@@ -95,7 +95,7 @@ impl Reader {
             Process::Busy(place) => {
                 let operation = &self.history.operations[*place];
                 return Err(format!(
-                    "process {number} begins a {}, and its {} of line {} has not ended",
+                    "process {number} begins a {}, but its {} on line {} has not ended",
                     event.f,
                     operation.call.name(),
                     operation.called.line,
@@ -103,14 +103,14 @@ impl Reader {
             }
             Process::Gone(line) => {
                 return Err(format!(
-                    "process {number} goes on, and its operation ended in `info` on line {line}: \
-                     whoever goes on after that needs a new number"
+                    "process {number} continues, but its operation ended in `info` on line {line}: \
+                     use a new process number after an `info`"
                 ));
             }
         }
         let place = self.history.operations.len();
         if place == MAX_OPERATIONS {
-            return Err(format!("these are more than {MAX_OPERATIONS} operations"));
+            return Err(format!("the history has more than {MAX_OPERATIONS} operations"));
         }
         let places = &mut |key| place_of(key, &mut self.places, &mut self.history.keys);
         let (key, call) = asked(&event, places)?;
@@ -119,7 +119,7 @@ impl Reader {
             && let Some(line) = self.granted.insert(key, self.line)
         {
             return Err(format!(
-                "this lease was granted on line {line} already: another one needs a new name"
+                "this lease was granted on line {line} already: each lease needs its own name"
             ));
         }
         *process = Process::Busy(place);
@@ -148,7 +148,7 @@ impl Reader {
         let same_key = event.key.is_none() || event.key.as_ref() == Some(&keys[operation.key].name);
         if began != event.f || !(same_key || began == "txn") {
             return Err(format!(
-                "process {number} ends a {}, and what it began on line {} is a {}",
+                "process {number} ends a {}, but its invocation on line {} is a {}",
                 about(&event.f, event.key.as_deref()),
                 operation.called.line,
                 about(began, Some(&keys[operation.key].name)),
@@ -157,7 +157,7 @@ impl Reader {
         let places = &mut |key| place_of(key, &mut self.places, keys);
         if !repeats(&event, &operation.call, places)? {
             let line = operation.called.line;
-            return Err(format!("the value is not that of the invocation on line {line}"));
+            return Err(format!("the value does not match the invocation on line {line}"));
         }
         operation.outcome = match event.kind {
             Type::Ok => {
@@ -214,6 +214,6 @@ fn not_json(error: &serde_json::Error) -> String {
     let why = text.split(" at line ").next().unwrap_or(&text);
     match error.is_data() {
         true => format!("{why} (column {})", error.column()),
-        false => format!("this is no JSON: {why} (column {})", error.column()),
+        false => format!("invalid JSON: {why} (column {})", error.column()),
     }
 }

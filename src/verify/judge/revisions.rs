@@ -70,7 +70,8 @@ fn disorder(
             Change::Perhaps => highest.0 > *rev,
         };
         if let Some((_, before)) = highest.filter(is_wrong) {
-            let why = "The second began after the first had ended, and its revision is not higher.";
+            let why = "The second change began after the first had ended, but its revision is not \
+                 higher.";
             return Some((vec![before, *place], why));
         }
     }
@@ -82,6 +83,6 @@ fn twins(mut changes: Vec<(u64, usize, Change)>) -> Option<(Vec<usize>, &'static
     changes.retain(|(.., change)| *change == Change::Sure);
     changes.sort_unstable_by_key(|(rev, place, _)| (*rev, *place));
     let pair = changes.windows(2).find(|pair| pair[0].0 == pair[1].0)?;
-    let why = "Each changed the key, and both were told the same revision.";
+    let why = "Both operations changed the key, but they received the same revision.";
     Some((vec![pair[0].1, pair[1].1], why))
 }

@@ -215,8 +215,8 @@ impl Judge<'_> {
             Verdict::Undecided => Judged::Unknown(Why::Steps),
             Verdict::Violated { .. } => {
                 let part = if self.small { shrink(items, go_on) } else { items };
-                let why = "There is no order of these, each at one moment between its call and its \
-                           answer, that explains what they were told.";
+                let why = "No order of these operations, each taking effect between its call and \
+                           its response, explains the responses.";
                 self.violated(self.property(&part), &told(&part), why.to_owned())
             }
         }

@@ -44,7 +44,7 @@ pub fn contradiction(
                 [other.place, turn.place].into_iter().chain(turn.release).collect();
             part.sort_unstable();
             let why = format!(
-                "Whoever was told token {} held the lock after whoever was told token {}.",
+                "The client with token {} held the lock after the client with token {}.",
                 turn.token, other.token
             );
             return Some((part, why));

@@ -261,15 +261,17 @@ impl Watch<'_> {
             let asked = (self.from..=self.upto).contains(revision) && self.is_watched(*key);
             if !asked {
                 return Some(format!(
-                    "It was told of revision {revision} of `{name}`, and that is nothing that it \
-                     asked for, or was told to have come to."
+                    "The watch received revision {revision} of `{name}`, which is outside its \
+                     range of keys or revisions."
                 ));
             }
             if *revision < last {
-                return Some(format!("It was told of revision {revision} after {last}."));
+                return Some(format!("The watch received revision {revision} after {last}."));
             }
             if !told.insert((revision, key)) {
-                return Some(format!("It was told twice of revision {revision} of `{name}`."));
+                return Some(format!(
+                    "The watch received a duplicate of revision {revision} of `{name}`."
+                ));
             }
             last = *revision;
         }
@@ -282,7 +284,7 @@ impl Watch<'_> {
         let (name, shown) = (self.name(*key), shown_value(value));
         let other = |left: &str| {
             format!(
-                "Revision {revision} left {left} under `{name}`, and the watch was told {shown}."
+                "Revision {revision} left {left} under `{name}`, but the watch received {shown}."
             )
         };
         if let Some((left, by)) = self.told.made.get(&(*revision, *key)) {
@@ -313,7 +315,7 @@ impl Watch<'_> {
             !changes(&operation.call, operation.key).iter().any(|(it, ..)| it == key)
         });
         if let Some(by) = stranger {
-            let why = format!("Revision {revision} was the change of another key than `{name}`.");
+            let why = format!("Revision {revision} changed a key other than `{name}`.");
             return Some((Some(by), why));
         }
         let mut early = None;
@@ -340,7 +342,7 @@ impl Watch<'_> {
         }
         let why = match early {
             Some(_) => self.too_early(change),
-            None => format!("Nobody {} `{name}` at revision {revision}.", did(change)),
+            None => format!("No client {} `{name}` at revision {revision}.", did(change)),
         };
         Some((early, why))
     }
@@ -351,7 +353,11 @@ impl Watch<'_> {
     }
 
     fn too_early(&self, change: &Change) -> String {
-        format!("It was told before anybody {} `{}`.", did(change), self.name(change.key))
+        format!(
+            "The watch received the change before any client {} `{}`.",
+            did(change),
+            self.name(change.key)
+        )
     }
 
     /// Finds more changes to a value than there are operations that may have made them.
@@ -363,8 +369,8 @@ impl Watch<'_> {
         }
         let name = self.name(change.key);
         let why = format!(
-            "Watches were told that {seen} revisions left {} under `{name}`, and only {could} of \
-             those who wanted that may have done it.",
+            "Watches reported that {seen} revisions left {} under `{name}`, but only {could} of \
+             the operations could have written that value.",
             shown_value(&change.value)
         );
         Some((None, why))
@@ -387,8 +393,8 @@ impl Watch<'_> {
             made.chain(seen).filter(|((_, key), by)| *by != self.place && self.is_watched(*key));
         let ((revision, key), by) = missing.find(|((revision, key), _)| !has(*revision, *key))?;
         let why = format!(
-            "Revision {revision} changed `{}`, and the watch, which went from revision {} to {}, \
-             was not told.",
+            "Revision {revision} changed `{}`, but the watch, which covered revisions {} to {}, \
+             missed it.",
             self.name(key),
             self.from,
             self.upto
@@ -409,8 +415,8 @@ impl Watch<'_> {
                 let last = changes[after - 1];
                 if last.value != *was {
                     let why = format!(
-                        "At revision {revision} `{}` was {}, and the last change up to there that \
-                         the watch was told of, at {}, had left {}.",
+                        "At revision {revision} `{}` was {}, but the last change that the watch \
+                         received up to then, at revision {}, had left {}.",
                         self.name(key),
                         shown_value(was),
                         last.revision,

@@ -11,7 +11,7 @@ fn history(plan: &Plan) -> History {
 }
 
 #[test]
-fn what_one_copy_did_is_valid() {
+fn histories_of_the_reference_store_are_valid() {
     for seed in 0..40 {
         let plan = Plan {
             seed,
@@ -36,7 +36,7 @@ fn the_same_seed_gives_the_same_history() {
 }
 
 #[test]
-fn who_is_stopped_says_so_and_so_does_who_runs_out_of_steps() {
+fn a_check_reports_whether_it_was_stopped_or_ran_out_of_steps() {
     use crate::verify::judge::Why;
     let history = history(&Plan { keys: 2, ..Plan::default() });
     let stopped = judge(&history, Limits { steps: 1_000_000, go_on: &mut |keys| keys == 0 });

@@ -134,7 +134,7 @@ proptest! {
 
     /// The search agrees with the oracle.
     #[test]
-    fn the_search_finds_what_every_order_tells(history in history()) {
+    fn the_search_agrees_with_the_oracle(history in history()) {
         let verdict = check(&history, 100_000);
         match explains(None, &history) {
             true => prop_assert_eq!(verdict, Verdict::Linearizable),
@@ -144,7 +144,7 @@ proptest! {
 
     /// A correct history stays correct if an honest part of it or its end is left out.
     #[test]
-    fn an_honest_part_of_what_is_right_is_right(history in history(), out in any::<[bool; 6]>()) {
+    fn shrinking_keeps_a_valid_history_valid(history in history(), out in any::<[bool; 6]>()) {
         let items = items(&history);
         if explains(None, &operations(&items)) {
             let (gone, rest): (Vec<_>, Vec<_>) =
@@ -178,7 +178,7 @@ proptest! {
 /// The drawn histories must include correct and incorrect ones. Otherwise, the tests above would
 /// test little.
 #[test]
-fn the_drawn_histories_are_right_and_wrong() {
+fn generated_histories_include_valid_and_invalid_ones() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut right = 0;
     for _ in 0..1_000 {

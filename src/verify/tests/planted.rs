@@ -63,7 +63,7 @@ const BEFORE: &str =
     85 r; 85! qz; 86 d; 86! ok; 87 r; 87! -;";
 
 #[test]
-fn every_kind_of_fault_is_caught_and_made_small() {
+fn every_kind_of_fault_is_caught_and_shrunk() {
     use Property::{Durability, Linearizability, Revisions};
     for (name, fault, property, operations) in [
         ("stale read", "1 w:a;1! ok;1 w:b;1! ok;2 r;2! a;2 r;2! b", Linearizability, 3),
@@ -90,7 +90,7 @@ fn every_kind_of_fault_is_caught_and_made_small() {
 }
 
 #[test]
-fn what_looks_like_a_fault_and_is_none_is_valid() {
+fn suspicious_but_correct_histories_are_valid() {
     for text in [
         "1 w:a;2 r;2! a;1! ok",
         "1 w:a;1! info;2 r;2! -;2 r;2! a",
@@ -109,24 +109,26 @@ fn told(text: &str) -> String {
 }
 
 #[test]
-fn a_violation_is_told_as_a_story() {
+fn a_violation_is_explained_step_by_step() {
     let text = format!("{BEFORE}1 w:a;1! ok;3 w:b;5 c:a>c;3! ok@12;5! no;5 r;5! a@11;6 r;6! b");
     assert_eq!(
         told(&text),
         "\
-1. process 1 wrote `a` at 1.216 s (line 17) and was told ok at 1.217 s (line 18)
-2. after that, process 3 wrote `b` at 1.218 s (line 19) and was told ok (revision 12) at 1.220 s \
+1. process 1 wrote `a` at 1.216 s (line 17) and received ok at 1.217 s (line 18)
+2. after that, process 3 wrote `b` at 1.218 s (line 19) and received ok (revision 12) at 1.220 s \
 (line 21)
-3. after that, process 5 read at 1.222 s (line 23) and was told `a` (revision 11) at 1.223 s \
+3. after that, process 5 read at 1.222 s (line 23) and received `a` (revision 11) at 1.223 s \
 (line 24)
-There is no order of these, each at one moment between its call and its answer, that explains what \
-they were told."
+No order of these operations, each taking effect between its call and its response, explains the \
+responses."
     );
-    assert!(told("1 w:a;1! fail;2 r;2! a").ends_with(
-        "`a` comes from a write of process 1 (line 1), which was told that it had failed."
-    ));
+    assert!(
+        told("1 w:a;1! fail;2 r;2! a").ends_with(
+            "`a` comes from a write of process 1 (line 1), which was reported as failed."
+        )
+    );
     assert!(told("2 r;2! a;1 w:a;1! ok").ends_with(
-        "`a` comes from a write of process 1 that began on line 3, after this had ended."
+        "`a` comes from a write of process 1 that began on line 3, after this operation had ended."
     ));
-    assert!(told("2 r;2! a").ends_with("Nobody ever wrote `a`."));
+    assert!(told("2 r;2! a").ends_with("No client ever wrote `a`."));
 }

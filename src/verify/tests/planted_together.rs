@@ -96,14 +96,14 @@ fn every_kind_of_fault_is_caught() {
                1 2 = ok [["check","b",null],["write","a","1"]]"#,
         ),
         (
-            "a mismatch where all was as it was checked",
+            "a mismatch although all checks hold",
             Transactions,
             1,
             r#"0 1 txn - [["check","a",null],["check","b",null],["write","b","1"]]
                1 1 = no"#,
         ),
         (
-            "half of it",
+            "half of a transaction",
             Transactions,
             2,
             r#"0 1 txn - [["write","a","1"],["write","b","1"]]
@@ -189,7 +189,7 @@ fn every_kind_of_fault_is_caught() {
                33 2 = ok "v""#,
         ),
         (
-            "two hold it",
+            "two holders of a lock",
             Locks,
             2,
             r#"0 1 lock door ["acquire","a"]
@@ -209,7 +209,7 @@ fn every_kind_of_fault_is_caught() {
                60 2 = ok@4"#,
         ),
         (
-            "released, and it was somebody else's",
+            "a release by a client that does not hold the lock",
             Locks,
             3,
             r#"0 1 lock door ["acquire","a"]
@@ -253,7 +253,7 @@ fn every_kind_of_fault_is_caught() {
                3 1 = ok@9"#,
         ),
         (
-            "a lease of ages that is over at once",
+            "a very long lease that ends at once",
             Leases,
             2,
             r#"0 1 lease l ["grant",288230376151711744]
@@ -278,7 +278,7 @@ fn every_kind_of_fault_is_caught() {
 }
 
 #[test]
-fn what_looks_like_a_fault_and_is_none_is_valid() {
+fn suspicious_but_correct_histories_are_valid() {
     for text in [
         // The lease has ended, so the lock is free.
         r#"0 1 lease l ["grant",100]
@@ -334,7 +334,7 @@ fn what_looks_like_a_fault_and_is_none_is_valid() {
 /// The keep-alive was called before the grant, so it proves nothing about the end of the lease: two
 /// clients hold the same lock.
 #[test]
-fn a_keep_alive_beside_the_grant_ends_no_lease() {
+fn a_keep_alive_concurrent_with_the_grant_does_not_shorten_the_lease() {
     let text = r#"3 3 lock y ["acquire","a"] +l
         6 0 lease l ["keep-alive"]
         6 1 lock y ["acquire","b"]
@@ -367,18 +367,18 @@ fn without_times_a_lease_may_end_at_once() {
 }
 
 #[test]
-fn violations_are_told_as_stories() {
+fn violations_are_explained_step_by_step() {
     assert_eq!(
         told(TORN),
         "\
-1. process 1 began a transaction (write `1` to a; write `1` to b) at 0.000 s (line 1) and was told \
+1. process 1 began a transaction (write `1` to a; write `1` to b) at 0.000 s (line 1) and received \
 ok at 0.001 s (line 2)
 2. after that, process 1 began a transaction (check a for `1`; write `2` to a; write `2` to b) at \
-0.002 s (line 3) and was told ok at 0.006 s (line 5)
-3. after 1 had ended, process 2 began a transaction (read a; read b) at 0.004 s (line 4) and was \
-told `1`, `2` at 0.007 s (line 6)
-There is no order of these, each at one moment between its call and its answer, that explains what \
-they were told."
+0.002 s (line 3) and received ok at 0.006 s (line 5)
+3. after 1 had ended, process 2 began a transaction (read a; read b) at 0.004 s (line 4) and \
+received `1`, `2` at 0.007 s (line 6)
+No order of these operations, each taking effect between its call and its response, explains the \
+responses."
     );
     let text = r#"0 1 lease l ["grant",100]
         1 1 = ok
@@ -389,38 +389,38 @@ they were told."
     assert_eq!(
         told(text),
         "\
-1. process 1 wanted lock door for `a` with lease l at 0.002 s (line 3) and was told ok (revision \
-2) at 0.003 s (line 4)
-2. after that, process 2 wanted lock door for `b` at 0.050 s (line 5) and was told ok (revision \
+1. process 1 requested lock door for `a` with lease l at 0.002 s (line 3) and received ok \
+(revision 2) at 0.003 s (line 4)
+2. after that, process 2 requested lock door for `b` at 0.050 s (line 5) and received ok (revision \
 4) at 0.060 s (line 6)
-There is no order of these in which nobody holds the lock door while another does."
+In every order of these operations, two clients hold the lock door at the same time."
     );
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_its_line() {
+fn invalid_lines_are_refused_with_their_number() {
     for (text, why) in [
         (r#"0 1 lock k ["take","a"]"#, "line 1: a lock needs a \"value\": [\"acquire\",holder] or"),
         (r#"0 1 lease k ["grant",0]"#, "line 1: a lease needs a \"value\": [\"grant\",millisec"),
         (r#"0 1 txn - []"#, "line 1: a txn needs at least one step"),
-        (r#"0 1 txn - [["read","a"],["check","a","b"]]"#, "line 1: step 2: checks stand first"),
-        (r#"0 1 txn - [["write","a",[7]]]"#, "line 1: step 1: it is [\"check\",key,value], ["),
+        (r#"0 1 txn - [["read","a"],["check","a","b"]]"#, "line 1: step 2: checks must come first"),
+        (r#"0 1 txn - [["write","a",[7]]]"#, "line 1: step 1: expected [\"check\",key,value], ["),
         (
             r#"0 1 watch k {"prefix":true}"#,
             "line 1: a watch needs a \"value\": {\"from\":revision}",
         ),
-        (r#"0 1 delete k +l"#, "line 1: a delete attaches nothing to a \"lease\""),
+        (r#"0 1 delete k +l"#, "line 1: a delete cannot have a \"lease\""),
         (
             "0 1 watch k {\"from\":2}\n1 1 = ok {\"events\":[[1]]}",
-            "line 2: a watch that is ok needs a \"value\": {\"events\":[[revision,key,value],…],",
+            "line 2: a successful watch needs a \"value\": {\"events\":[[revision,key,value],…],",
         ),
         (
             "0 1 txn - [[\"read\",\"a\"]]\n1 1 = ok",
-            "line 2: a txn that is ok repeats its steps, and of each read says what it found",
+            "line 2: a successful txn must repeat its steps, with the result of each read",
         ),
         (
             "0 1 txn - [[\"read\",\"a\"]]\n1 1 = ok [[\"read\",\"b\",null]]",
-            "line 2: the value is not that of the invocation on line 1",
+            "line 2: the value does not match the invocation on line 1",
         ),
         (
             "0 1 txn - [[\"read\",\"a\"]]\n1 1 = no",
@@ -428,12 +428,12 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ),
         (
             "0 1 lease k [\"grant\",5]\n1 1 = ok\n2 1 lease k [\"grant\",5]",
-            "line 3: this lease was granted on line 1 already: another one needs a new name",
+            "line 3: this lease was granted on line 1 already: each lease needs its own name",
         ),
     ] {
         let error = read(&story(text)).expect_err(text).to_string();
         assert!(error.starts_with(why), "{error}");
     }
-    let error = read(r#"{"process":1,"type":"invoke","f":"lock"}"#).expect_err("which one?");
+    let error = read(r#"{"process":1,"type":"invoke","f":"lock"}"#).expect_err("no key");
     assert_eq!(error.to_string(), "line 1: a lock needs a \"key\"");
 }

@@ -7,7 +7,7 @@ use crate::verify::history::{Event, Found, MAX_LINE, Outcome, Reader};
 const BEGIN: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":"a","time":5}"#;
 
 #[test]
-fn what_is_written_is_read_again() {
+fn events_round_trip_through_json() {
     for event in generate(&Plan { revisions: true, ..Plan::default() }) {
         let line = event.to_line();
         let again: Event = serde_json::from_str(&line).unwrap();
@@ -16,7 +16,7 @@ fn what_is_written_is_read_again() {
 }
 
 #[test]
-fn fields_that_nobody_knows_are_skipped_and_most_may_lack() {
+fn unknown_fields_are_ignored_and_most_fields_are_optional() {
     let history = read(
         r#"{"process":1,"type":"invoke","f":"read","key":"k","value":null,"index":7}
            {"process":1,"type":"ok","f":"read","key":"k","value":null,"extra":{"a":[1]}}
@@ -82,15 +82,15 @@ fn histories_of_other_tools_are_read() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_its_line() {
+fn invalid_lines_are_refused_with_their_number() {
     for (second, why) in [
-        ("{", "line 2: this is no JSON: EOF while parsing an object (column 1)"),
+        ("{", "line 2: invalid JSON: EOF while parsing an object (column 1)"),
         ("7", "line 2: invalid type: integer `7`, expected struct Event (column 1)"),
         (r#"{"process":1}"#, "line 2: missing field `type` (column 13)"),
         (
             r#"{"process":2,"type":"invoke","f":"seek","key":"k"}"#,
-            "line 2: `seek` is no function that is known: read, write, cas, append, delete, txn, \
-             lease, lock, watch",
+            "line 2: `seek` is not a known function; expected one of read, write, cas, append, \
+             delete, txn, lease, lock, watch",
         ),
         (
             r#"{"process":2,"type":"ok","f":"read","key":"k","value":null}"#,
@@ -98,50 +98,50 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ),
         (
             r#"{"process":1,"type":"invoke","f":"read","key":"k"}"#,
-            "line 2: process 1 begins a read, and its write of line 1 has not ended",
+            "line 2: process 1 begins a read, but its write on line 1 has not ended",
         ),
         (
             r#"{"process":2,"type":"invoke","f":"read","key":"k","time":4}"#,
-            "line 2: time goes back, from 5 to 4",
+            "line 2: time goes backwards, from 5 to 4",
         ),
         (
             r#"{"process":1,"type":"ok","f":"write","key":"j"}"#,
-            "line 2: process 1 ends a write of `j`, and what it began on line 1 is a write of `k`",
+            "line 2: process 1 ends a write of `j`, but its invocation on line 1 is a write of `k`",
         ),
         (
             r#"{"process":1,"type":"ok","f":"write","key":"k","value":"b"}"#,
-            "line 2: the value is not that of the invocation on line 1",
+            "line 2: the value does not match the invocation on line 1",
         ),
         (
             r#"{"process":2,"type":"invoke","f":"write","key":"k","value":[7]}"#,
-            "line 2: a write needs a \"value\", and it is a string",
+            "line 2: a write needs a \"value\": a string",
         ),
         (
             r#"{"process":2,"type":"invoke","f":"cas","key":"k","value":["a"]}"#,
-            "line 2: a cas needs a \"value\", and it is [old, new]",
+            "line 2: a cas needs a \"value\": [old, new]",
         ),
         (
             r#"{"process":2,"type":"invoke","f":"cas","key":"k","value":["a",{}]}"#,
-            "line 2: of a cas, old and new are strings or null",
+            "line 2: the old and new values of a cas must be strings or null",
         ),
     ] {
         let error = read(&format!("{BEGIN}\n{second}\n")).expect_err(second);
         assert_eq!(error.to_string(), why);
     }
     let info = r#"{"process":1,"type":"info","f":"write","key":"k"}"#;
-    let error = read(&format!("{BEGIN}\n{info}\n{}", BEGIN)).expect_err("it is gone");
+    let error = read(&format!("{BEGIN}\n{info}\n{}", BEGIN)).expect_err("reused process");
     assert_eq!(
         error.to_string(),
-        "line 3: process 1 goes on, and its operation ended in `info` on line 2: whoever goes on \
-         after that needs a new number"
+        "line 3: process 1 continues, but its operation ended in `info` on line 2: use a new \
+         process number after an `info`"
     );
     let read_without = r#"{"process":1,"type":"invoke","f":"read","key":"k"}
 {"process":1,"type":"ok","f":"read","key":"k"}"#;
-    let error = read(read_without).expect_err("what did it find?");
+    let error = read(read_without).expect_err("no value");
     assert!(
-        error.to_string().starts_with("line 2: a read that is ok needs a \"value\""),
+        error.to_string().starts_with("line 2: a successful read needs a \"value\""),
         "{error}"
     );
     let error = Reader::default().line(&vec![b' '; MAX_LINE + 1]).expect_err("too long");
-    assert_eq!(error.to_string(), "line 1: it is longer than 1048576 bytes");
+    assert_eq!(error.to_string(), "line 1: the line is longer than 1048576 bytes");
 }

@@ -270,7 +270,7 @@ proptest! {
 
     /// The checker agrees with the oracle.
     #[test]
-    fn the_judge_finds_what_every_order_tells(events in history()) {
+    fn the_checker_agrees_with_the_oracle(events in history()) {
         let history = parsed(&events);
         let verdicts = judged(&history);
         let violated = verdicts.iter().any(|it| matches!(it, Judged::Violated(_)));
@@ -284,7 +284,7 @@ proptest! {
     /// The operations of a violation contradict each other, either alone or with the ends of
     /// leases.
     #[test]
-    fn what_is_told_contradicts_itself(events in history()) {
+    fn the_reported_operations_contradict_each_other(events in history()) {
         let history = parsed(&events);
         for verdict in judged(&history) {
             let Judged::Violated(violation) = verdict else { continue };
@@ -307,7 +307,7 @@ proptest! {
 /// The drawn histories must include correct and incorrect ones. Otherwise, the tests above would
 /// test little.
 #[test]
-fn short_histories_are_right_and_wrong() {
+fn short_histories_include_valid_and_invalid_ones() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let (mut right, mut wrong) = (0, 0);
     for _ in 0..2_000 {
@@ -321,7 +321,7 @@ fn short_histories_are_right_and_wrong() {
 }
 
 #[test]
-fn what_one_copy_did_together_is_valid() {
+fn multi_key_histories_of_the_reference_store_are_valid() {
     let mut done = BTreeMap::new();
     for seed in 0..60 {
         let plan = Plan {

@@ -62,15 +62,15 @@ type Lie = (&'static str, fn(&mut Vec<Value>, usize));
 /// Ways to falsify one change in a list of changes.
 const LIES: [Lie; 8] = [
     ("a change is missing", |changes, at| drop(changes.remove(at))),
-    ("it comes twice", |changes, at| changes.insert(at, changes[at].clone())),
-    ("it comes before the one before it", |changes, at| {
+    ("a change is repeated", |changes, at| changes.insert(at, changes[at].clone())),
+    ("two changes are swapped", |changes, at| {
         match at.checked_sub(1).filter(|before| changes[*before][0] != changes[at][0]) {
             Some(before) => changes.swap(before, at),
             None => drop(changes.remove(at)),
         }
     }),
     ("another value", |changes, at| changes[at][2] = json!("never written")),
-    ("deleted, and it was not", |changes, at| {
+    ("a deletion that never happened", |changes, at| {
         let is = &changes[at][2];
         changes[at][2] = if is.is_null() { json!("never written") } else { Value::Null };
     }),
@@ -82,7 +82,7 @@ const LIES: [Lie; 8] = [
 ];
 
 #[test]
-fn every_lie_of_a_watch_is_caught() {
+fn every_falsified_watch_event_is_caught() {
     let mut random = Random::from_seed(1);
     for seed in 0..4 {
         let events = right(seed);
@@ -137,26 +137,29 @@ fn watch(process: u64, events: &str, upto: u64) -> String {
 }
 
 #[test]
-fn contradictions_are_told() {
+fn contradictions_are_explained() {
     assert_eq!(
         told(&format!("{WRITE}{}", watch(2, "[]", 9))),
         "\
-1. process 1 wrote `1` to a/x on line 1 and was told ok (revision 8) on line 2
-2. after that, process 2 began a watch of a/* from revision 7 on line 5 and was told nothing up to \
+1. process 1 wrote `1` to a/x on line 1 and received ok (revision 8) on line 2
+2. after that, process 2 began a watch of a/* from revision 7 on line 5 and received nothing up to \
 revision 9 on line 6
-Revision 8 changed `a/x`, and the watch, which went from revision 7 to 9, was not told."
+Revision 8 changed `a/x`, but the watch, which covered revisions 7 to 9, missed it."
     );
     let both = [watch(2, r#"[[8,"a/x","1"],[9,"a/y","2"]]"#, 9), watch(3, r#"[[8,"a/x","1"]]"#, 9)];
     assert!(told(&format!("{WRITE}{}", both.concat())).ends_with(
-        "Revision 9 changed `a/y`, and the watch, which went from revision 7 to 9, was not told."
+        "Revision 9 changed `a/y`, but the watch, which covered revisions 7 to 9, missed it."
     ));
     for (events, why) in [
-        (r#"[[8,"a/x","2"]]"#, "Revision 8 left `1` under `a/x`, and the watch was told `2`."),
-        (r#"[[8,"a/z","1"]]"#, "Revision 8 was the change of another key than `a/z`."),
-        (r#"[[8,"a/x","1"],[9,"a/z","3"]]"#, "Nobody wrote `3` to `a/z` at revision 9."),
-        (r#"[[8,"a/x","1"],[9,"a/x",null]]"#, "Nobody deleted `a/x` at revision 9."),
-        (r#"[[8,"a/x","1"],[8,"a/x","1"]]"#, "It was told twice of revision 8 of `a/x`."),
-        (r#"[[9,"a/y","2"],[8,"a/x","1"]]"#, "It was told of revision 8 after 9."),
+        (r#"[[8,"a/x","2"]]"#, "Revision 8 left `1` under `a/x`, but the watch received `2`."),
+        (r#"[[8,"a/z","1"]]"#, "Revision 8 changed a key other than `a/z`."),
+        (r#"[[8,"a/x","1"],[9,"a/z","3"]]"#, "No client wrote `3` to `a/z` at revision 9."),
+        (r#"[[8,"a/x","1"],[9,"a/x",null]]"#, "No client deleted `a/x` at revision 9."),
+        (
+            r#"[[8,"a/x","1"],[8,"a/x","1"]]"#,
+            "The watch received a duplicate of revision 8 of `a/x`.",
+        ),
+        (r#"[[9,"a/y","2"],[8,"a/x","1"]]"#, "The watch received revision 8 after 9."),
     ] {
         let told = told(&format!("{WRITE}{}", watch(2, events, 9)));
         assert!(told.ends_with(why), "{told}");
@@ -164,27 +167,33 @@ Revision 8 changed `a/x`, and the watch, which went from revision 7 to 9, was no
     let (twice, no) = (r#"[[8,"a/x","1"],[9,"a/y","2"],[10,"a/y","2"]]"#, "2 revisions left `2`");
     assert!(told(&format!("{WRITE}{}", watch(2, twice, 10))).contains(no));
     let early = format!("{}{WRITE}", watch(2, r#"[[8,"a/x","1"]]"#, 8));
-    assert!(told(&early).ends_with("It was told before anybody wrote `1` to `a/x`."));
+    assert!(
+        told(&early)
+            .ends_with("The watch received the change before any client wrote `1` to `a/x`.")
+    );
     let early = format!("{}{WRITE}", watch(2, r#"[[7,"a/y","2"]]"#, 7));
-    assert!(told(&early).ends_with("It was told before anybody wrote `2` to `a/y`."));
+    assert!(
+        told(&early)
+            .ends_with("The watch received the change before any client wrote `2` to `a/y`.")
+    );
 }
 
 #[test]
-fn who_saw_a_key_otherwise_contradicts_the_watch() {
+fn an_operation_that_saw_another_value_contradicts_the_watch() {
     let other = r#"{"process":5,"type":"invoke","f":"delete","key":"a/x"}
 {"process":5,"type":"ok","f":"delete","key":"a/x","rev":9}
 "#;
     let events = r#"[[8,"a/x","1"]]"#;
     assert!(told(&format!("{WRITE}{other}{}", watch(2, events, 9))).ends_with(
-        "At revision 9 `a/x` was nothing, and the last change up to there that the watch was told \
-         of, at 8, had left `1`."
+        "At revision 9 `a/x` was nothing, but the last change that the watch received up to then, \
+         at revision 8, had left `1`."
     ));
     let right = format!("{WRITE}{other}{}", watch(2, r#"[[8,"a/x","1"],[9,"a/x",null]]"#, 9));
     assert_eq!(judged(&read(&right).unwrap()), [const { Judged::Valid }; 3]);
 }
 
 #[test]
-fn what_is_not_known_is_not_missed() {
+fn a_watch_need_not_receive_a_write_with_an_unknown_outcome() {
     for events in [r#"[[8,"a/x","1"]]"#, r#"[[8,"a/x","1"],[11,"a/y","2"]]"#] {
         let lines = format!("{WRITE}{}", watch(2, events, 12));
         assert_eq!(judged(&read(&lines).unwrap()), [const { Judged::Valid }; 3], "{lines}");

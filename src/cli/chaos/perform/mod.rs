@@ -42,7 +42,7 @@ use crate::verify::judge::Judged;
 /// killed; Ctrl-C heals all faults.
 ///
 /// At the end the cluster must recover. The command then reads every key through every node,
-/// compares the replicas, judges the history and checks the expectations of the scenario against
+/// compares the replicas, checks the history and evaluates the expectations of the scenario against
 /// the measurements. The same file runs in the simulator: kvctl sim --scenario FILE. The keys
 /// scenario/… are kept.
 #[derive(Debug, clap::Args)]
@@ -52,11 +52,12 @@ Examples:
   kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
   kvctl chaos run ops/scenarios/rings.toml --up -o json | jq .expectations
 
-Without --history and --report both are written to the cluster's directory (verify/…), with --up to
-.verify/… beside all clusters; those of the last five runs are kept.
+Without --history and --report, both files are written to the cluster's directory (verify/…), or
+with --up to .verify/… next to the clusters. The files of the last five runs are kept.
 
-Exit codes: 0 all is as expected; 4 an expectation was broken, a step never began, or the history is
-contradictory; 5 something could not be judged; 2 the scenario makes no sense here.
+Exit codes: 0 all expectations held; 4 an expectation failed, a step never began, or the history is
+contradictory; 5 something could not be checked; 2 the scenario is invalid or does not fit this
+cluster.
 
 JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
 began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
@@ -81,7 +82,7 @@ pub struct Run {
 
 /// Time allowed for the cluster to become ready.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Time allowed for judging the history.
+/// Time allowed for checking the history.
 const CHECK: Duration = Duration::from_secs(120);
 /// Clock error configured for a new cluster if leaders are to serve reads by lease.
 const CLOCK_ERROR_MILLIS: u64 = 5;
@@ -92,7 +93,7 @@ pub async fn run(global: &Global, command: Run) -> Outcome {
     if !command.up {
         let directory = reach::directory(global)?;
         let running = cluster::supervisor(global).await;
-        let hint = "or have one started for it alone: kvctl chaos run FILE --up";
+        let hint = "or start a temporary cluster for the scenario: kvctl chaos run FILE --up";
         let supervisor = running.map_err(|failure| failure.next(hint))?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
@@ -138,10 +139,12 @@ fn lease(scenario: &Scenario, directory: &ClusterDirectory) -> Result<(), Failur
     match scenario.lease && config.timings.lease_clock_error_millis.is_none() {
         false => Ok(()),
         true => Err(Failure::usage(format!(
-            "{} wants reads by a lease, and this cluster has none",
+            "{} needs lease reads, but this cluster has them disabled",
             scenario.file
         ))
-        .next("set `lease_clock_error_millis` in its cluster.toml, or let --up start one")),
+        .next(
+            "set `lease_clock_error_millis` in its cluster.toml, or start a new cluster with --up",
+        )),
     }
 }
 
@@ -225,8 +228,8 @@ async fn perform(
         return Err(Failure::new(
             Exit::Interrupted,
             match healing {
-                None => "interrupted; its faults are healed",
-                Some(_) => "interrupted; its faults end by themselves",
+                None => "interrupted; the scenario's faults are healed",
+                Some(_) => "interrupted; the scenario's faults will expire",
             },
         ));
     }

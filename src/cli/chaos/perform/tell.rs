@@ -120,7 +120,7 @@ fn page(performed: &Performed, took: Duration) -> Result<(), Failure> {
     output::line(format!("history: {}", places.history.display()))?;
     output::line(format!("report: {}", places.report.display()))?;
     output::line(format!(
-        "{}: {} operations on {} keys, {} elections, judged in {}; seed {}",
+        "{}: {} operations on {} keys, {} elections, checked in {}; seed {}",
         performed.verdict().name(),
         history.operations.len(),
         history.keys.len(),
