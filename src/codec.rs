@@ -24,7 +24,7 @@ impl From<capnp::Error> for CodecError {
 
 impl From<capnp::NotInSchema> for CodecError {
     fn from(error: capnp::NotInSchema) -> CodecError {
-        CodecError(format!("a choice that this version does not know: {error}"))
+        CodecError(format!("unknown variant for this version: {error}"))
     }
 }
 
@@ -41,7 +41,7 @@ pub fn encode_payload(payload: &Payload) -> (Kind, Bytes) {
 pub fn decode_payload(kind: Kind, bytes: Bytes) -> Result<Payload, CodecError> {
     match kind {
         Kind::Noop if bytes.is_empty() => Ok(Payload::Noop),
-        Kind::Noop => Err(CodecError("a no-op entry with a payload".into())),
+        Kind::Noop => Err(CodecError("a no-op entry has a payload".into())),
         Kind::Command => Ok(Payload::Command(bytes)),
         Kind::Configuration => decode_configuration(&bytes).map(Payload::Configuration),
     }
@@ -79,22 +79,21 @@ pub fn decode_configuration(bytes: &[u8]) -> Result<Configuration, CodecError> {
     options.traversal_limit_in_words(Some(bytes.len() / 8)).nesting_limit(8);
     let message = serialize::read_message_from_flat_slice(&mut slice, options)?;
     let root = message.get_root::<configuration::Reader<'_>>()?;
-    let ids =
-        |list: capnp::primitive_list::Reader<'_, u64>| {
-            list.iter()
-                .map(|id| {
-                    if id == 0 {
-                        Err(CodecError("node 0 is nobody".into()))
-                    } else {
-                        Ok(NodeId(id))
-                    }
-                })
-                .collect::<Result<_, _>>()
-        };
+    let ids = |list: capnp::primitive_list::Reader<'_, u64>| {
+        list.iter()
+            .map(|id| {
+                if id == 0 {
+                    Err(CodecError("0 is not a valid node id".into()))
+                } else {
+                    Ok(NodeId(id))
+                }
+            })
+            .collect::<Result<_, _>>()
+    };
     let mut addresses = std::collections::BTreeMap::new();
     for item in root.get_addresses()? {
         let address = item.get_address()?.to_string();
-        let address = address.map_err(|_| CodecError("an address that is not UTF-8".into()))?;
+        let address = address.map_err(|_| CodecError("an address is not valid UTF-8".into()))?;
         addresses.insert(NodeId(item.get_node()), address);
     }
     Ok(Configuration {
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_survives_its_bytes() {
+    fn a_configuration_round_trips() {
         let configuration = sample();
         assert_eq!(decode_configuration(&encode_configuration(&configuration)), Ok(configuration));
     }
@@ -141,7 +140,7 @@ mod tests {
 
     /// The list of addresses has eight bytes, and claims to have a million elements of size zero.
     #[test]
-    fn a_list_is_no_longer_than_its_bytes() {
+    fn a_list_longer_than_its_message_is_refused() {
         let nobody = Configuration { addresses: [].into(), ..sample() };
         let mut bytes = encode_configuration(&nobody).to_vec();
         // The message begins with a frame: the number of segments and the length of the segment in
@@ -158,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_noop_carries_nothing() {
+    fn a_noop_has_no_payload() {
         assert!(decode_payload(Kind::Noop, Bytes::from_static(b"x")).is_err());
         assert_eq!(decode_payload(Kind::Noop, Bytes::new()), Ok(Payload::Noop));
     }

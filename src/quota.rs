@@ -31,7 +31,9 @@ impl Quota {
 
     fn of(bytes: u64) -> Result<Quota, String> {
         match bytes {
-            ..LEAST_BYTES => Err(format!("a quota of {bytes} bytes is too small: 64KiB at least")),
+            ..LEAST_BYTES => {
+                Err(format!("a quota of {bytes} bytes is too small: the minimum is 64KiB"))
+            }
             bytes => Ok(Quota::Bytes(bytes)),
         }
     }
@@ -50,9 +52,8 @@ impl FromStr for Quota {
         if text == "off" {
             return Ok(Quota::Off);
         }
-        let bytes = parse_size(text).map_err(|_| {
-            format!("`{text}` says nothing of how much may be stored: write `off` or `2GiB`")
-        })?;
+        let bytes = parse_size(text)
+            .map_err(|_| format!("`{text}` is not a valid quota: write `off` or `2GiB`"))?;
         Quota::of(bytes as u64)
     }
 }
@@ -101,7 +102,7 @@ impl Visitor<'_> for NumberOrText {
 
     fn visit_i64<E: Error>(self, bytes: i64) -> Result<Quota, E> {
         let bytes = u64::try_from(bytes);
-        let bytes = bytes.map_err(|_| E::custom("a quota is no number below zero: write `off`"))?;
+        let bytes = bytes.map_err(|_| E::custom("a quota cannot be negative: write `off`"))?;
         Quota::of(bytes).map_err(E::custom)
     }
 }
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_read_as_it_is_written() {
+    fn parsing_and_display_round_trip() {
         for (text, quota) in [
             ("off", Quota::Off),
             ("2GiB", Quota::default()),

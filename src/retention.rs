@@ -81,7 +81,9 @@ impl FromStr for Retention {
                 (Retention::Revisions(revisions), Retention::Time(time)) => {
                     Ok(Retention::RevisionsAndTime(revisions, time))
                 }
-                _ => Err(format!("`{text}` is not a number of revisions and a time: `10000+5m`")),
+                _ => Err(format!(
+                    "`{text}` is not a revision count plus a duration: write `10000+5m`"
+                )),
             };
         }
         Retention::parse_one(text)
@@ -93,16 +95,15 @@ impl Retention {
     fn parse_one(text: &str) -> Result<Retention, String> {
         match text.parse() {
             _ if text == "all" => Ok(Retention::All),
-            Ok(0) => Err("nothing can be kept of no revision: keep 1 at least".to_owned()),
+            Ok(0) => Err("a retention of 0 revisions is too small: keep at least 1".to_owned()),
             Ok(revisions) => Ok(Retention::Revisions(revisions)),
             Err(_) => match parse_positive_duration(text) {
                 Ok(time) if time < SHORTEST => {
-                    Err(format!("`{text}` is too short a time to be kept: keep 1s at least"))
+                    Err(format!("`{text}` is too short a retention: keep at least 1s"))
                 }
                 Ok(time) => Ok(Retention::Time(time)),
                 Err(_) => Err(format!(
-                    "`{text}` does not say how much is kept: write `all`, `10000`, `5m` or \
-                     `10000+5m`"
+                    "`{text}` is not a valid retention: write `all`, `10000`, `5m` or `10000+5m`"
                 )),
             },
         }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_quota_is_not_used_up_by_the_past() {
+    fn history_does_not_use_up_a_small_quota() {
         assert_eq!(max_past_bytes(Some(16 << 20)), 2 << 20);
         assert_eq!(max_past_bytes(Some(2 << 30)), 256 << 20);
         assert_eq!(max_past_bytes(Some(8 << 30)), 256 << 20);
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_as_it_is_written() {
+    fn parsing_and_display_round_trip() {
         for (text, retention) in [
             ("all", Retention::All),
             ("10000", Retention::Revisions(10_000)),

@@ -22,7 +22,7 @@ pub enum NotText {
     Other(&'static str),
     #[error("it is compressed ({0}): unpack it first")]
     Compressed(&'static str),
-    #[error("it is UTF-16, and damaged: save it again as UTF-8")]
+    #[error("it is damaged UTF-16: save it again as UTF-8")]
     DamagedUtf16,
     #[error("line {line}: {why}")]
     Line { line: usize, why: String },
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_form_of_a_text_reads_the_same() {
+    async fn all_encodings_decode_to_the_same_text() {
         for form in forms() {
             assert_eq!(decode(&form).as_deref(), Ok(TEXT), "{form:?}");
             for pace in 1..9 {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_says_what_it_is() {
+    fn errors_explain_why_a_file_is_not_text() {
         for (file, says) in [
             (&b"\x1f\x8b\x08\0\0\0\0"[..], "compressed (gzip)"),
             (b"PK\x03\x04\x14\0", "a ZIP archive"),

@@ -61,7 +61,8 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// as `1m30s`, `4d3h` or `740µs`. If there are several parts, each unit must be smaller than the
 /// previous one.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is no time: write `500ms`, `10s`, `1m30s`, `2h` or `1d`");
+    let wrong =
+        || format!("`{text}` is not a valid duration: write `500ms`, `10s`, `1m30s`, `2h` or `1d`");
     let (mut nanos, mut last, mut rest) = (0_u128, u128::MAX, text);
     while last == u128::MAX || !rest.is_empty() {
         let (number, unit, after) = quantity(rest).ok_or_else(wrong)?;
@@ -79,7 +80,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 pub fn parse_positive_duration(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text)?;
     if time.is_zero() {
-        return Err("it must be more than nothing".to_owned());
+        return Err("must be greater than zero".to_owned());
     }
     Ok(time)
 }
@@ -98,7 +99,7 @@ pub fn parse_jump(text: &str) -> Result<i64, String> {
 /// Parses a size: `256`, `4KiB`, `1MiB`, `10kB`, and all sizes that kvctl prints, such as
 /// `12.3 KiB` or `999 B`.
 pub fn parse_size(text: &str) -> Result<usize, String> {
-    let wrong = || format!("`{text}` is no size: write `256`, `4KiB`, `1.5MiB` or `1GiB`");
+    let wrong = || format!("`{text}` is not a valid size: write `256`, `4KiB`, `1.5MiB` or `1GiB`");
     let (number, unit, rest) = quantity(text).ok_or_else(wrong)?;
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "byte" | "bytes" => 1,
@@ -124,7 +125,7 @@ pub fn parse_rate(text: &str) -> Result<usize, String> {
 
 /// Parses a fraction between 0 and 1: `5%` or `0.05`.
 pub fn parse_share(text: &str) -> Result<f64, String> {
-    let wrong = || format!("`{text}` is no share: write `5%` or `0.05`, from 0 to 1");
+    let wrong = || format!("`{text}` is not a valid fraction: write `5%` or `0.05`, from 0 to 1");
     let share = match text.strip_suffix('%') {
         Some(percent) => percent.trim().parse::<f64>().map_err(|_| wrong())? / 100.0,
         None => text.parse().map_err(|_| wrong())?,
@@ -207,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_with_their_unit_or_not_at_all() {
+    fn durations_need_a_valid_unit() {
         for (text, millis) in [("500ms", 500), ("10s", 10_000), ("1.5s", 1_500), ("2m", 120_000)] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -243,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_read_in_both_systems() {
+    fn sizes_accept_binary_and_decimal_units() {
         for (text, bytes) in [("256", 256), ("4KiB", 4_096), ("4k", 4_096), ("10kB", 10_000)] {
             assert_eq!(parse_size(text), Ok(bytes), "{text}");
         }
@@ -259,7 +260,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printed_times_are_read_back(nanos in 0..MAX_DURATION.as_nanos() as u64, shift in 0..54) {
+        fn durations_round_trip(nanos in 0..MAX_DURATION.as_nanos() as u64, shift in 0..54) {
             let time = Duration::from_nanos(nanos >> shift);
             prop_assert_eq!(parse_duration(&format!("{time:?}")), Ok(time));
             let read = parse_duration(&short_duration(time)).unwrap();
@@ -270,7 +271,7 @@ mod tests {
         }
 
         #[test]
-        fn printed_sizes_are_read_back(bytes in 0_u64..1 << 50, shift in 0..50) {
+        fn sizes_round_trip(bytes in 0_u64..1 << 50, shift in 0..50) {
             let bytes = bytes >> shift;
             let read = parse_size(&short_size(bytes)).unwrap() as u64;
             prop_assert!(read.abs_diff(bytes) <= bytes / 10, "{}", read);
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn times_and_sizes_are_short_for_people() {
+    fn durations_and_sizes_are_formatted_compactly() {
         let short = |micros| short_duration(Duration::from_micros(micros));
         assert_eq!(short(740), "740µs");
         assert_eq!(short(2_130), "2.13ms");
@@ -293,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_dates_of_the_calendar() {
+    fn unix_times_convert_to_calendar_dates() {
         for days in 0..200_000 {
             let (year, month, day) = civil(days);
             assert_eq!(unix_days(year, month, day), days);

@@ -214,15 +214,15 @@ pub enum Effect {
 /// Reason why a command in the log was not applied; the same on every replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refusal {
-    #[error("the command is of a version that the cluster does not know")]
+    #[error("the cluster does not support the command's version")]
     UnknownVersion,
     #[error("the command cannot be decoded")]
     Malformed,
-    #[error("the client's session has expired; whether an earlier try took effect is unknown")]
+    #[error("the client's session has expired; an earlier attempt may have taken effect")]
     SessionExpired,
     #[error("too many unacknowledged writes in one session")]
     SessionFull,
-    #[error("the result was already acknowledged by the client and is forgotten")]
+    #[error("the client already acknowledged this result, so it was discarded")]
     StaleSequence,
     #[error("mvcc: required revision has been compacted")]
     Compacted,
@@ -236,7 +236,7 @@ pub enum Refusal {
     LeaseExists,
     #[error("the transaction would answer more than one answer may hold: ask for less at once")]
     ResultTooLarge,
-    #[error("the transaction would look at too many keys: compare, read or delete less at once")]
+    #[error("the transaction would visit too many keys: compare, read or delete fewer at once")]
     TooMuchToVisit,
     #[error("mvcc: database space exceeded")]
     NoSpace,

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_merge_and_hold_what_they_should() {
+    fn overlapping_ranges_are_merged() {
         let mut ranges = Ranges::default();
         for (start, end) in [("b", "d"), ("f", "h"), ("x", "x"), ("m", "zz"), ("p", "q")] {
             ranges.add(start.as_bytes(), end.as_bytes());

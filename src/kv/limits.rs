@@ -126,44 +126,40 @@ pub const SESSION_LIMITS: SessionLimits = SessionLimits {
 pub enum Invalid {
     #[error("the key is empty: give a key of at least one byte")]
     EmptyKey,
-    #[error(
-        "the request is {bytes} bytes long, and at most {limit} are taken: store less in one key"
-    )]
+    #[error("the request is {bytes} bytes long, but the limit is {limit}: store less in one key")]
     TooLarge { bytes: usize, limit: usize },
-    #[error("a session's id must not be zero: draw 128 random bits")]
+    #[error("a session id must not be zero: use 128 random bits")]
     ZeroSession,
-    #[error("a session numbers its commands from 1, and this one is 0")]
+    #[error("the command has sequence number 0, but a session starts at 1")]
     ZeroSequence,
     #[error(
-        "command {sequence} of a session says that results up to {acknowledged} arrived, its own \
-         among them"
+        "command {sequence} of a session acknowledges results up to {acknowledged}, including its \
+         own"
     )]
     AcknowledgedAhead { sequence: u64, acknowledged: u64 },
-    #[error("a command that raises the state machine's version belongs to no session")]
+    #[error("a command that raises the state machine's version must not have a session")]
     RaiseInSession,
     #[error("duplicate key given in txn request")]
     DuplicateKey,
-    #[error("too many operations in txn request: at most {MAX_TRANSACTION_OPS} are taken")]
+    #[error("too many operations in txn request: at most {MAX_TRANSACTION_OPS} are allowed")]
     TooManyOps,
     #[error("the transaction is nested deeper than {MAX_TRANSACTION_DEPTH} levels")]
     TooDeep,
-    #[error("value is provided: it is to be ignored, so leave it empty")]
+    #[error("value is provided: leave it empty when ignore_value is set")]
     ValueProvided,
-    #[error("lease is provided: it is to be ignored, so leave it out")]
+    #[error("lease is provided: omit it when ignore_lease is set")]
     LeaseProvided,
-    #[error("a transaction that may change something is no query: it is a command")]
+    #[error("a transaction that may write must be sent as a command, not as a query")]
     NoQuery,
-    #[error("a lease's id must not be zero: draw one")]
+    #[error("a lease id must not be zero: use a random one")]
     ZeroLease,
-    #[error("a lease lasts from 1 to {MAX_LEASE_TTL} seconds, not {ttl}")]
+    #[error("a lease's TTL must be from 1 to {MAX_LEASE_TTL} seconds, not {ttl}")]
     LeaseTtl { ttl: u64 },
-    #[error("node 0 is nobody")]
+    #[error("0 is not a valid node id")]
     Nobody,
-    #[error("a member's name has from 1 to {MAX_NAME_BYTES} bytes")]
+    #[error("a member's name must have 1 to {MAX_NAME_BYTES} bytes")]
     MemberName,
-    #[error(
-        "a member serves clients at {MAX_URLS} addresses at most, of {MAX_URL_BYTES} bytes each"
-    )]
+    #[error("a member may have at most {MAX_URLS} client URLs of up to {MAX_URL_BYTES} bytes each")]
     ClientUrls,
 }
 

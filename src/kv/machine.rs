@@ -47,7 +47,7 @@ pub struct MachineOptions {
     pub supports: u16,
     /// Limits of sessions. All replicas of a cluster must agree on them.
     pub sessions: SessionLimits,
-    /// Bugs that the simulator puts back. See [`museum`](crate::museum).
+    /// Known bugs that the simulator enables. See [`museum`](crate::museum).
     pub bugs: Bugs,
     /// Number of this replica, for a bug that makes replicas differ. Nothing else may use it.
     pub replica: u64,

@@ -5,9 +5,9 @@
 //! its leases, and a table of client sessions, which applies a retried write only once.
 //!
 //! ```text
-//!   bytes of the log ──► codec ──► Machine ──┬──► Sessions: seen before? then the old answer
-//!                                            ├──► Store:    keys, their past, leases
-//!                                            └──► Roster:   alarms, what members say of themselves
+//!   bytes of the log ──► codec ──► Machine ──┬──► Sessions:    seen before? then the old answer
+//!                                            ├──► Store:       keys, their history, leases
+//!                                            └──► ClusterInfo: alarms, member attributes
 //!                                   │ hash: one sum over all, kept up to date
 //!   Query ────────────► codec ──► Machine::query ──► Answer
 //! ```

@@ -13,15 +13,16 @@
 //!   [passes](super::Machine::know_members) to the machine. The machine forgets members that are no
 //!   longer in it, but keeps the highest number that any member ever had, because numbers are never
 //!   reused.
-//! - A member added as a voter starts as a learner until it has caught up. The roster records that
-//!   it [is to vote](crate::kv::Operation::Enlist), so that any later leader can make it a voter.
+//! - A member added as a voter starts as a learner until it has caught up. The cluster info records
+//!   that it [is to vote](crate::kv::Operation::Enlist), so that any later leader can make it a
+//!   voter.
 //! - A raised alarm makes the machine refuse the commands that [`Roster::refuses`] names. It stays
 //!   on until a client clears it.
 //!
 //! # Caveats
 //! An announcement that was in flight when its member was removed may be applied afterwards. It
 //! stays until the next change of members but has no effect, because a member list starts from the
-//! configuration. The roster does not know numbers that were used and freed before version 4.
+//! configuration. The cluster info does not know numbers that were used and freed before version 4.
 
 use std::collections::BTreeSet;
 
@@ -192,7 +193,7 @@ impl Roster {
         self.last_member = last;
     }
 
-    /// Returns a roster with only the highest member number, to be filled from a snapshot.
+    /// Returns cluster info with only the highest member number, to be filled from a snapshot.
     pub fn restoring(last_member: NodeId) -> Roster {
         let mut roster = Roster::default();
         roster.remember(last_member);
@@ -213,6 +214,6 @@ impl Roster {
         if id.0 == 0 || self.members.get_max().is_some_and(|(last, _)| *last >= id) {
             return Err("the members are out of order");
         }
-        self.put(id, member).map_err(|_| "there are more members than may be")
+        self.put(id, member).map_err(|_| "there are too many members")
     }
 }

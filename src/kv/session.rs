@@ -176,7 +176,7 @@ impl Sessions {
             self.open(index, stamp)?;
         }
         let (digest, kept, limits) = (&mut self.digest, &mut self.kept_bytes, self.limits);
-        let slot = self.by_id.get_mut(&stamp.id).expect("it was known, or was opened just now");
+        let slot = self.by_id.get_mut(&stamp.id).expect("the session exists or was just opened");
         let session = Arc::make_mut(slot);
         digest.remove(session.hash(stamp.id));
         *kept -= session.kept_bytes;
@@ -293,7 +293,7 @@ impl Sessions {
         }
         let known = self.by_use.contains_key(&last_used);
         if last_used == LogIndex(0) || last_used > applied || known {
-            return Err("a session was used last when it cannot have been");
+            return Err("a session has an impossible last-used index");
         }
         let results = VecDeque::new();
         let session = Session { last_used, acknowledged, full, results, kept_bytes: 0 };

@@ -7,7 +7,7 @@
 //!
 //! # The rule
 //!
-//! All background work goes through one queue, the lane. It has at most one operation in flight,
+//! All background work goes through one queue. It has at most one operation in flight,
 //! and no operation moves more than one part of a snapshot. So a group waits for at most one such
 //! operation. The jobs are done in order, so a file is never deleted before an earlier read of it.
 //!
@@ -201,7 +201,7 @@ impl<D: Disk> SegmentLog<D> {
                 self.send_bytes(to, index, offset, total, bytes);
             }
             Purpose::Part { index, at } => self.part_read(index, at, bytes),
-            // Scripts of the log itself, which never run in the background.
+            // I/O chains of the log itself, which never run in the background.
             Purpose::Group { .. }
             | Purpose::IdleMark
             | Purpose::ChangeSegment(_)

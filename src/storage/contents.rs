@@ -6,9 +6,9 @@
 //!
 //! # Locating an entry
 //!
-//! The index is sparse: it has one *anchor* (index, place) for about 64 KiB of log, which is less
-//! than half a megabyte for a gigabyte of log. To find entry `i`, scan from the last anchor at or
-//! before `i`.
+//! The index is sparse: it has one *anchor* (index, position) for about 64 KiB of log, which is
+//! less than half a megabyte for a gigabyte of log. To find entry `i`, scan from the last anchor at
+//! or before `i`.
 //!
 //! Truncations complicate this. After entries 1–10, "truncate from 5" and new entries 5–8, the
 //! segment holds two entries 5, in this order on disk:
@@ -159,13 +159,13 @@ impl Contents {
     pub fn truncate(&mut self, from: LogIndex) -> Result<(), String> {
         if from <= self.snapshot.index {
             return Err(format!(
-                "a truncation from {from} on reaches into what the snapshot of {} covers",
+                "a truncation from {from} removes entries that the snapshot at index {} covers",
                 self.snapshot.index
             ));
         }
         if from > self.last_index.next() {
             return Err(format!(
-                "a truncation from {from} on, when the last entry is {}",
+                "a truncation starts at {from}, but the last entry is {}",
                 self.last_index
             ));
         }
@@ -189,13 +189,13 @@ impl Contents {
         self.check_mark(&mark)?;
         if mark.index > self.last_index {
             return Err(format!(
-                "a mark of a snapshot of {}, when the last entry is {}",
+                "a snapshot mark has index {}, but the last entry is {}",
                 mark.index, self.last_index
             ));
         }
         if let Some(term) = self.term_at(mark.index).filter(|term| *term != mark.term) {
             return Err(format!(
-                "a mark of a snapshot of {} of term {}, when that entry has term {term}",
+                "a snapshot mark has index {} and term {}, but that entry has term {term}",
                 mark.index, mark.term
             ));
         }
@@ -258,7 +258,7 @@ impl Contents {
     pub fn check_mark(&self, mark: &SnapshotMark) -> Result<(), String> {
         if mark.index < self.snapshot.index || mark.term < self.snapshot.term {
             return Err(format!(
-                "a mark of a snapshot of {} of term {}, when there is one of {} of term {}",
+                "a snapshot mark (index {}, term {}) precedes the current one (index {}, term {})",
                 mark.index, mark.term, self.snapshot.index, self.snapshot.term
             ));
         }
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_never_meets_a_dead_entry() {
+    fn a_scan_never_reaches_a_truncated_entry() {
         let mut contents = ten_entries(9999);
         contents.truncate(LogIndex(5)).unwrap();
         assert_eq!(contents.locate(LogIndex(5)), None);
@@ -389,12 +389,12 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_follow_is_refused() {
+    fn invalid_appends_and_truncations_are_refused() {
         let mut contents = ten_entries(250);
         assert!(contents.push(LogIndex(12), Term(3), None, at(2000)).is_err(), "a gap");
-        assert!(contents.push(LogIndex(11), Term(2), None, at(2000)).is_err(), "a term goes back");
+        assert!(contents.push(LogIndex(11), Term(2), None, at(2000)).is_err(), "a decreasing term");
         assert!(contents.truncate(LogIndex(12)).is_err(), "beyond the end");
-        assert!(contents.truncate(LogIndex(0)).is_err(), "the snapshot's");
+        assert!(contents.truncate(LogIndex(0)).is_err(), "covered by the snapshot");
         assert_eq!(contents.last_index, LogIndex(10));
     }
 }

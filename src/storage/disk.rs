@@ -151,7 +151,7 @@ impl Operation {
     pub fn action(&self) -> String {
         match self {
             Operation::List => "list".into(),
-            Operation::Create { size, .. } => format!("create, with {size} bytes,"),
+            Operation::Create { size, .. } => format!("create the {size}-byte file"),
             Operation::Allocate { size, .. } => format!("allocate {size} bytes for"),
             Operation::Write { offset, bytes, .. } => {
                 format!("write {} bytes at offset {offset} of", bytes.len())
@@ -163,7 +163,9 @@ impl Operation {
             Operation::Read { offset, length, .. } => {
                 format!("read {length} bytes at offset {offset} of")
             }
-            Operation::FindData { offset, .. } => format!("find data from offset {offset} on in"),
+            Operation::FindData { offset, .. } => {
+                format!("search for data from offset {offset} of")
+            }
         }
     }
 

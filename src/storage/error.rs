@@ -12,7 +12,7 @@ pub enum LogError {
     /// again under its old id.
     #[error(
         "there is no log here: a new node must be initialised first; a node that had a log has \
-         lost it, and must come back under a new id"
+         lost it, and must rejoin under a new id"
     )]
     NotInitialised,
 
@@ -23,7 +23,7 @@ pub enum LogError {
     /// Data that had been durable is damaged. Nothing was changed.
     #[error(
         "{file} is corrupt at offset {offset}, at or after entry {index}: {what}; entries that \
-         were durable are unreadable, so the log is refused, not cut"
+         were durable are unreadable, so the node refuses the log instead of truncating it"
     )]
     Corrupt {
         file: String,
@@ -36,14 +36,14 @@ pub enum LogError {
     /// A segment is missing.
     #[error(
         "segment {sequence} of the log is missing ({evidence}): entries from about {index} on are \
-         gone with it; put the file back, or bring the node back under a new id"
+         lost; restore the file, or add the node again under a new id"
     )]
     MissingSegment { sequence: u64, index: LogIndex, evidence: String },
 
     /// The segment belongs to another cluster or node.
     #[error(
         "{file} belongs to node {found_node} of cluster {found_cluster:x}, not to node \
-         {expected_node} of cluster {expected_cluster:x}: the wrong directory?",
+         {expected_node} of cluster {expected_cluster:x}: is this the wrong directory?",
         found_cluster = found_cluster.0,
         expected_cluster = expected_cluster.0
     )]
@@ -57,34 +57,34 @@ pub enum LogError {
 
     /// The file was written by a newer version of kvraft.
     #[error(
-        "{file} has format version {found}, and this program knows versions up to {supported}: \
+        "{file} has format version {found}, but this program supports versions up to {supported}: \
          use the newer program"
     )]
     NewerFormat { file: String, found: u32, supported: u32 },
 
     /// The file has the suffix of a segment or snapshot, but is not part of the log.
-    #[error("{file} is no part of this log: {what}; move it away")]
+    #[error("{file} is not part of this log: {what}; move it away")]
     UnexpectedFile { file: String, what: String },
 
     /// The log continues from a snapshot that is missing.
     #[error(
-        "the log goes on from the snapshot of entry {index}, and {file} is missing: what it \
-         covered is gone with it; put the file back, or bring the node back under a new id"
+        "the log continues from the snapshot of entry {index}, but {file} is missing: the entries \
+         that it covered are lost; restore the file, or add the node again under a new id"
     )]
     MissingSnapshot { index: LogIndex, file: String },
 
     /// The log continues from a snapshot that is damaged.
     #[error(
-        "{file} is damaged at offset {offset}: {what}; the log goes on from this snapshot of entry \
-         {index}, so the node cannot start; put a whole copy in its place (any member's file of \
-         this name will do), or bring the node back under a new id"
+        "{file} is damaged at offset {offset}: {what}; the log continues from this snapshot of \
+         entry {index}, so the node cannot start; replace it with an intact copy (any member's \
+         file of this name will do), or add the node again under a new id"
     )]
     DamagedSnapshot { index: LogIndex, file: String, offset: u64, what: String },
 
     /// The log is intact, but the consensus algorithm in use cannot decode its hard state.
     #[error(
-        "the hard state in the log ({bytes} bytes) is not of the consensus algorithm that this \
-         node was started with"
+        "the hard state in the log ({bytes} bytes) does not belong to the consensus algorithm that \
+         this node was started with"
     )]
     ForeignHardState { bytes: usize },
 

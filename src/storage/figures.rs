@@ -1,4 +1,4 @@
-//! Free space and figures of the log.
+//! Free space and status of the log.
 
 use crate::codec;
 use crate::consensus::{Configuration, Entry, Payload};
@@ -42,7 +42,7 @@ impl<D: Disk> SegmentLog<D> {
         MARK_LEN + 128 + entries.sum::<u64>()
     }
 
-    /// Returns the figures of the log.
+    /// Returns the status of the log.
     pub fn status(&self) -> LogStatus {
         let next = match self.next {
             Next::Ready { size } => size,

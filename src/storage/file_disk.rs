@@ -81,7 +81,7 @@ impl FileDisk {
             action: "lock".to_owned(),
             file: directory.display().to_string(),
             reason: if error.kind() == ErrorKind::WouldBlock {
-                "another process uses this log; is the node running already?".to_owned()
+                "another process uses this log; is the node already running?".to_owned()
             } else {
                 error.to_string()
             },
@@ -139,7 +139,7 @@ impl FileDisk {
             kind: DiskErrorKind::Other,
             action,
             file: self.directory.display().to_string(),
-            reason: "the disk's thread has ended".to_owned(),
+            reason: "the disk thread has exited".to_owned(),
         }
     }
 }
@@ -169,7 +169,7 @@ impl Disk for FileDisk {
             // The thread has ended, and has not performed the remaining operations.
             Err(TryRecvError::Disconnected) => {
                 let id = self.under_way.pop_front()?;
-                let result = Err(self.thread_ended("go on with".to_owned()));
+                let result = Err(self.thread_ended("access".to_owned()));
                 Some(Completion { id, result, times: Times::default() })
             }
         }

@@ -96,9 +96,9 @@
 //!
 //! 1. *While a group is written, or before its sync has ended.* Any part of it may be on disk. No
 //!    valid record of a later group exists, because a later group is written only after this one is
-//!    durable. This is a **tear**: nothing in the group was ever acknowledged. Recovery cuts the
-//!    whole group and reports it. It overwrites the group with zeros and syncs them before anything
-//!    else is written, so that the group cannot reappear.
+//!    durable. This is a **torn tail**: nothing in the group was ever acknowledged. Recovery cuts
+//!    the whole group and reports it. It overwrites the group with zeros and syncs them before
+//!    anything else is written, so that the group cannot reappear.
 //! 2. *After the sync has ended, before the log has noticed.* The group is complete and counts.
 //!    Recovery may have read it from the page cache although it never reached the disk (the process
 //!    died, the machine did not), and acknowledges it from then on. So recovery syncs the segment
@@ -120,8 +120,8 @@
 //! 9. *While old segments are deleted.* The mark that covers them is durable, and so is the opening
 //!    group of the segment after each. They are deleted from the oldest on, and the directory is
 //!    synced after each. So the remaining segments are always contiguous and adjoin the mark.
-//! 10. *While recovery cuts a tear.* The rest of the group is still not followed by a later group:
-//!     case 1 again.
+//! 10. *While recovery cuts a torn tail.* The rest of the group is still not followed by a later
+//!     group: case 1 again.
 //!
 //! # Damage
 //!
@@ -133,8 +133,8 @@
 //! follow from those before them (a gap between indexes, a decreasing term) are corruption as well.
 //!
 //! Known limitation: damage in the very last group, before anything was written behind it (100 ms
-//! when idle), cannot be distinguished from a tear. Neither can damage that reaches from there to
-//! the end and destroys the proof behind it.
+//! when idle), cannot be distinguished from a torn tail. Neither can damage that reaches from there
+//! to the end and destroys the proof behind it.
 
 use bytes::{BufMut, BytesMut};
 
@@ -358,7 +358,7 @@ impl<'a> GroupEncoder<'a> {
 
     /// Appends a record to the group.
     pub fn record(&mut self, kind: RecordKind, term: Term, index: LogIndex, payload: &[u8]) {
-        assert!(payload.len() <= MAX_PAYLOAD, "a record of {} bytes", payload.len());
+        assert!(payload.len() <= MAX_PAYLOAD, "a record of {} bytes is too long", payload.len());
         let at = self.buffer.len();
         self.buffer.put_u32_le(payload.len() as u32);
         self.buffer.put_u32_le(0);

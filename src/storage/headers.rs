@@ -73,7 +73,7 @@ fn check_sequence(previous: &FoundSegment, sequence: u64, file: &str) -> Result<
         return Err(LogError::MissingSegment {
             sequence: expected,
             index: previous.header.first_index,
-            evidence: format!("{} is there, and so is {file}", previous.file),
+            evidence: format!("{} is followed by {file}", previous.file),
         });
     }
     Ok(())
@@ -109,7 +109,7 @@ fn read_header<D: Disk>(
         });
     }
     if (header.sequence, header.first_index) != named {
-        return Err(corrupt("the header is that of another segment: the file was renamed"));
+        return Err(corrupt("the header belongs to another segment: the file was renamed"));
     }
     Ok(header)
 }

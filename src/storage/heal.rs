@@ -95,7 +95,7 @@ impl<D: Disk> SegmentLog<D> {
     /// and figure 8). Returns an error if nothing can be decided.
     pub fn adopt_snapshot(&mut self, mark: &SnapshotMark) -> Result<(), String> {
         if self.snapshot_term(mark.index) != Some(mark.term) {
-            return Err(format!("there is no snapshot of {} here", mark.index));
+            return Err(format!("there is no snapshot at index {}", mark.index));
         }
         self.contents.check_mark(mark)?;
         let (at, last) = (mark.index, self.contents.last_index);
@@ -106,7 +106,7 @@ impl<D: Disk> SegmentLog<D> {
             None => {
                 let next = at.next();
                 let term = self.known_term(next).ok_or_else(|| {
-                    format!("the terms of entries {at} and {next} are damaged with them")
+                    format!("entries {at} and {next} are damaged, and their terms are unknown")
                 })?;
                 term >= mark.term
             }
@@ -150,7 +150,7 @@ impl<D: Disk> SegmentLog<D> {
                 &damaged.file,
                 damaged.offset,
                 damaged.index,
-                "it is still missing",
+                "the entry is still missing",
             ));
         }
         let old: Vec<String> = self.segments.values().map(|segment| segment.name.clone()).collect();
@@ -227,7 +227,7 @@ impl<D: Disk> SegmentLog<D> {
         }
         let entries = self.read_now(from, self.contents.last_index, GROUP)?;
         match entries.is_empty() {
-            true => Err(corrupt(&self.current.name, 0, from, "it cannot be found any more")),
+            true => Err(corrupt(&self.current.name, 0, from, "the entry can no longer be found")),
             false => Ok(entries),
         }
     }
@@ -241,7 +241,7 @@ fn append_entry(
 ) -> Result<(), LogError> {
     let goes_back = healed.term_at(healed.last_index).is_some_and(|term| entry.term < term);
     if entry.index != healed.last_index.next() || goes_back {
-        let what = "what was supplied for damaged entries does not continue what is before";
+        let what = "the repaired entries do not continue the log";
         return Err(corrupt(HEALED_FILE, group.offset(), entry.index, what));
     }
     let pending = Pending { entries: vec![entry], ..Pending::nothing(Seq(0)) };

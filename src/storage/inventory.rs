@@ -91,7 +91,7 @@ fn check_ends<D: Disk>(
     let begin = read(0, MAX_SNAPSHOT_HEADER)?;
     match decode_snapshot_header(&begin, identity.cluster) {
         Ok(Some((found, _))) if (found.index, found.term) == (mark.index, mark.term) => {}
-        Ok(Some(_)) => return Err(damaged(0, "it is the snapshot of another entry".to_owned())),
+        Ok(Some(_)) => return Err(damaged(0, "the snapshot is for another entry".to_owned())),
         Ok(None) => return Err(damaged(0, "the file ends within its header".to_owned())),
         Err(damage) => return Err(damaged(damage.offset, damage.what)),
     }
@@ -100,6 +100,6 @@ fn check_ends<D: Disk>(
     match decode_piece(&read(at, END_LEN)?, at, salt) {
         Ok(Some(Piece::End { .. })) => Ok(()),
         Err(damage) => Err(damaged(damage.offset, damage.what)),
-        _ => Err(damaged(at, "its end is missing".to_owned())),
+        _ => Err(damaged(at, "the end marker is missing".to_owned())),
     }
 }

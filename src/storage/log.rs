@@ -257,7 +257,7 @@ impl<D: Disk> SegmentLog<D> {
     /// Panics if the entries do not continue the log, or if the snapshot is missing or has another
     /// term: a broken invariant of the core.
     pub fn append<H: ToBytes>(&mut self, persist: &Persist<H>) {
-        assert!(!self.is_damaged, "a write to a log that has not healed yet");
+        assert!(!self.is_damaged, "cannot write to a log before it is repaired");
         if let Some(mark) = &persist.snapshot {
             self.append_mark(mark, persist.discard_log);
         }
@@ -269,7 +269,7 @@ impl<D: Disk> SegmentLog<D> {
         bytes += persist.truncate_from.map_or(0, |_| record_len(0));
         bytes += persist.snapshot.as_ref().map_or(0, |m| configuration_cost(&m.configuration));
         for entry in &persist.entries {
-            assert_eq!(entry.index, self.last_index.next(), "an entry must adjoin the log");
+            assert_eq!(entry.index, self.last_index.next(), "entries must be consecutive");
             self.last_index = entry.index;
             bytes += entry_cost(&entry.payload);
             self.tail.push_back((persist.seq, entry.clone()));
@@ -291,15 +291,15 @@ impl<D: Disk> SegmentLog<D> {
         let index = mark.index;
         assert!(
             self.snapshots.get(&index).is_some_and(|(term, _)| *term == mark.term),
-            "a mark of the snapshot of {index} of term {}, which is not on the disk",
+            "cannot mark the snapshot at index {index}, term {}, which is not on the disk",
             mark.term
         );
-        assert!(index >= self.appended_mark, "{index} after a mark of {}", self.appended_mark);
+        assert!(index >= self.appended_mark, "mark {index} follows mark {}", self.appended_mark);
         self.appended_mark = index;
         if !discard_log {
             assert!(
                 index <= self.last_index,
-                "{index}, when the log ends with {}",
+                "the snapshot mark has index {index}, but the last entry is {}",
                 self.last_index
             );
             return;
@@ -315,7 +315,7 @@ impl<D: Disk> SegmentLog<D> {
     fn truncate_tail(&mut self, from: LogIndex) {
         assert!(
             from > self.appended_mark && from <= self.last_index.next(),
-            "a truncation from {from} on, when the log ends with {}",
+            "cannot truncate from {from}; the last entry is {}",
             self.last_index
         );
         self.last_index = from.previous();

@@ -271,7 +271,7 @@ impl<D: Disk> SegmentLog<D> {
                 file: self.segment_file(place.sequence),
                 offset: place.offset,
                 index: reading.next,
-                what: format!("{what}, when it was read back"),
+                what: format!("{what} (found while reading entries back)"),
             };
             let at_end = bytes.len() < reading.length;
             if rest.len() < RECORD_HEADER_LEN {
@@ -318,7 +318,7 @@ fn decode_payload(kind: EntryKind, payload: &[u8]) -> Result<Payload, String> {
         EntryKind::Command => Payload::Command(Bytes::copy_from_slice(payload)),
         EntryKind::Configuration => Payload::Configuration(
             codec::decode_configuration(payload)
-                .map_err(|error| format!("a configuration that cannot be read ({error})"))?,
+                .map_err(|error| format!("a configuration cannot be read ({error})"))?,
         ),
     })
 }

@@ -125,7 +125,7 @@ impl Verification {
     /// Verifies the next bytes of the file. Returns the snapshot's mark once all bytes were read.
     fn take(&mut self, bytes: &[u8]) -> Result<Option<SnapshotMark>, String> {
         if bytes.is_empty() && self.offset > 0 {
-            return Err(format!("only {} of {} bytes are there", self.offset, self.total));
+            return Err(format!("only {} of {} bytes are on disk", self.offset, self.total));
         }
         self.decoder.push(bytes);
         self.offset += bytes.len() as u64;
@@ -139,7 +139,7 @@ impl Verification {
                     ));
                 }
                 if mark.configuration.voters.is_empty() {
-                    return Err("it says that nobody votes".to_owned());
+                    return Err("its configuration has no voters".to_owned());
                 }
                 self.found = Some(mark);
             }

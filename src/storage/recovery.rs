@@ -122,8 +122,8 @@ pub fn open<D: Disk>(
             offset: end.offset,
             index: contents.last_index.next(),
             what: format!(
-                "what came before {snapshot} is gone already, so a record that names this \
-                 snapshot was durable, and it is not here"
+                "the record that names {snapshot} is missing; it was durable, because the data \
+                 before that snapshot is already deleted"
             ),
         },
         _ => gone,
@@ -160,7 +160,7 @@ fn check_beginning(contents: &Contents, oldest: &FoundSegment) -> Result<(), Log
     Err(LogError::MissingSegment {
         sequence: oldest.header.sequence.saturating_sub(1),
         index: wanted,
-        evidence: format!("the oldest is {}, and no snapshot covers what is before", oldest.file),
+        evidence: format!("the oldest is {}, and no snapshot covers earlier entries", oldest.file),
     })
 }
 
@@ -218,7 +218,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
             Err(GroupError { offset, what }) => return Err(self.corrupt(offset, &what)),
         };
         if known_end.is_some_and(|end| end < offset || end > self.segment.length) {
-            let what = "the next segment says that this one ends elsewhere";
+            let what = "the next segment's header gives an impossible end for this one";
             return Err(self.corrupt(self.segment.length, what));
         }
         loop {
@@ -329,7 +329,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         let first_index = self.segment.header.first_index;
         if first_index != self.contents.last_index.next() {
             let what = format!(
-                "it begins with entry {first_index}, and the log before it ends with entry {}",
+                "the segment begins with entry {first_index}, but the previous one ends with {}",
                 self.contents.last_index
             );
             return Err(self.corrupt(0, &what));
@@ -378,7 +378,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         };
         let others = seen.get(wanted.len()..).unwrap_or_default();
         if !seen.starts_with(wanted) || others.iter().any(|k| *k != RecordKind::Configuration) {
-            return Err(self.corrupt(HEADER_LEN as u64, "its opening group is not one"));
+            return Err(self.corrupt(HEADER_LEN as u64, "its opening group is invalid"));
         }
         if oldest {
             // Their entries were in segments that are deleted, and this snapshot mark does not
@@ -391,7 +391,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
             // The damaged entries may have included configurations.
             self.contents.configurations = configurations;
         } else if version > 1 && self.contents.configurations != configurations {
-            let what = "its configurations are not those with which the segment before it ends";
+            let what = "its configurations differ from those at the end of the previous segment";
             return Err(self.corrupt(HEADER_LEN as u64, what));
         }
         records.try_for_each(|record| self.apply(record))
@@ -414,7 +414,7 @@ impl<D: Disk> SegmentRecovery<'_, D> {
     fn differs(&self, record: &Record, what: &str) -> LogError {
         self.corrupt(
             record.offset,
-            &format!("its {what} is not the one with which the segment before it ends"),
+            &format!("its {what} differs from the one at the end of the previous segment"),
         )
     }
 

@@ -1,4 +1,4 @@
-//! Applies a single record to the contents during recovery.
+//! Applies a single record to the log metadata during recovery.
 
 use bytes::Bytes;
 
@@ -46,11 +46,11 @@ impl Source<'_> {
                 return Err(LogError::MissingSegment {
                     sequence: record.index.0,
                     index: contents.last_index.next(),
-                    evidence: format!("{} says that it follows", self.file),
+                    evidence: format!("{} names it as the next segment", self.file),
                 });
             }
             RecordKind::Configuration | RecordKind::DurableMark => {
-                Err("a record that belongs elsewhere".to_owned())
+                Err("this kind of record belongs elsewhere".to_owned())
             }
         };
         applied.map_err(|what| self.corrupt(contents, record.offset, &what))
@@ -67,7 +67,7 @@ impl Source<'_> {
         record: &Record,
     ) -> Result<Configuration, LogError> {
         codec::decode_configuration(&record.payload).map_err(|error| {
-            let what = format!("a configuration that cannot be read ({error})");
+            let what = format!("a configuration cannot be read ({error})");
             self.corrupt(contents, record.offset, &what)
         })
     }

@@ -1,4 +1,4 @@
-//! Options, recovery results, events and figures of the log.
+//! Options, recovery results, events and status of the log.
 
 use std::time::Duration;
 
@@ -87,8 +87,8 @@ impl std::fmt::Display for Tear {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "{} was torn by a crash: {} bytes from offset {} on, entry {} at the earliest, were \
-             never durable and have been cut",
+            "{} was torn by a crash: {} bytes at offset {} (entry {} or later) were never durable \
+             and have been truncated",
             self.file, self.bytes, self.offset, self.index
         )
     }
@@ -123,7 +123,7 @@ pub enum LogEvent {
     SnapshotPart { index: LogIndex, at: u64, part: Option<Bytes>, next: Option<u64> },
 }
 
-/// Figures of the log.
+/// Status of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogStatus {
     /// First entry that the log still has.

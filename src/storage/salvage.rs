@@ -112,7 +112,7 @@ impl Losses {
     ) -> Result<(), LogError> {
         if let Some(region) = self.pending.take() {
             let refuse = |what: &str| region.refuse(contents, what);
-            let Some(summary) = summary else { return Err(refuse("nothing says what it held")) };
+            let Some(summary) = summary else { return Err(refuse("the lost records are unknown")) };
             let stale = contents.summary().hard_state;
             reconcile(contents, &region, summary)?;
             if contents.summary().hard_state != summary.hard_state {
@@ -134,7 +134,7 @@ impl Losses {
             false => Err(source.corrupt(
                 contents,
                 offset,
-                "the mark of a group tells of another log than the records before it",
+                "a group's mark contradicts the records before it",
             )),
         }
     }
@@ -147,7 +147,7 @@ impl Losses {
     /// Returns an error if damage could not be localised although everything was read.
     pub fn finish(&self, contents: &Contents) -> Result<(), LogError> {
         if let Some(region) = &self.pending {
-            return Err(region.refuse(contents, "nothing behind it says what it held"));
+            return Err(region.refuse(contents, "no later mark identifies the lost records"));
         }
         let stale = |lost: &&LostHardState| lost.stale == contents.summary().hard_state;
         if let Some(lost) = self.hard_state.as_ref().filter(stale) {
@@ -155,7 +155,7 @@ impl Losses {
                 file: lost.file.clone(),
                 offset: lost.offset,
                 index: contents.last_index.next(),
-                what: "the newest hard state was there, and there is no other copy".to_owned(),
+                what: "the newest hard state is damaged, and there is no other copy".to_owned(),
             });
         }
         Ok(())
@@ -204,7 +204,7 @@ fn reconcile(contents: &mut Contents, region: &Region, summary: Summary) -> Resu
     let mut lost = match lost {
         Some(0) => false,
         Some(1) if !newest_is_here => true,
-        _ => return Err(region.refuse(contents, "a truncation that is lost with it is unknown")),
+        _ => return Err(region.refuse(contents, "a lost truncation cannot be reconstructed")),
     };
     for record in &region.records {
         contents.interrupt();
@@ -235,7 +235,7 @@ fn reconcile(contents: &mut Contents, region: &Region, summary: Summary) -> Resu
         .and_then(|()| region.fill(contents, summary.last_index, summary.last_term, true))
         .map_err(|what| region.refuse(contents, &what))?;
     if contents.last_index != summary.last_index || contents.snapshot.index != summary.snapshot {
-        return Err(region.refuse(contents, "the mark of a snapshot is lost with it"));
+        return Err(region.refuse(contents, "a snapshot mark is lost"));
     }
     contents.set_truncations(summary.truncations, newest);
     Ok(())

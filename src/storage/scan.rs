@@ -115,7 +115,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
             }));
         };
         if offset + header.record_len() > limit {
-            return Ok(Err("a record is longer than what it lies in"));
+            return Ok(Err("a record extends beyond its group or segment"));
         }
         let Some(bytes) = self.bytes(offset, header.record_len() as usize)? else {
             return Ok(Err("the file ends within a record"));
@@ -142,7 +142,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         }
         let mark = decode_mark(&payload)
             .filter(|mark| mark.durable == offset && mark.length >= header.record_len());
-        Ok(mark.ok_or("a group's mark makes no sense"))
+        Ok(mark.ok_or("a group's mark is invalid"))
     }
 
     /// Returns all valid records between `from` and `to` except marks, and skips everything else.
@@ -175,7 +175,7 @@ impl<'a, D: Disk> SegmentReader<'a, D> {
         };
         let end = offset.saturating_add(mark.length);
         if end > limit {
-            return error(offset, "a group is longer than what it lies in");
+            return error(offset, "a group extends beyond its segment");
         }
         let mut records = Vec::new();
         let mut at = offset + mark_record_len(&mark);

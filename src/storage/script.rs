@@ -1,6 +1,6 @@
 //! Sequences of disk operations, and their purposes.
 //!
-//! [`writer`](super::writer) explains why a script submits one operation at a time, and what it
+//! [`writer`](super::writer) explains why an I/O chain submits one operation at a time, and what it
 //! does if there is no space.
 
 use std::collections::VecDeque;
@@ -13,7 +13,7 @@ use super::report::LogEvent;
 use super::segments::Segment;
 use super::snapshot_format::SnapshotDecoder;
 
-/// Purpose of a script.
+/// Purpose of an I/O chain.
 pub enum Purpose {
     Group {
         seq: Seq,
@@ -144,7 +144,7 @@ impl Script {
         }
     }
 
-    /// Returns the size in bytes of the group that the script writes, or 0 if it writes none.
+    /// Returns the size in bytes of the group that the chain writes, or 0 if it writes none.
     pub fn group_bytes(&self) -> u64 {
         match self.purpose {
             Purpose::Group { bytes, .. } => bytes,

@@ -55,7 +55,7 @@ impl SegmentHeader {
             return Err(HeaderError::Damaged("the file is shorter than a segment's header"));
         }
         if bytes[..8] != MAGIC {
-            return Err(HeaderError::Damaged("it does not begin as a segment does"));
+            return Err(HeaderError::Damaged("the segment's magic number is wrong"));
         }
         let length = u32_at(bytes, 12) as usize;
         if length < HEADER_LEN || length > bytes.len() {
@@ -93,7 +93,7 @@ pub fn segment_name(sequence: u64, first_index: LogIndex) -> String {
 pub fn parse_segment_name(name: &str) -> Option<Result<(u64, LogIndex), &'static str>> {
     let stem = name.strip_suffix(SUFFIX)?;
     let parsed = two_numbers(stem).map(|(sequence, first)| (sequence, LogIndex(first)));
-    Some(parsed.ok_or("a segment's name is two numbers of 20 digits"))
+    Some(parsed.ok_or("a segment's name must be two numbers of 20 digits"))
 }
 
 /// Parses the two numbers of a file name: `<20 digits>-<20 digits>`.

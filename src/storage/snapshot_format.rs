@@ -70,7 +70,7 @@ pub fn snapshot_name(index: LogIndex, term: Term) -> String {
 pub fn parse_snapshot_name(name: &str) -> Option<Result<(LogIndex, Term), &'static str>> {
     let stem = name.strip_suffix(SUFFIX)?;
     let parsed = super::format::two_numbers(stem).map(|(i, t)| (LogIndex(i), Term(t)));
-    Some(parsed.ok_or("a snapshot's name is two numbers of 20 digits"))
+    Some(parsed.ok_or("a snapshot's name must be two numbers of 20 digits"))
 }
 
 /// Salt that makes checksums specific to one snapshot.
@@ -137,7 +137,7 @@ impl SnapshotEncoder {
     /// Panics if the part is empty or longer than [`MAX_PART`].
     pub fn part(&mut self, payload: &[u8]) -> Bytes {
         let length = payload.len();
-        assert!(length > 0 && length <= MAX_PART, "a part of {length} bytes");
+        assert!(length > 0 && length <= MAX_PART, "invalid part length: {length} bytes");
         let mut out = BytesMut::with_capacity(PART_HEADER_LEN + length);
         out.put_u32_le(length as u32);
         out.put_u32_le(self.salt.crc(self.offset, length as u32, payload));
@@ -192,7 +192,7 @@ pub fn decode_snapshot_header(
     }
     let mut fixed = &bytes[8..FIXED_LEN];
     if bytes[..8] != MAGIC {
-        return damage(0, "it does not begin as a snapshot does");
+        return damage(0, "the snapshot's magic number is wrong");
     }
     let (version, length) = (fixed.get_u32_le(), fixed.get_u32_le() as usize);
     if !(FIXED_LEN + 4..=MAX_SNAPSHOT_HEADER).contains(&length) {
@@ -206,7 +206,7 @@ pub fn decode_snapshot_header(
         return damage(0, "the header's checksum is wrong");
     }
     if version != SNAPSHOT_VERSION {
-        let known = format!("format version {version}, and this program knows {SNAPSHOT_VERSION}");
+        let known = format!("unsupported format version {version} (expected {SNAPSHOT_VERSION})");
         return damage(0, known);
     }
     let found = ClusterId(fixed.get_u64_le());
@@ -308,7 +308,7 @@ impl SnapshotDecoder {
     /// Returns the next item, or `None` if more bytes are needed.
     pub fn item(&mut self) -> Result<Option<Item>, SnapshotDamage> {
         if self.ended && !self.buffer.is_empty() {
-            return damage(self.offset, "there is something behind the end");
+            return damage(self.offset, "data follows the end marker");
         }
         let Some(salt) = self.salt else {
             let decoded = decode_snapshot_header(&self.buffer, self.cluster)?;
@@ -326,7 +326,7 @@ impl SnapshotDecoder {
             }
             Some(Piece::End { parts, payload, crc }) => {
                 if (parts, payload, crc) != (self.parts, self.payload, self.crc) {
-                    return damage(self.offset, "the end does not fit what comes before it");
+                    return damage(self.offset, "the end marker does not match the data before it");
                 }
                 self.take(END_LEN);
                 self.ended = true;
@@ -346,7 +346,7 @@ impl SnapshotDecoder {
     pub fn finish(&self) -> Result<(), SnapshotDamage> {
         match self.ended && self.buffer.is_empty() {
             true => Ok(()),
-            false => damage(self.offset, "the file ends here, before its end was written"),
+            false => damage(self.offset, "the file ends here without an end marker"),
         }
     }
 }

@@ -107,7 +107,7 @@ impl<D: Disk> SegmentLog<D> {
     /// stop a snapshot after [`snapshot_finish`](Self::snapshot_finish).
     pub fn snapshot_abort(&mut self) {
         let Some(owner) = self.taking.as_ref().map(|taking| taking.owner) else { return };
-        self.give_up(owner, "it was given up");
+        self.give_up(owner, "it was aborted");
         self.start_background();
     }
 
@@ -306,7 +306,7 @@ impl<D: Disk> SegmentLog<D> {
             {
                 Ok(mark)
             }
-            _ => Err(damaged(0, "it is the snapshot of another entry".to_owned())),
+            _ => Err(damaged(0, "the snapshot is for another entry".to_owned())),
         }
     }
 }

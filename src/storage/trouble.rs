@@ -26,7 +26,7 @@ pub struct Trouble {
     /// True if the next sync fails and the writes before it are lost. The sync after it "succeeds"
     /// ("fsyncgate", 2018). Happens only once.
     pub sync_error: bool,
-    /// True if unsynced writes are lost when the process ends, as in a power cut.
+    /// True if unsynced writes are lost when the process exits, as in a power cut.
     pub lose_unsynced: bool,
     /// True if the first half of each unsynced write survives the end of the process, and only the
     /// rest is lost.
@@ -40,7 +40,7 @@ pub enum InvalidTrouble {
     Probability { field: &'static str, value: f64 },
     #[error("{field} of {value:?} is too long: at most {MAX_DELAY:?}")]
     TooLong { field: &'static str, value: Duration },
-    #[error("nothing is wrong with such a disk")]
+    #[error("no disk fault is specified")]
     Nothing,
 }
 
@@ -103,8 +103,8 @@ impl fmt::Display for Trouble {
             words.push(format!("{} of writes fail", share(self.write_errors)));
         }
         words.extend(self.sync_error.then(|| "the next sync fails".to_owned()));
-        words.extend(self.lose_unsynced.then(|| "forgets what is not synced".to_owned()));
-        words.extend(self.torn.then(|| "tears what is not synced".to_owned()));
+        words.extend(self.lose_unsynced.then(|| "loses unsynced writes".to_owned()));
+        words.extend(self.torn.then(|| "tears unsynced writes".to_owned()));
         f.write_str(&words.join(", "))
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trouble_that_makes_no_sense_is_refused() {
+    fn invalid_faults_are_refused() {
         let nothing = Trouble::default();
         assert_eq!(nothing.validate(), Err(InvalidTrouble::Nothing));
         let often = Trouble { read_errors: 1.5, ..nothing.clone() };
@@ -125,14 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn troubles_add_up() {
+    fn faults_combine() {
         let a = Trouble { delay_millis: 5, write_errors: 0.5, full: true, ..Trouble::default() };
         let b = Trouble { delay_millis: 7, write_errors: 0.5, torn: true, ..Trouble::default() };
         let both = a.and(&b);
         assert_eq!((both.delay_millis, both.write_errors), (12, 0.75));
         assert_eq!(
             both.to_string(),
-            "slow by 12 ms, full, 75 % of writes fail, tears what is not synced"
+            "slow by 12 ms, full, 75 % of writes fail, tears unsynced writes"
         );
     }
 }

@@ -1,16 +1,16 @@
 //! Write path of the log: groups, segment changes, and the allocation of segments ahead of need.
 //!
 //! Each of these is a [`Script`]: a sequence of operations, each submitted after the previous one
-//! has succeeded. Only one script writes at a time, so a group is durable before the next one is
+//! has succeeded. Only one chain writes at a time, so a group is durable before the next one is
 //! submitted. The durable-offset rule of [`format`](super::format) relies on that. The allocation
 //! of the next segment touches no data of the log, and runs in parallel.
 //!
-//! A script does not submit all its operations at once, because the disk would still perform those
-//! after a failed one. For example, a segment whose first bytes could not be written would still
-//! get its name.
+//! An I/O chain does not submit all its operations at once, because the disk would still perform
+//! those after a failed one. For example, a segment whose first bytes could not be written would
+//! still get its name.
 //!
-//! If the disk is full, a script retries the same operation later. This is safe because every
-//! operation in a script can be repeated: the same bytes go to the same offset, and a failed
+//! If the disk is full, an I/O chain retries the same operation later. This is safe because every
+//! operation in an I/O chain can be repeated: the same bytes go to the same offset, and a failed
 //! creation, rename or allocation leaves nothing behind. A failed *sync* is never repeated: the
 //! disk reports it as final.
 //!
@@ -246,7 +246,7 @@ impl<D: Disk> SegmentLog<D> {
         self.active = Some(Script::start(&mut self.disk, operations, purpose));
     }
 
-    /// Handles the end of a script.
+    /// Handles the end of an I/O chain.
     pub(super) fn finished(&mut self, purpose: Purpose) {
         match purpose {
             Purpose::Group { seq, persists, bytes, mark } => {
@@ -295,8 +295,8 @@ impl<D: Disk> SegmentLog<D> {
     }
 }
 
-/// Adds a write to a group and to the contents. Returns true if it changed the records with which a
-/// segment opens.
+/// Adds a write to a group and to the log metadata. Returns true if it changed the records with
+/// which a segment opens.
 pub fn encode(
     pending: &Pending,
     group: &mut GroupEncoder<'_>,
@@ -352,7 +352,7 @@ pub fn encode(
 /// request is a bug in the core, and the node stops before it reaches the disk.
 fn keep_invariant(result: Result<(), String>) {
     if let Err(broken) = result {
-        panic!("broken invariant: the core wants to write {broken}");
+        panic!("broken invariant: the core requested an invalid write: {broken}");
     }
 }
 

@@ -47,13 +47,13 @@ pub const COMMAND_VERSION: u16 = 1;
 /// Error in decoding bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    #[error("{what} of {bytes} bytes; at most {limit} are read")]
+    #[error("the {what} has {bytes} bytes; the limit is {limit}")]
     TooLarge { what: &'static str, bytes: usize, limit: usize },
-    #[error("a command of version {found}; this program knows version {COMMAND_VERSION}")]
+    #[error("the command has version {found}; this program supports version {COMMAND_VERSION}")]
     UnknownVersion { found: u16 },
-    #[error("{what} of a kind that this program does not know")]
+    #[error("this program does not support this kind of {what}")]
     UnknownKind { what: &'static str },
-    #[error("not a {what}: {why}")]
+    #[error("malformed {what}: {why}")]
     Malformed { what: &'static str, why: String },
 }
 
@@ -171,7 +171,7 @@ fn decode_session(
         return Ok(Some(stamp));
     }
     if stamp.sequence != 0 || stamp.acknowledged != 0 || stamp.opened_at != LogIndex(0) {
-        return Err(Failure::Why("a numbered command of no session".into()));
+        return Err(Failure::Why("it has session fields but no session id".into()));
     }
     Ok(None)
 }
@@ -357,7 +357,7 @@ fn encode(bytes: usize, build: impl FnOnce(&mut Builder<HeapAllocator>)) -> Byte
     let mut message = Builder::new(HeapAllocator::new().first_segment_words(segment_words));
     build(&mut message);
     let encoded = serialize::write_message_to_words(&message);
-    debug_assert_eq!(encoded.len(), bytes, "the size was computed wrongly");
+    debug_assert_eq!(encoded.len(), bytes, "the computed size is wrong");
     encoded.into()
 }
 

@@ -14,7 +14,7 @@ pub(super) fn encode_order(order: AlarmOrder, mut into: schema::alarm_order::Bui
 
 pub(super) fn decode_order(from: schema::alarm_order::Reader<'_>) -> Result<AlarmOrder, Failure> {
     let alarm = decode_alarm(from.get_alarm()?)?;
-    let alarm = alarm.ok_or_else(|| Failure::Why("an alarm of no kind".into()))?;
+    let alarm = alarm.ok_or_else(|| Failure::Why("an alarm has no kind".into()))?;
     Ok(AlarmOrder { alarm, is_on: from.get_is_on() })
 }
 
@@ -31,7 +31,7 @@ pub(super) fn encode_alarm(alarm: Option<Alarm>, mut into: schema::alarm::Builde
 pub(super) fn decode_alarm(from: schema::alarm::Reader<'_>) -> Result<Option<Alarm>, Failure> {
     let kind = match from.get_kind()? {
         schema::alarm::Kind::None if from.get_member() != 0 => {
-            return Err(Failure::Why("a member of no alarm".into()));
+            return Err(Failure::Why("an alarm has a member but no kind".into()));
         }
         schema::alarm::Kind::None => return Ok(None),
         schema::alarm::Kind::NoSpace => AlarmKind::NoSpace,
@@ -74,5 +74,5 @@ pub(super) fn decode_announcement(
 
 fn text(bytes: data::Reader<'_>) -> Result<String, Failure> {
     let text = std::str::from_utf8(bytes);
-    text.map(str::to_owned).map_err(|_| Failure::Why("a text that is not UTF-8".into()))
+    text.map(str::to_owned).map_err(|_| Failure::Why("a string is not valid UTF-8".into()))
 }

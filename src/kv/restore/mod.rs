@@ -81,7 +81,7 @@ impl From<&'static str> for Wrong {
 
 impl From<TryGetError> for Wrong {
     fn from(_: TryGetError) -> Wrong {
-        Wrong::Body("it is cut short")
+        Wrong::Body("it is truncated")
     }
 }
 
@@ -135,7 +135,7 @@ impl Restore {
 
     fn take_part(&mut self, part: &[u8]) -> Result<(), Wrong> {
         if part.len() < PART_HEADER {
-            return Err("it is cut short".into());
+            return Err("it is truncated".into());
         }
         let mut rest = part;
         if rest.try_get_u64_le()? != xxh3_64(&part[8..]) {
@@ -166,13 +166,13 @@ impl Restore {
             return Ok(());
         }
         let whole = std::mem::take(&mut self.pieces);
-        let (kind, body) = whole.split_first().ok_or("it is cut short")?;
+        let (kind, body) = whole.split_first().ok_or("it is truncated")?;
         self.take_body(*kind, body)
     }
 
     fn take_body(&mut self, kind: u8, mut rest: &[u8]) -> Result<(), Wrong> {
         if !self.may_follow(kind) {
-            return Err("a part of its kind does not belong there".into());
+            return Err("this kind of part is not expected here".into());
         }
         match kind {
             HEAD => self.take_head(&mut rest)?,
@@ -185,14 +185,14 @@ impl Restore {
             _ => self.named = Some(rest.try_get_u128_le()?),
         }
         if !rest.is_empty() {
-            return Err("it is longer than what it holds".into());
+            return Err("it has trailing bytes".into());
         }
         self.kind = kind;
         Ok(())
     }
 
     /// True if a part of this kind may follow the last one. The first and the last kind occur once,
-    /// the roster at most once, and all others any number of times.
+    /// the cluster info at most once, and all others any number of times.
     fn may_follow(&self, kind: u8) -> bool {
         const ORDER: [u8; 8] = [HEAD, ROSTER, LEASES, KEYS, PAST, CHANGES, SESSIONS, END];
         let place = |kind| ORDER.iter().position(|known| *known == kind);
@@ -218,7 +218,7 @@ impl Restore {
         }
         let forms = (form > FORM_WITHOUT_HISTORY, form >= FORM_WITH_ROSTER);
         if (found >= KEYS_HAVE_A_PAST, found >= MEMBERS_ARE_KNOWN) != forms {
-            return Err("its form is not that of its version".into());
+            return Err("its format does not match its version".into());
         }
         self.form = form;
         self.machine.version = found;
@@ -231,7 +231,7 @@ impl Restore {
         if form > FORM_WITHOUT_HISTORY {
             let (was_compacted, at) = (boolean(rest)?, Revision(rest.try_get_u64_le()?));
             if !was_compacted && at.0 != 0 {
-                return Err("it was compacted at a revision, and never".into());
+                return Err("it has a compaction revision but was never compacted".into());
             }
             self.machine.store.restore_history(was_compacted.then_some(at))?;
             self.counts.leases = rest.try_get_u64_le()?;
@@ -256,7 +256,7 @@ impl Restore {
         while !rest.is_empty() {
             match rest.try_get_u8()? {
                 RAISED if members == 0 => {
-                    let alarm = alarm(rest)?.ok_or("it holds an alarm of no kind")?;
+                    let alarm = alarm(rest)?.ok_or("an alarm has no kind")?;
                     roster.restore_alarm(alarm)?;
                 }
                 MEMBER => {

@@ -39,9 +39,9 @@ pub fn item(rest: &mut &[u8], form: u16) -> Result<KeyValue, Wrong> {
 fn string(rest: &mut &[u8]) -> Result<Bytes, Wrong> {
     let length = rest.try_get_u32_le()? as usize;
     if length > MAX_REQUEST_BYTES {
-        return Err("it holds something longer than any request".into());
+        return Err("a string exceeds the request size limit".into());
     }
-    let (string, after) = rest.split_at_checked(length).ok_or("it is cut short")?;
+    let (string, after) = rest.split_at_checked(length).ok_or("it is truncated")?;
     *rest = after;
     Ok(Bytes::copy_from_slice(string))
 }
@@ -109,7 +109,7 @@ pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), Wrong> {
     let name = text(rest, MAX_NAME_BYTES)?;
     let count = rest.try_get_u32_le()? as usize;
     if count > MAX_URLS {
-        return Err("it holds a member of too many addresses".into());
+        return Err("a member has too many addresses".into());
     }
     let client_urls = (0..count).map(|_| text(rest, MAX_URL_BYTES)).collect::<Result<_, _>>()?;
     Ok((id, Member { name, client_urls, is_enlisted }))
@@ -117,16 +117,16 @@ pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), Wrong> {
 
 fn text(rest: &mut &[u8], limit: usize) -> Result<String, Wrong> {
     let bytes = string(rest)?;
-    let text = std::str::from_utf8(&bytes).map_err(|_| "it holds a text that is not UTF-8")?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| "a string is not valid UTF-8")?;
     if text.len() > limit {
-        return Err("it holds a text that is too long".into());
+        return Err("a string is too long".into());
     }
     Ok(text.to_owned())
 }
 
 fn transaction(rest: &mut &[u8], form: u16, depth: usize) -> Result<TransactionResult, Wrong> {
     if depth >= MAX_TRANSACTION_DEPTH {
-        return Err("it holds a transaction deeper than any may be".into());
+        return Err("a transaction is nested too deeply".into());
     }
     let (succeeded, count) = (boolean(rest)?, rest.try_get_u32_le()?);
     let mut responses = Vec::new();
@@ -140,7 +140,7 @@ fn transaction(rest: &mut &[u8], form: u16, depth: usize) -> Result<TransactionR
             PUT_RESPONSE => {
                 let mut prev = items(rest, form)?;
                 if prev.len() > 1 {
-                    return Err("it holds a put of several keys".into());
+                    return Err("a put has several previous keys".into());
                 }
                 ResponseOp::Put { prev: prev.pop() }
             }
@@ -164,6 +164,6 @@ pub fn boolean(rest: &mut &[u8]) -> Result<bool, Wrong> {
     match rest.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err("it holds a yes or no that is neither".into()),
+        _ => Err("a boolean is neither 0 nor 1".into()),
     }
 }

@@ -26,7 +26,7 @@
 //!          · keys u64 · sessions u64                                  the first part, once
 //!          form 2: · was compacted u8 (0, 1) · at u64 · leases u64 · past u64 · changes u64
 //!          form 3: · last member u64 · alarms u64 · members u64
-//! 9 roster records, in one part: alarms ascending by member and kind, then members by number:
+//! 9 cluster info  records, in one part: alarms ascending by member and kind, then members by id:
 //!          1 u8 · member u64 · kind u8                                         an alarm that is on
 //!          2 u8 · number u64 · is to vote u8 · name · addresses u32, each a string
 //! 6 leases records, ascending by id: id u64 · granted u64 · remaining u64
@@ -97,8 +97,8 @@ pub(super) const FORM_WITH_HISTORY: u16 = 2;
 /// Form of a machine that knows its members.
 pub(super) const FORM_WITH_ROSTER: u16 = 3;
 
-/// Maximum number of keys visited for one part of the past. Most keys may have none, and making a
-/// part must not take long.
+/// Maximum number of keys visited for one part of old versions. Most keys may have none, and making
+/// a part must not take long.
 pub(super) const KEYS_FOR_PAST: usize = 16 << 10;
 
 /// Bytes before a part's body.
@@ -119,21 +119,21 @@ pub(super) const ROSTER: u8 = 9;
 pub enum SnapshotError {
     #[error("part {part} of the snapshot is damaged: {why}")]
     Damaged { part: u64, why: &'static str },
-    #[error("part {found} of the snapshot came where part {wanted} belongs")]
+    #[error("expected part {wanted} of the snapshot, but got part {found}")]
     OutOfOrder { wanted: u64, found: u64 },
     #[error(
-        "the snapshot is of form {found}; this program reads forms up to {FORM}: it was written by \
-         a newer one"
+        "a newer program wrote the snapshot in format {found}; this one supports formats up to \
+         {FORM}"
     )]
     UnknownForm { found: u16 },
     #[error(
-        "the snapshot's state machine is of version {found}, and this program knows versions up \
+        "the snapshot's state machine has version {found}, but this program supports versions up \
          to {supports}: install a newer program"
     )]
     UnknownVersion { found: u16, supports: u16 },
-    #[error("the snapshot ends after {parts} parts, before it is complete")]
+    #[error("the snapshot is incomplete: it ends after {parts} parts")]
     Incomplete { parts: u64 },
-    #[error("the snapshot's state has the hash {computed:032x}, and should have {named:032x}")]
+    #[error("the snapshot's state has the hash {computed:032x}, but should have {named:032x}")]
     WrongState { named: u128, computed: u128 },
 }
 

@@ -31,7 +31,7 @@ pub const ALARM: u8 = 12;
 pub const ANNOUNCED: u8 = 13;
 pub const ENLISTED: u8 = 14;
 
-/// Kinds of records in the roster.
+/// Kinds of records in the cluster info.
 pub const RAISED: u8 = 1;
 pub const MEMBER: u8 = 2;
 
@@ -133,7 +133,7 @@ pub fn put_result(body: &mut Vec<u8>, number: u64, outcome: &Outcome, form: u16)
         Effect::Announced => body.put_u8(ANNOUNCED),
         Effect::Enlisted => body.put_u8(ENLISTED),
         // A session keeps only results of operations: see `Machine::apply`.
-        Effect::Raised { .. } => unreachable!("no session keeps a raise"),
+        Effect::Raised { .. } => unreachable!("sessions never store the result of a version raise"),
     }
 }
 

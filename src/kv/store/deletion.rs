@@ -14,7 +14,7 @@
 //! The progress of a replica depends on its idle time. So it is not part of the state, and must not
 //! be visible:
 //!
-//! - *Reads of the past* include the keys that were cut out.
+//! - *Reads of old revisions* include the keys that were cut out.
 //! - *The state hash and snapshots* are those of the finished state, computed from a copy if
 //!   necessary. This takes the time that the deletion avoids, so a replica requests neither until
 //!   the deletion is finished.

@@ -11,9 +11,9 @@
 //!
 //! - The **log** maps a position (revision, number within the transaction) to the version that the
 //!   change made. Watches read it.
-//! - The **past** holds, beside each key, all its versions except the latest, including deletions.
-//!   Reads of past revisions search it, together with the latest version. It is stored with the
-//!   [keys](super::keys).
+//! - The **old versions** of a key are all its versions except the latest, including deletions.
+//!   Reads of past revisions search them, together with the latest version. They are stored with
+//!   the [keys](super::keys).
 //!
 //! Both share the same [`Item`]s, so each key and value is stored only once.
 //!
@@ -45,9 +45,9 @@
 //! # Caveats
 //!
 //! Changes before version 3 are unknown. In a cluster that was raised to it, history begins as if
-//! it had been compacted at that moment's revision. The last change before that, be it a put or a
-//! deletion, is the only one at the mark that no watch can see, because it is not in the log. (The
-//! value of a put is still readable.)
+//! it had been compacted at the revision of the raise. The last change before that, be it a put or
+//! a deletion, is the only one at the mark that no watch can see, because it is not in the log.
+//! (The value of a put is still readable.)
 
 use std::sync::Arc;
 
@@ -228,14 +228,14 @@ impl History {
         self.unfinished.first().map(|it| it.next.0)
     }
 
-    /// Accounts for a version that became part of the past.
+    /// Accounts for a version that is now kept as an old one.
     pub fn keep(&mut self, item: &Item) {
         self.past += 1;
         self.bytes += item.bytes();
         self.digest.add(hash::of_past(item.hash));
     }
 
-    /// Accounts for versions that were dropped from the past.
+    /// Accounts for old versions that were dropped.
     pub fn forget(&mut self, items: impl IntoIterator<Item = Arc<Item>>) {
         for item in items {
             self.past -= 1;

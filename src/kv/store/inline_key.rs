@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_ordered_as_its_bytes_are(
+        fn inline_keys_sort_like_their_bytes(
             one in prop::collection::vec(0..3_u8, 0..80),
             other in prop::collection::vec(0..3_u8, 0..80),
         ) {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_no_more_than_a_handle_and_a_word() {
+    fn an_inline_key_is_one_word_larger_than_bytes() {
         assert_eq!(size_of::<InlineKey>(), size_of::<Bytes>() + size_of::<usize>());
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use crate::kv::{KeyValue, hash};
 use crate::types::{LeaseId, Revision};
 
-/// Version of a key. It never changes, so the map of current keys, the past and the log of changes
-/// share it.
+/// Version of a key. It never changes, so the map of current keys, the old versions and the log of
+/// changes share it.
 #[derive(Debug)]
 pub struct Item {
     /// A deletion is a version, too: number zero, without a value, as in etcd's events.

@@ -1,7 +1,7 @@
-//! All keys in order: existing keys, each with its past, and the past of deleted keys.
+//! All keys in order: existing keys, each with its history, and the history of deleted keys.
 //!
 //! # Separate maps
-//! A write finds a key and its past with one search, and updates the past there. Deleted keys are
+//! A write finds a key and its history with one search, and updates both there. Deleted keys are
 //! stored separately, so that reads of current keys do not walk over them. In a queue, where keys
 //! come and go, far more keys may be deleted than exist. And a deleted range stays as it was until
 //! its [deletion](super::deletion) is finished.
@@ -19,17 +19,18 @@ use super::tree::{self, Tree};
 use crate::kv::after;
 use crate::types::Revision;
 
-/// Ordered keys with their past: see the [module](self). A clone costs O(1).
+/// Ordered keys with their history: see the [module](self). A clone costs O(1).
 ///
 /// All versions are behind pointers, so that copying a tree node does not copy the handles of its
 /// values.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     there: Tree<Standing>,
-    /// Deleted keys; each has a past.
+    /// Deleted keys; each has old versions.
     gone: Tree<Past>,
     /// Unfinished deletions, the earliest first. A key may have been put again since, and be in a
-    /// later deletion, in `there` or in `gone` as well. Each place then holds a part of its past.
+    /// later deletion, in `there` or in `gone` as well. Each place then holds a part of its
+    /// history.
     deleted: Vec<Deleted>,
 }
 
@@ -65,7 +66,7 @@ const FEW: usize = 16;
 /// Range between two keys.
 pub type Range<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
 
-/// Existing keys, each with its past.
+/// Existing keys, each with its history.
 pub type StandingKeys<'a> = tree::Iter<'a, Standing>;
 
 /// Result of setting a key.
@@ -177,8 +178,8 @@ impl Keys {
     }
 
     /// Sets a key to the version that `make` builds from the current one. With `has_past`, the
-    /// current version moves to the past, unless it was made at the same revision: no reader can
-    /// have seen a version that came and went within one transaction.
+    /// current version becomes an old version, unless it was made at the same revision: no reader
+    /// can have seen a version that came and went within one transaction.
     pub fn set(
         &mut self,
         key: Bytes,
@@ -204,7 +205,7 @@ impl Keys {
         Set { before: None, now, undone }
     }
 
-    /// Removes a key together with its past.
+    /// Removes a key together with its history.
     pub fn take(&mut self, key: &[u8]) -> Option<(InlineKey, Standing)> {
         self.there.remove(key)
     }
@@ -250,7 +251,7 @@ impl Keys {
         self.there.take_range(start, (!end.is_empty()).then_some(end))
     }
 
-    /// Stores the past of a key that this deletion removed.
+    /// Stores the history of a key that this deletion removed.
     pub fn bury(&mut self, (name, standing): (InlineKey, Standing), deletion: Arc<Item>) {
         self.gone.insert(name, standing.buried(deletion));
     }
@@ -312,14 +313,14 @@ impl Keys {
         let (key, revision) = (&item.kv.key, item.kv.mod_revision);
         let push = |past: &mut Past| {
             if past.last().is_some_and(|last| last.kv.mod_revision >= revision) {
-                return Err("the past is out of order");
+                return Err("the old versions are out of order");
             }
             past.push(item.clone());
             Ok(())
         };
         if let Some(standing) = self.there.get_mut(key) {
             if standing.item.kv.mod_revision <= revision {
-                return Err("the past of a key is newer than the key");
+                return Err("an old version of a key is newer than the current one");
             }
             return push(&mut standing.past);
         }
@@ -333,7 +334,7 @@ impl Keys {
 
 /// Unfinished deletions.
 impl Keys {
-    /// Records that these removed keys were deleted at `revision`. They are buried later.
+    /// Records that these removed keys were deleted at `revision`. Their tombstones follow.
     pub fn put_off(&mut self, revision: Revision, keys: Tree<Standing>) {
         self.deleted.push(Deleted { revision, keys });
     }
@@ -342,7 +343,7 @@ impl Keys {
         self.deleted.is_empty()
     }
 
-    /// Returns the next keys to bury: `count` at most, and at least one.
+    /// Returns the next keys that need tombstones: `count` at most, and at least one.
     pub fn next_deleted(&mut self, count: usize) -> Option<Part> {
         let Deleted { revision, keys } = self.deleted.first_mut()?;
         let part = keys.take_first(count.max(1));
@@ -363,7 +364,7 @@ impl Keys {
             || self.deleted.iter().any(|it| it.keys.range(range).len() > 0)
     }
 
-    /// Buries keys that have no other keys [among](Keys::is_any_among) them.
+    /// Stores the tombstones of keys that have no other keys [among](Keys::is_any_among) them.
     pub fn bury_all(&mut self, graves: Tree<Past>) {
         let Some((first, _)) = graves.first() else { return };
         let behind = self.gone.split_off(first.as_bytes());
@@ -371,9 +372,9 @@ impl Keys {
         self.gone.append(behind);
     }
 
-    /// Buries a key that may have been put again since; its earlier versions then go before the new
-    /// ones. Returns false if the key was set again at the revision of its deletion, which is then
-    /// dropped.
+    /// Adds a tombstone to a key that may have been put again since; its earlier versions then go
+    /// before the new ones. Returns false if the key was set again at the revision of its deletion,
+    /// which is then dropped.
     pub fn bury_one(&mut self, name: &InlineKey, life: &Standing, deletion: Arc<Item>) -> bool {
         let (key, revision) = (name.as_bytes(), deletion.kv.mod_revision);
         let put_before = |later: &mut Past, since: Revision| {
@@ -403,7 +404,7 @@ impl Keys {
 }
 
 impl Standing {
-    /// Returns the past of a key that this deletion removed.
+    /// Returns the history of a key that this deletion removed.
     pub fn buried(self, deletion: Arc<Item>) -> Past {
         let Standing { item, mut past } = self;
         if item.kv.mod_revision < deletion.kv.mod_revision {
@@ -441,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_beside_each_other_are_taken_together() {
+    fn adjacent_keys_are_removed_in_runs() {
         let mut all = keys(10_000);
         let some = these((100..9_000).filter(|number| *number != 5_000));
         let runs = all.runs(&some);
@@ -451,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_between_others_are_taken_too() {
+    fn scattered_keys_are_removed() {
         let mut all = keys(1_000);
         let odd = these((0..1_000).filter(|number| number % 2 == 1));
         let taken = all.take_all(&odd);

@@ -104,7 +104,7 @@ impl Store {
         &self.leases
     }
 
-    /// Returns the digest of the current keys, without their past.
+    /// Returns the digest of the current keys, without their history.
     pub fn keys_digest(&self) -> Digest {
         self.finished().digest
     }
@@ -131,7 +131,7 @@ impl Store {
         digest
     }
 
-    /// Consumes a revision without a change. Only a bug of the museum needs it.
+    /// Consumes a revision without a change. Only a known bug needs it.
     pub fn consume_revision(&mut self) {
         self.revision.0 += 1;
     }

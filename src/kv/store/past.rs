@@ -149,9 +149,9 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// The past behaves like a plain list, however many versions it has.
+        /// Old versions behave like a plain list, however many there are.
         #[test]
-        fn it_is_a_list(steps in prop::collection::vec((0..4_u8, 1..40_u64), 0..60)) {
+        fn matches_a_vec(steps in prop::collection::vec((0..4_u8, 1..40_u64), 0..60)) {
             let (mut past, mut list, mut newest) = (Past::default(), Vec::<(u64, bool)>::new(), 0);
             for (kind, number) in steps {
                 match kind {

@@ -198,8 +198,8 @@ pub struct Items<'a> {
 enum Walk<'a> {
     One(Option<&'a Arc<Item>>),
     Now(StandingKeys<'a>),
-    /// For a key with a past, the search takes O(log n) in the number of its versions; other keys
-    /// need none.
+    /// For a key with a history, the search takes O(log n) in the number of its versions; other
+    /// keys need none.
     Then {
         revision: Revision,
         keys: Box<dyn Iterator<Item = Option<Versions<'a>>> + 'a>,

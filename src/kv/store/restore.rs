@@ -17,7 +17,7 @@ use crate::types::{LeaseId, Revision};
 pub enum KeptChange {
     /// Deletion of the key.
     Deleted(Bytes),
-    /// Put of the key, whose version is the current one or in the past.
+    /// Put of the key, whose version is the current one or an old one.
     Known(Bytes),
     /// Put of a key that the same transaction deleted again.
     Passing(KeyValue),
@@ -32,7 +32,7 @@ impl Store {
     /// Adds a history that begins at `compacted`; `None` if it was never compacted.
     pub fn restore_history(&mut self, compacted: Option<Revision>) -> Result<(), &'static str> {
         if compacted > Some(self.revision) {
-            return Err("it was compacted at a revision that is still to come");
+            return Err("it was compacted at a future revision");
         }
         self.history = Some(History::since(compacted));
         Ok(())
@@ -54,7 +54,7 @@ impl Store {
         }
         self.check_numbers(&kept)?;
         if kept.lease.0 != 0 && self.leases.get(kept.lease).is_none() {
-            return Err("a key is attached to a lease that is not there");
+            return Err("a key is attached to a lease that does not exist");
         }
         let item = Item::new(kept);
         self.digest.add(item.hash);
@@ -103,11 +103,11 @@ impl Store {
             KeptChange::Known(key) => self
                 .known(&key, at.0)
                 .cloned()
-                .ok_or("a change is of a version that is not there")?,
+                .ok_or("a change refers to a version that does not exist")?,
             KeptChange::Passing(kv) => {
                 self.check_numbers(&kv)?;
                 if kv.mod_revision != at.0 {
-                    return Err("a change is of another revision than its version");
+                    return Err("a change and its version have different revisions");
                 }
                 Item::new(kv)
             }
@@ -118,7 +118,7 @@ impl Store {
         self.history.as_mut().ok_or("there is no history")?.restore_change(at, item)
     }
 
-    /// True if the version that a change made can still be read, as the current one or in the past.
+    /// True if the version that a change made can still be read, as the current one or an old one.
     pub fn is_known(&self, item: &Item) -> bool {
         self.known(&item.kv.key, item.kv.mod_revision).is_some()
     }

@@ -317,7 +317,7 @@ mod tests {
 
     /// A refused transaction must not block other requests longer than its limit allows.
     #[test]
-    fn a_walk_that_is_refused_ends_where_it_went_too_far() {
+    fn a_scan_stops_at_the_visit_limit() {
         const LEFT: u64 = 100;
         let mut store = Store::default();
         store.keep_history();

@@ -153,7 +153,7 @@ proptest! {
     #![proptest_config(cases(300))]
 
     #[test]
-    fn everything_survives_its_bytes(
+    fn all_messages_round_trip(
         command in any_command(),
         query in any_query(),
         outcome in any_outcome(),
@@ -198,7 +198,7 @@ proptest! {
 /// wrong, not the test.
 #[rustfmt::skip] // one word per line
 #[test]
-fn the_logs_format_is_what_it_has_always_been() {
+fn the_command_format_is_stable() {
     let command = Command {
         session: Some(SessionStamp {
             id: SessionId(0x0011_2233_4455_6677_8899_aabb_ccdd_eeff),
@@ -228,7 +228,7 @@ fn the_logs_format_is_what_it_has_always_been() {
 }
 
 #[test]
-fn a_version_from_the_future_is_told_apart_from_damage() {
+fn a_newer_version_is_distinguished_from_damage() {
     const DATA: usize = 16; // after the segment table and the root's pointer
     let mut version = alone(put("a", "1")).encode().to_vec();
     version[DATA] = 9;
@@ -239,15 +239,15 @@ fn a_version_from_the_future_is_told_apart_from_damage() {
 }
 
 #[test]
-fn what_follows_a_message_is_refused() {
+fn trailing_bytes_are_refused() {
     let mut bytes = alone(put("a", "1")).encode().to_vec();
     bytes.extend([0; 8]);
     let error = Command::decode(&bytes).unwrap_err().to_string();
-    assert_eq!(error, "not a command: 8 bytes follow the message");
+    assert_eq!(error, "malformed command: 8 bytes follow the message");
 }
 
 #[test]
-fn what_is_too_large_is_refused_before_it_is_read() {
+fn oversized_messages_are_refused_before_decoding() {
     let limit = limits::MAX_REQUEST_BYTES;
     let error = Command::decode(&vec![0; limit + 8]).unwrap_err();
     assert_eq!(error, DecodeError::TooLarge { what: "command", bytes: limit + 8, limit });

@@ -41,7 +41,7 @@ fn skip(machine: &mut Machine) {
 
 /// A replica's progress with a deletion is visible only to watches, which wait for it.
 #[test]
-fn many_keys_are_gone_at_once_and_dealt_with_later() {
+fn a_large_deletion_is_visible_at_once_and_finished_later() {
     let mut machine = machine_with_many_keys();
     let before = machine.revision();
     let outcome = apply(&mut machine, &delete_range("k", false));
@@ -54,7 +54,7 @@ fn many_keys_are_gone_at_once_and_dealt_with_later() {
     assert_eq!(machine.told_revision(), before);
     assert_eq!(machine.changes(before).unwrap().count(), 100);
 
-    // A key that is put again is new, and has the past of the deleted one.
+    // A key that is put again is new, and has the history of the deleted one.
     let again = apply(&mut machine, &alone(put("k04999", "y")));
     assert_eq!(again.effect, Effect::Put { existed: false });
     let mut finished = machine.clone();
@@ -76,7 +76,7 @@ fn many_keys_are_gone_at_once_and_dealt_with_later() {
 
 /// A transaction whose result would be too long is refused before it changes anything.
 #[test]
-fn what_was_deleted_is_told_if_it_is_not_too_much() {
+fn deleted_keys_are_returned_within_the_size_limit() {
     let mut machine = machine_with_many_keys();
     let outcome = apply(&mut machine, &delete_range("k04", true));
     let Effect::Transaction(result) = &outcome.effect else { panic!("{outcome:?}") };
@@ -143,7 +143,7 @@ fn before_version_five_nothing_is_bounded() {
 
 /// The end of a lease with many keys works the same way.
 #[test]
-fn the_keys_of_a_lease_are_gone_at_once() {
+fn revoking_a_large_lease_deletes_its_keys_at_once() {
     let mut machine = machine_with_a_past();
     machine.finish_at_once(AT_ONCE);
     let (id, other) = (LeaseId(7), LeaseId(8));

@@ -82,7 +82,7 @@ fn run(seed: u64, limits: SessionLimits) -> BTreeMap<&'static str, u32> {
         assert!(fate.applied <= 1, "seed {seed}: applied twice");
         assert!(
             fate.applied == 0 || !fate.certainly_refused,
-            "seed {seed}: refused as certainly without effect, and applied all the same"
+            "seed {seed}: a write was both refused and applied"
         );
     }
     seen
@@ -121,7 +121,7 @@ fn a_retry_gets_the_old_answer_even_after_the_key_has_changed() {
 }
 
 #[test]
-fn new_clients_get_in_although_the_table_is_full_and_others_come_at_the_same_time() {
+fn concurrent_new_sessions_are_accepted_when_the_table_is_full() {
     let limits = SessionLimits {
         sessions: 4,
         results: 4,
@@ -147,7 +147,7 @@ fn new_clients_get_in_although_the_table_is_full_and_others_come_at_the_same_tim
 }
 
 #[test]
-fn results_that_nobody_acknowledges_are_bounded() {
+fn unacknowledged_results_are_bounded() {
     let mut machine = Machine::new();
     let results = limits::SESSION_LIMITS.results as u64;
     for sequence in 1..=results {

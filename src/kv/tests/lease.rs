@@ -25,7 +25,7 @@ fn compact(at: u64) -> Command {
 }
 
 #[test]
-fn a_lease_takes_its_keys_with_it_at_one_revision() {
+fn revoking_a_lease_deletes_its_keys_at_one_revision() {
     let mut machine = machine_with_a_past();
     for operation in [grant(1, 5), grant(2, 5), leased("b", 1), leased("a", 1), leased("c", 1)] {
         assert_eq!(refused(&apply(&mut machine, &alone(operation))), None);
@@ -57,7 +57,7 @@ fn a_lease_takes_its_keys_with_it_at_one_revision() {
 }
 
 #[test]
-fn leases_are_granted_once_and_remember_what_they_have_left() {
+fn leases_are_granted_once_and_store_their_remaining_ttl() {
     let mut machine = machine_with_a_past();
     let effect = |machine: &mut Machine, operation| apply(machine, &alone(operation)).effect;
     assert_eq!(effect(&mut machine, grant(1, 5)), Effect::LeaseGranted);
@@ -83,7 +83,7 @@ fn leases_are_granted_once_and_remember_what_they_have_left() {
 
 /// The keys of a lease come in pages, however many there are.
 #[test]
-fn a_lease_s_keys_come_in_pages() {
+fn lease_keys_are_paginated() {
     let mut machine = machine_with_a_past();
     apply(&mut machine, &alone(grant(1, 5)));
     let long = "x".repeat(limits::MAX_ANSWER_PAYLOAD_BYTES / 2 - 100);
@@ -104,7 +104,7 @@ fn a_lease_s_keys_come_in_pages() {
 }
 
 #[test]
-fn compaction_is_refused_at_its_edges_and_keeps_what_can_still_be_read() {
+fn compaction_checks_its_bounds_and_keeps_readable_revisions() {
     let mut machine = machine_with_a_past();
     for operation in [put("a", "1"), put("a", "2"), delete("a"), put("b", "1"), put("a", "3")] {
         apply(&mut machine, &alone(operation));
@@ -128,7 +128,7 @@ fn compaction_is_refused_at_its_edges_and_keeps_what_can_still_be_read() {
     assert_eq!(machine.changes(Revision(3)).err(), Some(Refusal::Compacted));
     let changes: Vec<_> = machine.changes(Revision(4)).unwrap().collect();
     assert!(changes[0].is_delete && changes.len() == 3);
-    assert_eq!(machine.previous(&changes[0]), None, "what it deleted cannot be read any more");
+    assert_eq!(machine.previous(&changes[0]), None, "the deleted version is compacted");
     assert_eq!(apply(&mut machine, &compact(6)).effect, Effect::Compacted);
     machine.skip(machine.applied_index().next());
     let history = machine.parts().0.history().unwrap();
@@ -138,7 +138,7 @@ fn compaction_is_refused_at_its_edges_and_keeps_what_can_still_be_read() {
 
 /// A large compaction is swept in small steps, whose progress is part of the state.
 #[test]
-fn a_snapshot_in_the_middle_of_sweeping_goes_on_sweeping() {
+fn a_sweep_resumes_after_a_restore() {
     let mut machine = machine_with_a_past();
     (0..1000).for_each(|_| drop(apply(&mut machine, &alone(put("a", "1")))));
     apply(&mut machine, &compact(1001));
@@ -159,7 +159,7 @@ fn a_snapshot_in_the_middle_of_sweeping_goes_on_sweeping() {
 
 /// A client that needs all of a large range reads page after page at one revision.
 #[test]
-fn pages_at_one_revision_show_one_state_while_writes_go_on() {
+fn pages_at_one_revision_are_consistent_during_writes() {
     let mut machine = machine_with_a_past();
     let large = "x".repeat(limits::MAX_ANSWER_PAYLOAD_BYTES / 3);
     let key = |number: u32| format!("k{number}");

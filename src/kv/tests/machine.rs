@@ -208,7 +208,7 @@ fn an_answer_is_bounded_and_never_empty_while_there_is_more() {
 }
 
 #[test]
-fn keys_only_and_count_only_leave_out_what_they_say() {
+fn keys_only_omits_values_and_count_only_omits_items() {
     let mut machine = Machine::new();
     for key in ["a", "b", "c"] {
         apply(&mut machine, &alone(put(key, "value")));
@@ -228,7 +228,7 @@ fn keys_only_and_count_only_leave_out_what_they_say() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_changes_nothing() {
+fn invalid_commands_are_refused_and_change_nothing() {
     let mut machine = Machine::new();
     apply(&mut machine, &alone(put("a", "1")));
     let before = machine.state_hash();
@@ -258,7 +258,7 @@ fn a_gap_in_the_log_stops_the_replica() {
 
 /// Different states have different hashes, whichever part differs.
 #[test]
-fn the_hash_sees_every_part_of_the_state() {
+fn the_hash_covers_every_part_of_the_state() {
     let histories: Vec<Vec<Command>> = vec![
         vec![],
         vec![alone(put("a", "1"))],
@@ -289,7 +289,7 @@ fn the_hash_sees_every_part_of_the_state() {
 
 /// Nodes of different versions compare this hash, so it must not change.
 #[test]
-fn the_hash_is_what_it_has_always_been() {
+fn the_state_hash_is_stable() {
     let mut machine = Machine::new();
     apply(&mut machine, &alone(put("key", "value")));
     apply(&mut machine, &stamped(7, 1, 0, swap("key", Expected::Absent, "other")));

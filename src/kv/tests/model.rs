@@ -148,7 +148,7 @@ impl Model {
                     Effect::Unchanged { found }
                 }
             }
-            _ => unreachable!("this model is of a machine whose keys have no past"),
+            _ => unreachable!("this model has no key history"),
         };
         Outcome { revision: Revision(self.revision), effect }
     }

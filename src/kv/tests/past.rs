@@ -165,7 +165,7 @@ fn any_entry() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// Returns a machine of the latest version, whose keys have a past from the beginning.
+/// Returns a machine of the latest version, whose keys have a history from the beginning.
 pub fn machine_with_a_past() -> Machine {
     let latest = ENTRIES_ARE_BOUNDED.max(LATEST_VERSION);
     let mut machine = Machine::supporting(latest);
@@ -299,7 +299,7 @@ proptest! {
 
     /// Compaction leaves exactly what reads and watches may still need.
     #[test]
-    fn the_broom_leaves_what_is_needed(
+    fn the_sweep_keeps_exactly_the_needed_history(
         entries in prop::collection::vec(any_entry(), 1..60),
         at_once in prop::sample::select(vec![0, 1, 2, usize::MAX]),
     ) {

@@ -153,7 +153,7 @@ impl PastModel {
                 self.members.entry(node).or_default().is_enlisted = true;
                 Effect::Enlisted
             }
-            Operation::RaiseVersion { .. } => unreachable!("it is of version 4 already"),
+            Operation::RaiseVersion { .. } => unreachable!("the model is already at version 4"),
         })
     }
 

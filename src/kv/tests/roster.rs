@@ -26,7 +26,7 @@ fn names(machine: &Machine) -> Vec<(u64, String, bool)> {
     machine.roster().members().map(shown).collect()
 }
 
-/// Step in the life of a machine.
+/// Step applied to a machine.
 #[derive(Clone, Debug)]
 enum Step {
     Do(Operation),
@@ -50,10 +50,10 @@ fn any_step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(cases(300))]
 
-    /// The roster contains the members that were announced or enlisted and not removed since. A
-    /// snapshot restores it at any moment.
+    /// The cluster info contains the members that were announced or enlisted and not removed since.
+    /// A snapshot restores it at any time.
     #[test]
-    fn the_roster_follows_what_is_said(
+    fn cluster_info_tracks_announcements_and_membership(
         steps in prop::collection::vec(any_step(), 1..40),
         part_bytes in 1..300usize,
     ) {
@@ -96,7 +96,7 @@ proptest! {
 }
 
 #[test]
-fn without_room_what_takes_room_is_refused_and_what_frees_it_is_not() {
+fn the_no_space_alarm_blocks_only_operations_that_need_space() {
     let mut machine = machine_with_a_past();
     apply(&mut machine, &alone(put("a", "1")));
     let raised = apply(&mut machine, &alarm(1, AlarmKind::NoSpace, true));
@@ -139,7 +139,7 @@ fn without_room_what_takes_room_is_refused_and_what_frees_it_is_not() {
 }
 
 #[test]
-fn a_corrupt_cluster_takes_nothing_but_the_way_back() {
+fn the_corrupt_alarm_blocks_writes_until_it_is_cleared() {
     let mut machine = machine_with_a_past();
     apply(&mut machine, &alone(Operation::LeaseGrant { id: LeaseId(1), ttl: 9 }));
     apply(&mut machine, &alarm(1, AlarmKind::Corrupt, true));
@@ -160,17 +160,17 @@ fn a_corrupt_cluster_takes_nothing_but_the_way_back() {
 }
 
 #[test]
-fn a_number_that_was_a_member_s_is_never_forgotten() {
+fn the_highest_member_id_is_never_forgotten() {
     let mut machine = Machine::new();
     machine.know_members(&ids(&[1, 2, 8]), &ids(&[1, 2, 8]));
-    assert_eq!(machine.roster().last_member(), NodeId(0), "version 1 knows no members");
+    assert_eq!(machine.roster().last_member(), NodeId(0), "version 1 has no members");
     machine = machine_with_a_past();
     machine.know_members(&ids(&[1, 2, 8]), &ids(&[1, 2]));
     machine.know_members(&ids(&[1, 2]), &ids(&[1, 2]));
     assert_eq!(machine.roster().last_member(), NodeId(8));
 }
 
-/// The roster remains small, whatever the log contains.
+/// The cluster info remains small, whatever the log contains.
 #[test]
 fn alarms_and_members_are_bounded() {
     let mut machine = machine_with_a_past();
@@ -205,7 +205,7 @@ fn alarms_and_members_are_bounded() {
 
 /// Size includes the overhead of each version.
 #[test]
-fn the_size_goes_up_with_what_is_kept_and_down_with_what_is_swept() {
+fn the_size_grows_with_writes_and_shrinks_with_compaction() {
     let mut machine = machine_with_a_past();
     assert_eq!(machine.size(), 0);
     let first = put("key", "value");

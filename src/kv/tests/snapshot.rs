@@ -56,7 +56,7 @@ proptest! {
 
     /// A restored machine has the same state and answers, and continues in the same way.
     #[test]
-    fn a_snapshot_comes_back_as_it_was(
+    fn a_snapshot_round_trips(
         entries in any_entries(),
         more in any_entries(),
         raised in any::<bool>(),
@@ -85,9 +85,9 @@ proptest! {
         prop_assert_eq!(back.state_hash(), machine.state_hash());
     }
 
-    /// A snapshot shows the state of one moment, however long writing it takes.
+    /// A snapshot shows the state at one index, however long writing it takes.
     #[test]
-    fn writes_go_on_while_it_is_taken(
+    fn later_writes_do_not_change_a_snapshot(
         entries in any_entries(),
         more in any_entries(),
         raised in any::<bool>(),
@@ -105,7 +105,7 @@ proptest! {
 
     /// Every change to the parts is an error.
     #[test]
-    fn damage_never_makes_a_machine(
+    fn a_damaged_snapshot_is_never_restored(
         entries in any_entries(),
         raised in any::<bool>(),
         part_bytes in 1..200usize,
@@ -148,7 +148,7 @@ proptest! {
 
     /// Random bytes with a correct checksum reach all later checks, and break nothing.
     #[test]
-    fn rubbish_is_an_error(kinds in prop::collection::vec(
+    fn garbage_is_an_error(kinds in prop::collection::vec(
         (0..10u8, prop::collection::vec(any::<u8>(), 0..80)), 0..5
     ), raised in any::<bool>()) {
         let mut restore = Machine::new().restore();
@@ -166,7 +166,7 @@ proptest! {
 }
 
 #[test]
-fn parts_are_as_small_as_was_wished_unless_one_item_is_larger() {
+fn parts_respect_the_size_limit_unless_one_item_is_larger() {
     let mut machine = Machine::new();
     let large = "x".repeat(PART_BYTES + 100);
     for (key, value) in [("a", "1"), ("b", &large), ("c", "3")] {
@@ -183,7 +183,7 @@ fn parts_are_as_small_as_was_wished_unless_one_item_is_larger() {
 
 /// Otherwise a node would be blocked for as long as a walk over all keys takes.
 #[test]
-fn a_part_of_the_past_looks_at_a_bounded_number_of_keys() {
+fn a_history_part_visits_a_bounded_number_of_keys() {
     let mut machine = machine_after(&[], true);
     let last = 2 * KEYS_FOR_PAST;
     let mut set = |number: usize| {
@@ -194,14 +194,14 @@ fn a_part_of_the_past_looks_at_a_bounded_number_of_keys() {
     let parts: Vec<_> = machine.snapshot().collect();
     let header = 8 + 8 + 1;
     let past: Vec<_> = parts.iter().filter(|part| part[header - 1] == 7).collect();
-    assert_eq!(past.len(), 3, "one for each so many keys, and one for the last key");
-    assert_eq!(past[1].len(), header, "keys without a past leave nothing");
+    assert_eq!(past.len(), 3, "one for each batch of keys, and one for the last key");
+    assert_eq!(past[1].len(), header, "keys without old versions add no bytes");
     let back = restored(&parts).unwrap();
     assert_eq!(back.recompute_state_hash(), machine.state_hash());
 }
 
 #[test]
-fn an_item_too_long_for_a_part_goes_in_pieces() {
+fn an_item_too_long_for_a_part_is_split() {
     let mut machine = Machine::new();
     let large = "x".repeat(limits::MAX_REQUEST_BYTES - 200);
     apply(&mut machine, &stamped(1, 1, 0, put("a", &large)));
@@ -219,7 +219,7 @@ fn an_item_too_long_for_a_part_goes_in_pieces() {
 }
 
 #[test]
-fn a_snapshot_of_a_newer_program_is_refused_by_name() {
+fn a_snapshot_with_a_newer_version_is_refused() {
     let machine = machine_after(&[], true);
     let head = machine.snapshot().next().unwrap();
     let refused = Machine::supporting(1).restore().take(&head);
@@ -228,7 +228,7 @@ fn a_snapshot_of_a_newer_program_is_refused_by_name() {
 }
 
 #[test]
-fn limits_are_the_cluster_s_and_not_the_snapshot_s() {
+fn a_restore_enforces_the_session_limits() {
     let mut machine = Machine::new();
     for id in 1..=5 {
         apply(&mut machine, &stamped(id, 1, 0, put("a", "1")));
@@ -241,7 +241,7 @@ fn limits_are_the_cluster_s_and_not_the_snapshot_s() {
 
 /// Disks, and nodes of different versions, hold this form, so it must not change.
 #[test]
-fn the_form_is_what_it_has_always_been() {
+fn the_format_is_stable() {
     let mut machine = Machine::new();
     apply(&mut machine, &alone(put("key", "value")));
     apply(&mut machine, &stamped(7, 1, 0, swap("key", Expected::Absent, "other")));
@@ -256,7 +256,7 @@ fn the_form_is_what_it_has_always_been() {
 
 /// With a history, neither the bytes nor the hash may change.
 #[test]
-fn the_form_with_a_history_is_what_it_has_always_been() {
+fn the_format_with_history_is_stable() {
     let mut machine = Machine::new();
     apply(&mut machine, &alone(put("key", "value")));
     raise_to(&mut machine, 3);
@@ -294,9 +294,9 @@ fn the_form_with_a_history_is_what_it_has_always_been() {
     assert_eq!(format!("{:032x}", machine.state_hash()), "cc56b147143b4a2d885af411d10271b0");
 }
 
-/// With a roster, neither may change.
+/// With cluster info, neither may change.
 #[test]
-fn the_form_with_a_roster_is_what_it_has_always_been() {
+fn the_format_with_cluster_info_is_stable() {
     let mut machine = Machine::new();
     raise_to(&mut machine, 4);
     machine.know_members(&[1, 2, 9].map(NodeId).into(), &[1, 2].map(NodeId).into());

@@ -30,7 +30,7 @@ fn restored(machine: &Machine) -> Machine {
 
 /// A snapshot can be restored at any stage of a sweep, even within a revision.
 #[test]
-fn a_snapshot_is_taken_in_the_midst_of_a_sweep() {
+fn a_snapshot_can_be_taken_during_a_sweep() {
     for (count, rounds) in [(3, 60), (100, 12)] {
         for same in [true, false] {
             let mut machine = machine_with_a_past();
@@ -54,7 +54,7 @@ fn a_snapshot_is_taken_in_the_midst_of_a_sweep() {
 
 /// Changes that no sweep can have removed must be present.
 #[test]
-fn a_snapshot_that_lacks_a_revision_s_first_changes_is_refused() {
+fn a_snapshot_without_the_first_changes_of_a_revision_is_refused() {
     let mut store = store::Store::restoring(Revision(9));
     store.restore_history(Some(Revision(3))).unwrap();
     let change = || store::KeptChange::Deleted(bytes("a"));
@@ -67,7 +67,7 @@ fn a_snapshot_that_lacks_a_revision_s_first_changes_is_refused() {
 
 /// The sweep catches up, whatever the entries change.
 #[test]
-fn the_broom_does_not_fall_behind() {
+fn the_sweep_does_not_fall_behind() {
     let mut machine = machine_with_a_past();
     for round in 0..60 {
         apply(&mut machine, &alone(puts(100, "k")));
@@ -103,7 +103,7 @@ fn the_broom_does_not_fall_behind() {
 /// Everything is deleted at one revision and compacted to that revision. All of it is swept, a part
 /// with each entry, and alike on a replica that was restored in the middle.
 #[test]
-fn what_was_deleted_at_the_mark_goes_too() {
+fn versions_deleted_at_the_compaction_revision_are_swept() {
     let mut machine = machine_with_a_past();
     for part in 0..4 {
         apply(&mut machine, &alone(puts(100, &format!("k{part}"))));
@@ -134,12 +134,12 @@ fn what_was_deleted_at_the_mark_goes_too() {
     assert!(machine.past_bytes() < full);
     let (hash, mut back) = (machine.state_hash(), restored(&machine));
     skip(&mut back);
-    assert_eq!(back.state_hash(), hash, "nothing more goes");
+    assert_eq!(back.state_hash(), hash, "nothing more is swept");
 }
 
 /// etcd accepts one compaction at zero, and distinguishes it from none.
 #[test]
-fn a_compaction_at_zero_is_taken_once() {
+fn a_compaction_at_zero_is_accepted_once() {
     let mut machine = machine_with_a_past();
     assert_eq!(machine.last_compaction(), None);
     let never = machine.state_hash();
@@ -153,7 +153,7 @@ fn a_compaction_at_zero_is_taken_once() {
 
 /// A watch that is only slightly behind gets compacted changes as long as all of them are left.
 #[test]
-fn what_the_broom_has_left_can_still_be_told() {
+fn unswept_changes_can_still_be_watched() {
     let mut machine = machine_with_a_past();
     for round in 0..10 {
         apply(&mut machine, &alone(puts(100, &format!("k{round}"))));

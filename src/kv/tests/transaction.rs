@@ -39,7 +39,7 @@ fn transact(machine: &mut Machine, transaction: Transaction) -> (Revision, Trans
     let outcome = apply(machine, &alone(Operation::Transaction(transaction)));
     match outcome.effect {
         Effect::Transaction(result) => (outcome.revision, (*result).clone()),
-        other => panic!("it was not done: {other:?}"),
+        other => panic!("the transaction failed: {other:?}"),
     }
 }
 
@@ -48,7 +48,7 @@ fn refusal(machine: &mut Machine, success: Vec<RequestOp>) -> Option<Refusal> {
     let outcome = apply(machine, &alone(Operation::Transaction(all_of(success))));
     let refusal = refused(&outcome);
     let untouched = (machine.state_hash(), machine.revision()) == before;
-    assert!(refusal.is_none() || untouched, "what is refused has no effect");
+    assert!(refusal.is_none() || untouched, "a refused transaction has no effect");
     refusal
 }
 
@@ -130,7 +130,7 @@ fn a_transaction_is_bounded() {
 }
 
 #[test]
-fn all_changes_bear_one_revision_and_later_reads_see_earlier_writes() {
+fn all_changes_share_one_revision_and_later_reads_see_earlier_writes() {
     let mut machine = machine_with_a_past();
     apply(&mut machine, &alone(put("a", "0")));
     let operations = vec![
@@ -169,7 +169,7 @@ fn all_changes_bear_one_revision_and_later_reads_see_earlier_writes() {
 /// One nested transaction puts a key, and a later one deletes it. The transaction's own reads and
 /// changes show the key, but no other reader ever sees it.
 #[test]
-fn a_key_may_come_and_go_within_a_transaction() {
+fn a_transaction_may_create_and_delete_a_key() {
     let mut machine = machine_with_a_past();
     apply(&mut machine, &alone(put("a", "0")));
     let come_and_go = vec![
@@ -197,7 +197,7 @@ fn a_key_may_come_and_go_within_a_transaction() {
 }
 
 #[test]
-fn comparisons_are_etcd_s() {
+fn comparisons_match_etcd() {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     let mut machine = machine_with_a_past();
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "2")] {
@@ -247,7 +247,7 @@ fn nested_comparisons_see_the_keys_as_they_were() {
 }
 
 #[test]
-fn a_put_keeps_what_it_is_told_to_keep() {
+fn a_put_honours_ignore_value_and_ignore_lease() {
     let mut machine = machine_with_a_past();
     let keep = |ignore_value, ignore_lease| PutRequest {
         key: bytes("a"),
@@ -278,7 +278,7 @@ fn a_put_keeps_what_it_is_told_to_keep() {
 }
 
 #[test]
-fn a_transaction_that_would_answer_too_much_has_no_effect() {
+fn a_transaction_with_an_oversized_result_has_no_effect() {
     let mut machine = machine_with_a_past();
     let large = "x".repeat(1 << 20);
     for number in 0..4 {
@@ -340,7 +340,7 @@ fn a_transaction_that_only_reads_is_a_query_too() {
 
 /// A retry of a refused transaction is refused again, even if it could succeed by then.
 #[test]
-fn a_session_keeps_what_a_transaction_did_or_why_it_was_refused() {
+fn a_session_stores_transaction_results_and_refusals() {
     let mut machine = machine_with_a_past();
     let keeps = PutRequest { key: bytes("a"), ignore_value: true, ..PutRequest::default() };
     let keeps = Operation::Transaction(all_of(vec![RequestOp::Put(keeps)]));

@@ -43,7 +43,7 @@ fn old_and_new_programs_agree_until_the_raise_and_the_old_one_knows_that_it_must
 }
 
 #[test]
-fn from_version_two_on_a_session_goes_when_nobody_used_it_for_so_many_entries() {
+fn idle_sessions_expire_from_version_two() {
     let limits = SessionLimits { idle_entries: 5, ..SESSION_LIMITS };
     let mut machine = Machine::with_limits(limits);
     let first = stamped(1, 1, 0, put("a", "1"));
@@ -51,7 +51,7 @@ fn from_version_two_on_a_session_goes_when_nobody_used_it_for_so_many_entries() 
     for _ in 0..20 {
         machine.skip(machine.applied_index().next());
     }
-    assert_eq!(machine.sessions(), 1, "version 1 knows no expiry");
+    assert_eq!(machine.sessions(), 1, "version 1 has no expiry");
     apply(&mut machine, &raise(2));
     assert_eq!(machine.sessions(), 0, "it was idle long before");
     // A possible retry of a forgotten command is refused; a new session is accepted.
@@ -66,7 +66,7 @@ fn from_version_two_on_a_session_goes_when_nobody_used_it_for_so_many_entries() 
 }
 
 #[test]
-fn the_museum_s_bugs_do_what_they_say() {
+fn known_bugs_take_effect() {
     let with = |bug, replica| {
         let bugs = Bugs::only(bug);
         Machine::with(MachineOptions { bugs, replica, ..MachineOptions::default() })
@@ -98,7 +98,7 @@ fn later_operations() -> Vec<Operation> {
 }
 
 #[test]
-fn before_version_three_what_it_brings_is_refused_as_by_a_program_that_does_not_know_it() {
+fn version_three_operations_are_unknown_before_the_raise() {
     let mut machine = Machine::new();
     apply(&mut machine, &alone(put("a", "1")));
     for version in 1..3 {

@@ -8,7 +8,7 @@ use crate::kv::limits::ENTRIES_ARE_BOUNDED;
 
 const KEYS: usize = 2_000;
 
-/// Returns a machine with many keys, some of which have a past.
+/// Returns a machine with many keys, some of which have old versions.
 fn machine_with_many_keys() -> Machine {
     with_many_keys(machine_with_a_past())
 }
@@ -35,7 +35,7 @@ fn many(inner: &Transaction, times: usize) -> Operation {
 
 /// Up to version 4, the limit is a million plus the number of keys and past versions.
 #[test]
-fn a_transaction_looks_at_a_bounded_number_of_keys() {
+fn a_transaction_visits_a_bounded_number_of_keys() {
     let mut machine = Machine::new();
     for to in 2..ENTRIES_ARE_BOUNDED {
         apply(&mut machine, &alone(Operation::RaiseVersion { to }));
@@ -93,7 +93,7 @@ fn a_transaction_walks_over_a_bounded_number_of_keys() {
 
 /// The number of all keys is known, and a count needs no sorting.
 #[test]
-fn counting_looks_at_no_more_than_it_must() {
+fn counting_visits_only_the_necessary_keys() {
     let machine = machine_with_many_keys();
     let range = |request: &RangeRequest| machine.parts().0.range(request, 1000, &|| true).unwrap();
     for start in ["", "\0"] {
@@ -106,14 +106,14 @@ fn counting_looks_at_no_more_than_it_must() {
     }
     let found = range(&count("k00000\0", 0));
     assert_eq!((found.count, found.visited), (KEYS as u64 - 1, KEYS as u64 - 1));
-    // In the past, each key is visited once, whether or not it was changed.
+    // At an old revision, each key is visited once, whether or not it was changed.
     let found = range(&count("", machine.revision().0 - 1));
     assert_eq!((found.count, found.visited), (KEYS as u64, KEYS as u64));
 }
 
 /// A query is small if it visits few keys, whichever of its parts visits them.
 #[test]
-fn a_small_query_looks_at_few_keys() {
+fn a_small_query_visits_few_keys() {
     let most = limits::SMALL_QUERY_VISITS as usize;
     let mut machine = machine_with_a_past();
     (0..=most).for_each(|number| {
@@ -164,7 +164,7 @@ fn a_small_query_looks_at_few_keys() {
 }
 
 #[test]
-fn whoever_has_no_patience_any_more_is_not_worked_for() {
+fn a_cancelled_query_stops_early() {
     let machine = machine_with_many_keys();
     let by_value = RangeRequest { sort_target: SortTarget::Value, ..RangeRequest::default() };
     for query in [by_value, count("k", 5)] {

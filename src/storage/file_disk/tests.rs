@@ -47,7 +47,7 @@ fn append(log: &mut SegmentLog<FileDisk>, wakes: &Receiver<()>, first: u64, coun
 }
 
 #[test]
-fn a_log_on_a_real_disk_comes_back_whole() {
+fn a_log_on_a_real_disk_is_recovered_intact() {
     for durability in [Durability::Fsync, Durability::FsyncDropUnsynced, Durability::None] {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("log");
@@ -83,7 +83,7 @@ fn a_log_on_a_real_disk_comes_back_whole() {
 }
 
 #[test]
-fn unsynced_bytes_are_lost_with_the_process_in_the_mode_that_says_so() {
+fn drop_unsynced_mode_loses_unsynced_bytes_on_exit() {
     for (durability, survives) in
         [(Durability::Fsync, true), (Durability::FsyncDropUnsynced, false)]
     {
@@ -113,7 +113,7 @@ fn unsynced_bytes_are_lost_with_the_process_in_the_mode_that_says_so() {
 }
 
 #[test]
-fn a_log_that_is_dropped_unsynced_keeps_what_was_durable_and_nothing_else() {
+fn drop_unsynced_mode_keeps_only_durable_writes() {
     let directory = tempfile::tempdir().unwrap();
     let (mut files, wakes) = disk(directory.path(), Durability::FsyncDropUnsynced);
     SegmentLog::create(&mut files, IDENTITY, &members(3)).unwrap();
@@ -134,7 +134,7 @@ fn a_log_that_is_dropped_unsynced_keeps_what_was_durable_and_nothing_else() {
 }
 
 #[test]
-fn two_processes_cannot_have_one_log() {
+fn two_processes_cannot_open_the_same_log() {
     let directory = tempfile::tempdir().unwrap();
     let (first, _wakes) = disk(directory.path(), Durability::Fsync);
     let open = || FileDisk::open(directory.path(), Durability::Fsync, Box::new(|| {}));
@@ -145,7 +145,7 @@ fn two_processes_cannot_have_one_log() {
 }
 
 #[test]
-fn the_thread_ends_with_the_disk() {
+fn dropping_the_disk_stops_its_thread() {
     let directory = tempfile::tempdir().unwrap();
     let token = Arc::new(());
     let held = Arc::clone(&token);
@@ -178,7 +178,7 @@ fn errors_say_what_where_and_why() {
 }
 
 #[test]
-fn a_full_disk_is_told_apart() {
+fn a_full_disk_has_its_own_error_kind() {
     let directory = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/dev/full", directory.path().join("x")).unwrap();
     let (mut files, _wakes) = disk(directory.path(), Durability::Fsync);
@@ -214,7 +214,7 @@ fn holes_are_skipped_and_data_is_found() {
 }
 
 #[test]
-fn what_was_allocated_and_only_read_is_no_data() {
+fn reading_unwritten_space_does_not_turn_it_into_data() {
     // The system may read ahead into space that was never written. It must still not count as data.
     let directory = tempfile::tempdir().unwrap();
     let (mut files, _wakes) = disk(directory.path(), Durability::Fsync);
@@ -240,7 +240,7 @@ fn write(disk: &mut FileDisk, bytes: &'static [u8], sync: bool) -> Result<Outcom
 }
 
 #[test]
-fn a_disk_in_trouble_refuses_what_it_says_and_is_well_again_afterwards() {
+fn injected_faults_fail_operations_until_they_are_cleared() {
     let directory = tempfile::tempdir().unwrap();
     let (mut disk, _wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
@@ -272,7 +272,7 @@ fn a_disk_in_trouble_refuses_what_it_says_and_is_well_again_afterwards() {
 }
 
 #[test]
-fn one_sync_fails_and_what_it_should_have_saved_is_gone() {
+fn an_injected_sync_error_occurs_once_and_loses_the_writes() {
     let directory = tempfile::tempdir().unwrap();
     let (mut disk, _wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
@@ -288,7 +288,7 @@ fn one_sync_fails_and_what_it_should_have_saved_is_gone() {
 }
 
 #[test]
-fn what_is_not_synced_is_lost_or_torn_and_what_was_held_back_comes_first() {
+fn unsynced_writes_are_lost_or_torn_and_keep_their_order() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("log");
     let (mut files, _wakes) = disk(&path, Durability::Fsync);
@@ -308,7 +308,7 @@ fn what_is_not_synced_is_lost_or_torn_and_what_was_held_back_comes_first() {
 }
 
 #[test]
-fn a_slow_disk_is_slow_until_it_is_well() {
+fn an_injected_delay_lasts_until_it_is_cleared() {
     let directory = tempfile::tempdir().unwrap();
     let (mut disk, wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();

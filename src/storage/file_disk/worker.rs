@@ -49,7 +49,7 @@ pub(super) struct Worker {
     pub(super) random: Random,
     /// Open files, the most recently used last.
     pub(super) open: Vec<(FileName, File)>,
-    /// Writes held back since the last sync, by file. They are lost if the process ends.
+    /// Writes held back since the last sync, by file. They are lost if the process exits.
     pub(super) held: BTreeMap<FileName, Vec<(u64, Bytes)>>,
 }
 

@@ -122,7 +122,7 @@ fn a_lost_sector_is_refused_by_file_offset_and_index() {
 }
 
 #[test]
-fn damage_in_the_last_group_looks_like_a_tear() {
+fn damage_in_the_last_group_looks_like_a_torn_tail() {
     // Known limitation: nothing was written behind the last group.
     let disk = new_disk();
     let (mut log, _) = opened(&disk);
@@ -136,14 +136,14 @@ fn damage_in_the_last_group_looks_like_a_tear() {
     assert!(disk.flip_bit(name, end - 20, 3));
     let (_, recovered) = opened(&disk);
     assert_eq!(recovered.last_index, LogIndex(3));
-    let tear = recovered.tear.expect("a tear is reported");
+    let tear = recovered.tear.expect("a torn tail is reported");
     assert_eq!((&tear.file, tear.index), (name, LogIndex(4)));
     assert!(tear.to_string().contains("entry 4"), "{tear}");
     assert_eq!(opened(&disk).1.tear, None, "it is gone for good");
 }
 
 #[test]
-fn one_idle_mark_later_the_same_damage_is_refused() {
+fn damage_before_an_idle_mark_is_refused() {
     let disk = new_disk();
     let (mut log, _) = opened(&disk);
     log.append(&entries(1, vec![command(2, 1, vec![7; 40])]));
@@ -161,7 +161,7 @@ fn one_idle_mark_later_the_same_damage_is_refused() {
 }
 
 #[test]
-fn with_the_bug_put_back_what_was_durable_is_cut() {
+fn the_corruption_cut_bug_truncates_durable_entries() {
     let disk = filled(24);
     let segments = segments(&disk);
     let (name, _, end) = &segments[segments.len() - 1];
@@ -203,7 +203,7 @@ fn a_missing_segment_is_noticed_wherever_it_was() {
 }
 
 #[test]
-fn the_log_of_another_is_refused_by_name() {
+fn a_log_of_another_node_or_cluster_is_refused() {
     let disk = filled(2);
     let refused = |cluster, node| {
         let identity = Identity { cluster: ClusterId(cluster), node: NodeId(node) };
@@ -217,7 +217,7 @@ fn the_log_of_another_is_refused_by_name() {
 }
 
 #[test]
-fn a_newer_format_is_told_apart_from_damage() {
+fn a_newer_format_is_distinguished_from_damage() {
     let disk = filled(1);
     let (name, bytes, _) = &segments(&disk)[0];
     let mut header = bytes[..HEADER_LEN].to_vec();
@@ -248,7 +248,7 @@ fn misnamed_files_are_refused() {
 }
 
 #[test]
-fn creation_happens_once_and_a_missing_log_is_named() {
+fn a_log_is_created_once_and_a_missing_one_is_reported() {
     let mut disk = MemoryDisk::new();
     assert_eq!(open(&disk).map(|_| ()).unwrap_err(), LogError::NotInitialised);
     let next = Operation::Create { file: NEXT_FILE.to_owned(), size: 10 };
@@ -281,12 +281,12 @@ fn with_group(kind: RecordKind, term: u64, index: u64, payload: &[u8]) -> LogErr
 }
 
 #[test]
-fn records_that_do_not_follow_are_refused() {
+fn inconsistent_records_are_refused() {
     let entry = RecordKind::Entry(EntryKind::Command);
     for (error, words) in [
         (with_group(entry, 2, 6, b"x"), "entry 6 follows entry 4"),
         (with_group(entry, 1, 5, b"x"), "term 1 after one of term 2"),
-        (with_group(RecordKind::Truncation, 0, 9, b""), "truncation from 9 on"),
+        (with_group(RecordKind::Truncation, 0, 9, b""), "truncation starts at 9"),
         (with_group(RecordKind::Configuration, 0, 1, b""), "belongs elsewhere"),
         (with_group(RecordKind::Entry(EntryKind::Configuration), 2, 5, b"?"), "cannot be read"),
     ] {

@@ -27,7 +27,7 @@ fn fill(log: &mut SegmentLog<MemoryDisk>, bytes: usize, now: Instant) -> u64 {
 }
 
 #[test]
-fn what_room_promises_does_fit_and_the_rest_waits_for_space() {
+fn writes_within_the_reported_room_fit_and_others_wait() {
     for bytes in [1, 100, 300] {
         let disk = new_disk();
         disk.set_capacity(Some(9000));
@@ -53,7 +53,7 @@ fn what_room_promises_does_fit_and_the_rest_waits_for_space() {
         let retry = log.next_deadline().expect("another attempt");
         assert!(retry > at(2) && retry <= at(1002), "{retry}");
         settle(&mut log, retry).unwrap();
-        assert!(log.status().full, "still");
+        assert!(log.status().full, "the disk is still full");
         disk.set_capacity(None);
         let retry = log.next_deadline().expect("another attempt");
         let events = settle(&mut log, retry).unwrap();
@@ -153,7 +153,7 @@ fn a_write_larger_than_a_segment_gets_a_larger_segment() {
 /// A follower drops an entry for which it has no room, and the leader sends it again only much
 /// later. Here two writes are in flight at a time, as from a leader.
 #[test]
-fn large_writes_find_room_whenever_they_come() {
+fn large_writes_always_have_room() {
     let disk = new_disk();
     disk.set_stepped(true);
     let options = LogOptions { segment_bytes: 24 << 10, ..LogOptions::default() };
@@ -174,7 +174,7 @@ fn large_writes_find_room_whenever_they_come() {
 }
 
 #[test]
-fn one_sync_serves_all_that_waits() {
+fn queued_writes_share_one_sync() {
     let disk = new_disk();
     let options = LogOptions { segment_bytes: 1 << 20, max_group_bytes: 1 << 20, ..tiny() };
     let (mut log, _) = SegmentLog::open(disk.handle(), IDENTITY, options).unwrap();

@@ -62,7 +62,8 @@ fn check_reads(log: &mut SegmentLog<MemoryDisk>, truth: &Truth) {
                 }
             }
             Some(LogEvent::ReadFailed { .. }) => {
-                let damaged = damaged.get(&index).unwrap_or_else(|| panic!("{index} is whole"));
+                let damaged =
+                    damaged.get(&index).unwrap_or_else(|| panic!("entry {index} is intact"));
                 let term = truth[&index].term;
                 assert!(damaged.term.is_none_or(|known| known == term), "{damaged:?}: {term}");
                 index += 1;
@@ -124,7 +125,7 @@ fn a_flipped_bit_costs_the_entries_it_hits_and_no_others() {
             assert!(disk.flip_bit(&name, at, at as u32 * 5));
             match heals(&disk, &truth, &hard_state) {
                 Some(count) if open_damaged(&disk).is_ok_and(|(_, _, damaged)| damaged) => {
-                    panic!("{count} healed, and it is damaged still")
+                    panic!("the log is still damaged after {count} repairs")
                 }
                 // A damaged mark usually costs no entry, and a damaged record of an entry costs
                 // one.
@@ -141,7 +142,7 @@ fn a_flipped_bit_costs_the_entries_it_hits_and_no_others() {
 }
 
 #[test]
-fn an_entry_alone_is_named_with_its_term_and_place() {
+fn a_damaged_entry_is_reported_with_its_term_and_position() {
     let disk = filled(24);
     let (name, bytes) = disk.files().into_iter().next().unwrap();
     // The payload of entry 3 is 33 ones.
@@ -156,7 +157,7 @@ fn an_entry_alone_is_named_with_its_term_and_place() {
 }
 
 #[test]
-fn lost_sectors_heal_wherever_they_are_and_however_many() {
+fn lost_sectors_are_repaired() {
     let (disk, truth, hard_state) = rich();
     let (mut healed, mut most) = (0, 0);
     for (name, length) in segment_names(&disk) {
@@ -178,7 +179,7 @@ fn lost_sectors_heal_wherever_they_are_and_however_many() {
     for (name, _) in &names[..names.len() - 1] {
         assert!(disk.overwrite(name, 1024, &[0xaa; 256]));
     }
-    let count = heals(&disk, &truth, &hard_state).expect("it heals");
+    let count = heals(&disk, &truth, &hard_state).expect("the repair succeeds");
     assert!(count >= names.len() - 1, "{count}");
 }
 
@@ -192,7 +193,7 @@ fn heals_or_is_a_tear(disk: &MemoryDisk, truth: &Truth, hard_state: &Bytes) -> O
 }
 
 #[test]
-fn what_was_never_committed_is_cut() {
+fn uncommitted_damaged_entries_are_truncated() {
     let (disk, truth, _) = rich();
     let last = *truth.keys().next_back().unwrap();
     // Damage the last group before the idle mark.
@@ -201,7 +202,7 @@ fn what_was_never_committed_is_cut() {
     assert!(disk.overwrite(&name, data - 200, &[0x55; 40]));
     let (mut log, _, _) = open_damaged(&disk).unwrap();
     let damaged = log.damaged();
-    let first = damaged.first().expect("something is").index;
+    let first = damaged.first().expect("an entry is damaged").index;
     assert!(first.0 + 3 > last, "{damaged:?}");
     assert!(log.cut_from(LogIndex(last + 1)).is_err());
     log.cut_from(first).unwrap();
@@ -215,7 +216,7 @@ fn what_was_never_committed_is_cut() {
 }
 
 #[test]
-fn what_is_supplied_must_be_that_entry_and_nothing_heals_before_all_is_there() {
+fn repair_refuses_wrong_entries_and_needs_all_missing_ones() {
     let (disk, truth, _) = rich();
     let (name, _) = &segment_names(&disk)[1];
     assert!(disk.overwrite(name, 1000, &[0x55; 300]));
@@ -231,12 +232,12 @@ fn what_is_supplied_must_be_that_entry_and_nothing_heals_before_all_is_there() {
     let error = log.heal().map(|_| ()).unwrap_err();
     assert!(error.to_string().contains("still missing"), "{error}");
     let (log, _, _) = open_damaged(&disk).unwrap();
-    assert_eq!(log.damaged(), damaged, "as it was");
+    assert_eq!(log.damaged(), damaged, "the damage is unchanged");
 }
 
 #[test]
-#[should_panic(expected = "has not healed yet")]
-fn a_damaged_log_takes_no_write() {
+#[should_panic(expected = "before it is repaired")]
+fn a_damaged_log_accepts_no_writes() {
     let (disk, truth, _) = rich();
     let (name, _) = &segment_names(&disk)[1];
     assert!(disk.overwrite(name, 1000, &[0x55; 300]));
@@ -246,7 +247,7 @@ fn a_damaged_log_takes_no_write() {
 }
 
 #[test]
-fn the_power_fails_at_every_step_of_healing() {
+fn repair_survives_a_power_cut_at_every_step() {
     let (disk, truth, hard_state) = rich();
     for (name, _) in &segment_names(&disk)[1..4] {
         assert!(disk.overwrite(name, 1024, &[0xaa; 256]));
@@ -328,7 +329,7 @@ fn damage_that_one_start_has_found_is_found_by_the_next() {
 }
 
 #[test]
-fn damage_that_a_snapshot_covers_needs_nobody() {
+fn damage_covered_by_a_snapshot_is_repaired_without_peers() {
     let disk = filled(24);
     let (mut log, _) = opened(&disk);
     snapshots::take(&mut log, &snapshots::mark(20, 1));
@@ -361,7 +362,7 @@ fn with_received(disk: &MemoryDisk, mark: &SnapshotMark) -> SegmentLog<MemoryDis
 }
 
 #[test]
-fn a_snapshot_stands_for_what_it_covers_and_what_follows_stays_if_it_follows() {
+fn a_snapshot_replaces_covered_entries_and_keeps_a_matching_suffix() {
     let (disk, truth, hard_state) = rich();
     for (name, _) in &segment_names(&disk)[1..3] {
         assert!(disk.overwrite(name, 900, &[0x55; 200]));
@@ -375,7 +376,7 @@ fn a_snapshot_stands_for_what_it_covers_and_what_follows_stays_if_it_follows() {
             let mark = snapshots::mark(at, own.0 + other);
             let mut log = with_received(&disk.fork(), &mark);
             if let Err(why) = log.adopt_snapshot(&mark) {
-                assert!(why.contains("are damaged with them"), "{at}: {why}");
+                assert!(why.contains("their terms are unknown"), "{at}: {why}");
                 continue;
             }
             let missing = log.damaged();
@@ -404,7 +405,7 @@ fn a_snapshot_stands_for_what_it_covers_and_what_follows_stays_if_it_follows() {
 }
 
 #[test]
-fn the_power_fails_at_every_step_of_healing_with_a_snapshot() {
+fn repair_from_a_snapshot_survives_a_power_cut_at_every_step() {
     let (disk, truth, hard_state) = rich();
     let (name, _) = &segment_names(&disk)[1];
     assert!(disk.overwrite(name, 900, &[0x55; 200]));

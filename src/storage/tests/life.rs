@@ -316,7 +316,7 @@ impl Life {
         let found = possible.iter().find(|state| state.matches(recovered, first)).cloned();
         let state = found.ok_or_else(|| {
             format!(
-                "write {} of {} was durable, and the log came back from entry {first} on: \
+                "write {} of {} was durable, but recovery returned this from entry {first}: \
                  {recovered:?}",
                 self.durable,
                 self.states.len() - 1,
@@ -334,14 +334,14 @@ impl Life {
             };
             let loaded = log.load_snapshot(mark.index, &mut sink).map_err(|e| e.to_string())?;
             if loaded != *mark || bytes != parts(mark.index.0).concat() {
-                return Err(format!("the snapshot of {} is another", mark.index));
+                return Err(format!("the snapshot at index {} differs", mark.index));
             }
         }
         let read = snapshots::read_rest(log);
         let expected = state.entries.range(first..).map(|(_, entry)| entry);
         match expected.eq(&read) {
             true => Ok(state),
-            false => Err("what was read back is not what was written".to_owned()),
+            false => Err("the entries read differ from those written".to_owned()),
         }
     }
 }
@@ -429,7 +429,7 @@ impl Trial {
         }
         let (mut log, again) = self.open(disk)?;
         if again != (Recovered { tear: None, ..recovered }) {
-            return Err(format!("recovered again, it is another: {again:?}"));
+            return Err(format!("the second recovery differs: {again:?}"));
         }
         let mut life = Life::new(state);
         disk.set_stepped(true);
@@ -441,14 +441,14 @@ impl Trial {
         }
         life.run(&mut log, &few).map_err(|error| error.to_string())?;
         if life.durable as usize != life.states.len() - 1 {
-            return Err(format!("write {} and no other is durable", life.durable));
+            return Err(format!("only writes up to {} are durable", life.durable));
         }
         drop(log);
         disk.crash(Crash::LoseUnsynced);
         disk.set_stepped(false);
         let (mut log, recovered) = self.open(disk)?;
         if recovered.tear.is_some() {
-            return Err(format!("nothing was under way, and yet: {:?}", recovered.tear));
+            return Err(format!("torn tail without a write in flight: {:?}", recovered.tear));
         }
         life.judge(&mut log, &recovered)?;
         Ok(())

@@ -58,7 +58,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_is_durable_survives_a_crash_at_any_step(
+    fn durable_writes_survive_a_crash_at_any_step(
         actions in proptest::collection::vec(action(), 1..12),
         seed in any::<u64>(),
     ) {
@@ -71,7 +71,7 @@ proptest! {
 /// Regression test for the model, not for the log. A snapshot of entry 8 is received before that
 /// entry, and a second one of the same entry must not follow.
 #[test]
-fn of_one_index_two_snapshots_are_never_received() {
+fn the_model_never_sends_two_snapshots_for_one_index() {
     let idle = |entries, payload, steps| Action {
         truncate_back: None,
         entries,
@@ -97,7 +97,7 @@ fn of_one_index_two_snapshots_are_never_received() {
 }
 
 #[test]
-fn a_write_is_durable_wholly_or_not_at_all() {
+fn a_write_is_atomic() {
     // One write of a truncation, entries and a hard state. The crash keeps any part of it.
     let disk = new_disk();
     let (mut log, _) = opened(&disk);

@@ -36,7 +36,7 @@ fn workload() -> Vec<Action> {
 }
 
 #[test]
-fn recovery_is_right_after_a_cut_at_every_step() {
+fn recovery_is_correct_after_a_power_cut_at_every_step() {
     let seeds = [1, 2, 3, 4, 5, 6];
     let seen = crash_everywhere(&workload(), &seeds, |_| {}).unwrap_or_else(|e| panic!("{e}"));
     let all = ["compacted", "discarded", "kept", "received", "saved"];
@@ -62,7 +62,7 @@ fn the_checker_notices_an_acknowledgement_before_the_disk() {
 #[test]
 fn the_checker_notices_a_log_compacted_past_its_snapshot() {
     let error = crash_everywhere(&workload(), &[], with(Bug::CompactionGap)).unwrap_err();
-    assert!(error.contains("no snapshot covers what is before"), "{error}");
+    assert!(error.contains("no snapshot covers earlier entries"), "{error}");
 }
 
 /// Runs the workload and makes one sync fail after `syncs` successful ones. Returns `None` if there
@@ -78,8 +78,10 @@ fn sync_fails_after(syncs: u64, trial: &Trial) -> Option<Result<(), String>> {
         return None;
     }
     Some(match ran {
-        Ok(()) if trial.options.bugs == Bugs::none() => Err("the log went on".to_owned()),
-        Err(error) if log.poll(life.now) != Err(error.clone()) => Err("it did not last".to_owned()),
+        Ok(()) if trial.options.bugs == Bugs::none() => Err("the log continued".to_owned()),
+        Err(error) if log.poll(life.now) != Err(error.clone()) => {
+            Err("the error cleared".to_owned())
+        }
         _ => {
             drop(log);
             disk.crash(Crash::LoseUnsynced);
@@ -90,7 +92,7 @@ fn sync_fails_after(syncs: u64, trial: &Trial) -> Option<Result<(), String>> {
 }
 
 #[test]
-fn a_sync_that_fails_is_final_wherever_it_is_and_nothing_durable_is_lost() {
+fn any_failed_sync_is_fatal_and_loses_nothing_durable() {
     let trial = Trial::new(Crash::LoseUnsynced);
     let mut count = 0;
     while let Some(result) = sync_fails_after(count, &trial) {
@@ -101,7 +103,7 @@ fn a_sync_that_fails_is_final_wherever_it_is_and_nothing_durable_is_lost() {
 }
 
 #[test]
-fn the_checker_notices_a_sync_that_is_tried_again_and_believed() {
+fn the_checker_notices_a_retried_sync() {
     let mut trial = Trial::new(Crash::LoseUnsynced);
     trial.options.bugs = Bugs::only(Bug::SyncRetried);
     let lost = (0..).map_while(|syncs| sync_fails_after(syncs, &trial));
@@ -111,7 +113,7 @@ fn the_checker_notices_a_sync_that_is_tried_again_and_believed() {
 }
 
 #[test]
-fn a_disk_that_is_full_once_costs_time_and_nothing_else() {
+fn a_briefly_full_disk_only_delays_writes() {
     let trial = Trial::new(Crash::LoseUnsynced);
     let mut seen = std::collections::BTreeSet::new();
     for requests in 0.. {

@@ -29,7 +29,7 @@ fn indexes(event: Option<LogEvent>) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn budget_and_bounds_are_kept() {
+fn reads_respect_byte_limits_and_bounds() {
     let (_, mut log) = stepped();
     let whole = read_all(&mut log, now(), usize::MAX).unwrap();
     for max_bytes in [0, 1, 100, 500] {
@@ -94,7 +94,7 @@ fn an_entry_truncated_during_the_read_is_never_handed_out() {
 }
 
 #[test]
-fn a_read_that_lost_all_its_entries_meets_the_new_log() {
+fn a_fully_truncated_read_restarts_on_the_new_log() {
     for replaced in [true, false] {
         let (disk, mut log) = stepped();
         log.read(LogIndex(15), LogIndex(21), usize::MAX);
@@ -130,7 +130,7 @@ fn an_entry_larger_than_a_chunk_is_read_back() {
 }
 
 #[test]
-fn one_reading_of_the_disk_serves_all_anchors_that_it_passes() {
+fn one_disk_read_spans_several_anchors() {
     let (disk, mut log) = stepped();
     let spacing = tiny().index_spacing_bytes as usize;
     log.read(LogIndex(2), LogIndex(99), usize::MAX);
@@ -139,18 +139,18 @@ fn one_reading_of_the_disk_serves_all_anchors_that_it_passes() {
         match answer(log.poll(now()).unwrap()) {
             Some(LogEvent::Read { entries, .. }) => break entries,
             Some(other) => panic!("{other:?}"),
-            None => assert!(disk.step(), "nothing is under way, and there is no answer"),
+            None => assert!(disk.step(), "the disk is idle, but the read has no answer"),
         }
         steps += 1;
     };
     let bytes: usize = entries.iter().map(Entry::size).sum();
     assert_eq!(entries.last().map(|entry| entry.index), Some(LogIndex(21)));
     assert!(bytes > 3 * spacing, "{bytes} bytes pass few anchors");
-    assert_eq!(steps, log.status().segments, "one reading for each segment");
+    assert_eq!(steps, log.status().segments, "one read for each segment");
 }
 
 #[test]
-fn damage_that_shows_itself_when_reading_is_final() {
+fn damage_found_by_a_read_is_fatal() {
     let (disk, mut log) = stepped();
     let (name, bytes) = disk.files().into_iter().next().unwrap();
     // The payload of entry 2 is 20 zeros, that of entry 3 is 33 ones.

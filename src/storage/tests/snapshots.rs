@@ -92,7 +92,7 @@ fn a_snapshot_taken_is_loaded_part_by_part_and_as_a_whole() {
             panic!("{event:?}");
         };
         assert_eq!(of, at);
-        read.push(part.expect("it is in order").to_vec());
+        read.push(part.expect("the part is intact").to_vec());
         match next {
             Some(next) => at = next,
             None => break,
@@ -107,7 +107,7 @@ fn a_snapshot_taken_is_loaded_part_by_part_and_as_a_whole() {
 }
 
 #[test]
-fn compaction_keeps_what_the_mark_does_not_cover_and_a_restart_knows_where_the_log_begins() {
+fn compaction_keeps_uncovered_entries_and_survives_a_restart() {
     let (disk, mut log) = with_snapshot();
     let before = log.status();
     let whole = read_rest(&mut log);
@@ -140,7 +140,7 @@ fn compaction_keeps_what_the_mark_does_not_cover_and_a_restart_knows_where_the_l
 }
 
 #[test]
-fn nothing_goes_before_the_mark_is_durable() {
+fn nothing_is_compacted_before_the_mark_is_durable() {
     let disk = filled(24);
     let (mut log, _) = opened(&disk);
     take(&mut log, &mark(20, 1));
@@ -157,7 +157,7 @@ fn nothing_goes_before_the_mark_is_durable() {
 }
 
 #[test]
-fn a_read_under_way_in_a_segment_that_goes_fails_and_nothing_worse() {
+fn a_read_in_flight_fails_cleanly_when_its_segment_is_deleted() {
     for steps in 0..4 {
         let (disk, mut log) = with_snapshot();
         disk.set_stepped(true);
@@ -207,7 +207,7 @@ fn joiner() -> (MemoryDisk, SegmentLog<MemoryDisk>) {
 }
 
 #[test]
-fn a_snapshot_received_takes_the_place_of_the_log() {
+fn a_received_snapshot_replaces_the_log() {
     let (_, mut leader) = with_snapshot();
     for max_bytes in [100, 1 << 20] {
         let (disk, mut log) = joiner();
@@ -243,7 +243,7 @@ fn a_snapshot_received_takes_the_place_of_the_log() {
 }
 
 #[test]
-fn chunks_that_do_not_fit_are_answered_with_what_is_there() {
+fn out_of_order_chunks_are_answered_with_the_current_offset() {
     let (_, mut leader) = with_snapshot();
     let (disk, mut log) = joiner();
     let chunk = |data: &'static [u8]| Chunk { data: data.into(), done: false };
@@ -270,7 +270,7 @@ fn chunks_that_do_not_fit_are_answered_with_what_is_there() {
 }
 
 #[test]
-fn what_was_announced_and_what_comes_must_agree() {
+fn a_mismatched_or_damaged_snapshot_is_rejected() {
     let (_, mut leader) = with_snapshot();
     let file = leader.disk_mut().files().remove(&snapshot_name(LogIndex(20), Term(1))).unwrap();
     let (disk, mut log) = joiner();
@@ -285,13 +285,13 @@ fn what_was_announced_and_what_comes_must_agree() {
     assert!(rejected(21, 1, &file).contains("the snapshot of entry 20 of term 1, not of 21"));
     assert!(rejected(20, 2, &file).contains("not of 20 of term 2"));
     assert!(rejected(20, 1, &[]).contains("ends here"));
-    assert!(rejected(20, 1, &[file.clone(), vec![0]].concat()).contains("behind the end"));
+    assert!(rejected(20, 1, &[file.clone(), vec![0]].concat()).contains("follows the end marker"));
     let foreign = Identity { cluster: ClusterId(0xbad), ..IDENTITY };
     let (_, header) = SnapshotEncoder::begin(foreign.cluster, &mark(20, 1));
     assert!(rejected(20, 1, &header).contains("cluster bad"));
     let nobodys = SnapshotMark { configuration: Configuration::default(), ..mark(20, 1) };
     let (_, header) = SnapshotEncoder::begin(IDENTITY.cluster, &nobodys);
-    assert!(rejected(20, 1, &header).contains("nobody votes"));
+    assert!(rejected(20, 1, &header).contains("no voters"));
     for length in 0..file.len() {
         rejected(20, 1, &file[..length]);
     }
@@ -304,7 +304,7 @@ fn what_was_announced_and_what_comes_must_agree() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_by_name_at_the_start_and_is_not_there_for_others() {
+fn a_damaged_snapshot_is_refused_at_startup_and_counts_as_missing_later() {
     let (disk, log) = with_snapshot();
     drop(log);
     let name = snapshot_name(LogIndex(20), Term(1));
@@ -351,7 +351,7 @@ fn a_damaged_snapshot_is_refused_by_name_at_the_start_and_is_not_there_for_other
 /// Damage in the last group looks like a torn tail, unless files were deleted because of that
 /// group.
 #[test]
-fn a_mark_that_is_lost_after_what_it_covers_is_gone_is_told_from_a_missing_snapshot() {
+fn a_lost_mark_is_distinguished_from_a_missing_snapshot() {
     let (disk, mut log) = with_snapshot();
     take(&mut log, &mark(24, 1));
     log.append(&marked(2, mark(24, 1), false));
@@ -360,7 +360,7 @@ fn a_mark_that_is_lost_after_what_it_covers_is_gone_is_told_from_a_missing_snaps
     settle(&mut log, now()).unwrap();
     drop(log);
     let files = disk.files();
-    assert!(!files.contains_key(&snapshot_name(LogIndex(20), Term(1))), "it was let go");
+    assert!(!files.contains_key(&snapshot_name(LogIndex(20), Term(1))), "it was deleted");
     let (name, bytes) = files.iter().rfind(|(name, _)| name.ends_with(".seg")).unwrap();
     let last = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     assert!(disk.flip_bit(name, last as u64, 1));
@@ -392,7 +392,7 @@ fn orphans_and_unfinished_files_are_deleted_at_the_start() {
 }
 
 #[test]
-fn old_snapshots_go_except_those_that_are_kept() {
+fn old_snapshots_are_deleted_unless_retained() {
     let (disk, mut log) = with_snapshot();
     for (seq, index) in [(2, 22), (3, 24)] {
         take(&mut log, &mark(index, 1));
@@ -414,7 +414,7 @@ fn old_snapshots_go_except_those_that_are_kept() {
 }
 
 #[test]
-fn without_space_a_snapshot_is_given_up_and_the_log_goes_on() {
+fn a_full_disk_aborts_the_snapshot_but_not_the_log() {
     let (disk, mut log) = with_snapshot();
     let (_, mut leader) = with_snapshot();
     let used: usize = disk.files().values().map(Vec::len).sum();
@@ -456,7 +456,7 @@ fn without_space_a_snapshot_is_given_up_and_the_log_goes_on() {
 }
 
 #[test]
-fn a_snapshot_begun_anew_or_given_up_leaves_nothing() {
+fn a_restarted_or_aborted_snapshot_leaves_no_file() {
     let (disk, mut log) = with_snapshot();
     disk.set_stepped(true);
     log.snapshot_begin(mark(22, 1));
@@ -476,7 +476,7 @@ fn a_snapshot_begun_anew_or_given_up_leaves_nothing() {
     disk.step();
     log.snapshot_abort();
     let events = settle(&mut log, now()).unwrap();
-    let why = "it was given up".to_owned();
+    let why = "it was aborted".to_owned();
     assert_eq!(events, vec![LogEvent::SnapshotFailed { index: LogIndex(24), why }]);
     assert!(!disk.files().contains_key(TAKING_FILE));
 }

@@ -47,7 +47,7 @@ fn version_1() -> MemoryDisk {
 }
 
 #[test]
-fn a_log_of_version_1_is_read_and_goes_on_in_a_segment_of_its_own() {
+fn a_version_1_log_is_read_and_continues_in_a_new_segment() {
     let disk = version_1();
     let (mut log, recovered) = opened(&disk);
     assert_eq!(recovered.last_index, LogIndex(3));

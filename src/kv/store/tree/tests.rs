@@ -93,7 +93,7 @@ proptest! {
     })]
 
     #[test]
-    fn it_is_an_ordered_map(
+    fn matches_a_btree_map(
         steps in prop::collection::vec(step(), 1..80),
         asked in prop::collection::vec((0..3000_u16, 0..3000_u16, 0..3_u8, 0..3_u8), 10),
     ) {
@@ -174,7 +174,7 @@ proptest! {
 
 /// Cutting a tree and joining two touches only one path, however large they are.
 #[test]
-fn most_nodes_are_shared_by_what_a_tree_is_cut_into() {
+fn a_split_tree_shares_most_nodes_with_the_original() {
     let model: Model = (0..60_000).map(|number| (key(number), 0)).collect();
     let mut tree = tree_of(&model);
     check(&tree);
