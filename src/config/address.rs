@@ -18,7 +18,7 @@ pub enum Address {
 
 /// Error for text that is not a valid [`Address`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no address: write `unix:/absolute/path` or `tcp:127.0.0.1:PORT`")]
+#[error("`{0}` is not a valid address: write `unix:/absolute/path` or `tcp:127.0.0.1:PORT`")]
 pub struct AddressError(pub String);
 
 impl FromStr for Address {

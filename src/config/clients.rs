@@ -36,7 +36,7 @@ impl Clients {
         }
         if self.watch_progress_millis < SHORTEST_PROGRESS_MILLIS {
             return Err(format!(
-                "`watch_progress_millis` is {}: {SHORTEST_PROGRESS_MILLIS} is the least",
+                "`watch_progress_millis` is {}: it must be at least {SHORTEST_PROGRESS_MILLIS}",
                 self.watch_progress_millis
             ));
         }
@@ -51,11 +51,11 @@ impl Clients {
         };
         format!(
             "[clients]\n\
-             # Connections to etcd's API that a node takes; without this, as many as it may have\n\
-             # file descriptors for, and 32768 at most.\n\
+             # Maximum number of etcd API connections per node. By default, the limit on open\n\
+             # files determines it, up to 32768.\n\
              {connections}\n\
-             # While nothing happens, watches of etcd's API that want to hear how far they are do\n\
-             # so this often. Kubernetes wants 5000.\n\
+             # Interval between progress notifications on idle etcd watches that request them.\n\
+             # Kubernetes needs 5000.\n\
              watch_progress_millis = {}\n",
             self.watch_progress_millis
         )
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_read_as_it_is_written_and_nonsense_is_refused() {
+    fn the_section_round_trips_and_invalid_values_are_refused() {
         for clients in
             [Clients::default(), Clients { max_connections: Some(7), watch_progress_millis: 5000 }]
         {
@@ -78,6 +78,6 @@ mod tests {
         let none = Clients { max_connections: Some(0), ..Clients::default() };
         let restless = Clients { watch_progress_millis: 99, ..Clients::default() };
         assert!(none.validate().unwrap_err().contains("max_connections"));
-        assert!(restless.validate().unwrap_err().contains("100 is the least"));
+        assert!(restless.validate().unwrap_err().contains("at least 100"));
     }
 }

@@ -51,7 +51,7 @@ impl FromStr for Transport {
         match text {
             "unix" => Ok(Transport::Unix),
             "tcp" => Ok(Transport::Tcp),
-            _ => Err(format!("`{text}` is none of unix, tcp")),
+            _ => Err(format!("`{text}` is not one of unix, tcp")),
         }
     }
 }
@@ -225,10 +225,12 @@ impl ClusterConfig {
     /// Returns an error that describes the first invalid setting, if there is one.
     pub fn validate(&self) -> Result<(), String> {
         if self.nodes == 0 || self.nodes > MAX_NODES {
-            return Err(format!("`nodes` is {}: from 1 to {MAX_NODES} are possible", self.nodes));
+            return Err(format!("`nodes` is {}: it must be from 1 to {MAX_NODES}", self.nodes));
         }
         if self.id.0 == 0 {
-            return Err("`id` is 0: it is drawn at random when a cluster is created".into());
+            return Err(
+                "`id` is 0: it must be the random ID that the cluster was created with".into()
+            );
         }
         for key in self.node.keys() {
             let known = key.parse().is_ok_and(|id: u64| (1..=u64::from(self.nodes)).contains(&id));
@@ -256,8 +258,8 @@ impl ClusterConfig {
             if let (Some(own), Some(_)) = (other, all.lease_clock_error_millis) {
                 return Err(format!(
                     "node {node}: its `election_timeout_min_millis` is {own}; with \
-                     `lease_clock_error_millis` every node must have the same, for leases last as \
-                     long as nobody else stands for election"
+                     `lease_clock_error_millis` all nodes must use the same value, because a lease \
+                     is valid only until another node can start an election"
                 ));
             }
         }
@@ -309,12 +311,12 @@ impl ClusterConfig {
         let comment = build::comment();
         let it = &self.supervisor;
         let mut text = format!(
-            "# A kvraft cluster: what was asked for. Edit it while the cluster is down.\n\
+            "# Settings of a kvraft cluster. Edit this file while the cluster is down.\n\
              {comment}\
              name = \"{}\"\n\
-             # Written in every segment of every node's log: it can never change.\n\
+             # Never change the ID: every segment of every node's log contains it.\n\
              id = {}\n\
-             # As many as the cluster was created with. Membership itself lives in the log.\n\
+             # Initial number of nodes. The log holds the current membership.\n\
              nodes = {}\n\
              # unix: sockets in this directory; tcp: ports on 127.0.0.1.\n\
              transport = \"{}\"\n\
@@ -322,58 +324,58 @@ impl ClusterConfig {
              # fsync-drop-unsynced: the same, and killing a node loses what was not synced, as a\n\
              # power cut would. none: never synced, for comparison only.\n\
              durability = \"{}\"\n\
-             # true: a fault that would take away the quorum wants to be confirmed.\n\
+             # true: a fault that would break the quorum must be confirmed.\n\
              protected = {}\n\
-             # true: each node keeps the last of its core's life, for `kvctl replay`.\n\
+             # true: each node records the latest inputs of its core, for `kvctl replay`.\n\
              record = {}\n\
-             # How nodes and supervisor write their logs: text, or json (an object a line).\n\
+             # Log format of the nodes and the supervisor: text, or json (one object per line).\n\
              log_format = \"{}\"\n\
              \n\
              [timings]\n\
-             # So many times as long as the rest says: slow motion, for people who watch.\n\
+             # Slow motion, for watching the cluster: multiplies the timings below.\n\
              slow = {slow}\n\
              # An election starts after a random time from min to max without a leader.\n\
              election_timeout_min_millis = {election_timeout_min_millis}\n\
              election_timeout_max_millis = {election_timeout_max_millis}\n\
              heartbeat_millis = {heartbeat_millis}\n\
-             # With this, leaders serve reads by a lease, without a round of messages, and a node\n\
-             # that starts waits for one election time-out before it votes. Say by how much two\n\
-             # nodes' clocks can drift apart within a time-out, at the most: if it is more, reads\n\
-             # may be stale. Leases last for the shortest time-out less this.\n\
+             # Enables lease reads, which need no round of messages. A starting node then waits\n\
+             # one election timeout before it votes. Set this to the maximum drift between two\n\
+             # nodes' clocks during one timeout: if they drift further, reads may be stale.\n\
+             # A lease lasts for the minimum timeout minus this value.\n\
              {lease}\n\
              \n\
              [storage]\n\
              segment_bytes = {}\n\
-             # A snapshot is taken about every so many bytes of log.\n\
+             # Approximate number of log bytes between two snapshots.\n\
              snapshot_log_bytes = {}\n\
-             # Of the log before it, so many entries are kept for followers that are a little\n\
-             # behind: at most so many bytes of them, or as many as the snapshot has.\n\
+             # Entries kept from before a snapshot, for followers that are slightly behind.\n\
+             # Their size is limited to keep_bytes, or to the snapshot's size if that is larger.\n\
              keep_entries = {}\n\
              keep_bytes = {}\n\
-             # What is kept of the keys' past, for reads and watches that look back: so many\n\
-             # revisions, a time such as 5m (1s at least), both (10000+5m: whichever is more),\n\
-             # or all. Where revisions are counted, the past takes 256 MiB at most, and an\n\
+             # Key history to keep for reads and watches of old revisions: a number of\n\
+             # revisions, a time such as 5m (at least 1s), both (10000+5m: whichever is more),\n\
+             # or all. With a number of revisions, the history is limited to 256 MiB and to an\n\
              # eighth of the quota.\n\
              history = \"{}\"\n\
-             # So much may be stored, past and overhead included, before writes are refused:\n\
+             # Writes are refused once this much is stored, including history and overhead:\n\
              # a size, or off.\n\
              quota = \"{}\"\n\
              \n\
              {clients}\
              \n\
              [supervisor]\n\
-             # After a death: started again at once, then after min, then twice as long each.\n\
+             # A crashed node restarts at once, then after min; the delay doubles up to max.\n\
              backoff_min_millis = {}\n\
              backoff_max_millis = {}\n\
-             # So many deaths within so long: not started again until a person says so.\n\
+             # After this many crashes within this time, a node stays down until you start it.\n\
              crash_loop_deaths = {}\n\
              crash_loop_within_millis = {}\n\
-             # Alive, without an answer for so long: reported, not killed.\n\
+             # A running node that does not respond for this long is reported, but not killed.\n\
              unresponsive_after_millis = {}\n\
-             # From SIGTERM to SIGKILL.\n\
+             # Time between SIGTERM and SIGKILL.\n\
              stop_grace_millis = {}\n\
              \n\
-             # What is different on one node, for example:\n\
+             # Overrides for a single node, for example:\n\
              # [node.1]\n\
              # election_timeout_max_millis = 200\n",
             self.name,
@@ -416,7 +418,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back_the_same() {
+    fn the_file_round_trips() {
         let mut config = config();
         config.transport = Transport::Tcp;
         config.durability = Durability::FsyncDropUnsynced;
@@ -442,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn in_slow_motion_all_that_nodes_do_together_takes_longer() {
+    fn slow_motion_stretches_timeouts_and_delays_messages() {
         let mut config = config();
         config.timings.slow = Slow(20);
         let own = Override { election_timeout_max_millis: Some(400), ..Override::default() };
@@ -457,14 +459,14 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused_with_the_reason() {
+    fn invalid_settings_are_refused_with_the_reason() {
         type Change = fn(&mut ClusterConfig);
         let cases: [(Change, &str); 10] = [
             (|it| it.nodes = 0, "from 1 to 31"),
-            (|it| it.timings.slow = Slow(0), "from 1 to 50 times"),
+            (|it| it.timings.slow = Slow(0), "from 1 to 50"),
             (|it| it.timings.heartbeat_millis = 150, "heartbeat_millis"),
             (|it| it.timings.election_timeout_max_millis = 150, "tie"),
-            (|it| it.timings.lease_clock_error_millis = Some(150), "no lease lasts"),
+            (|it| it.timings.lease_clock_error_millis = Some(150), "leases expire at once"),
             (
                 |it| {
                     it.timings.lease_clock_error_millis = Some(10);

@@ -133,7 +133,7 @@ mod tests {
     use crate::config::{ClusterConfig, NodeConfig};
 
     #[test]
-    fn a_misspelt_key_is_named_with_file_line_and_the_key_meant() {
+    fn a_misspelt_key_is_reported_with_file_line_and_suggestion() {
         let text = "name = \"a\"\nid = 7\nnodes = 3\n\n[timings]\nheartbeat_milis = 20\n";
         let error = parse_toml::<ClusterConfig>(Path::new("/c/cluster.toml"), text).unwrap_err();
         let said = error.to_string();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_key_of_a_node_is_found_too_and_nonsense_gets_no_suggestion() {
+    fn only_a_close_match_is_suggested_for_a_node_key() {
         let said = |text: &str| {
             parse_toml::<NodeConfig>(Path::new("node.toml"), text).unwrap_err().to_string()
         };
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_word_is_found() {
+    fn a_misspelt_value_gets_a_suggestion() {
         let text = "name = \"a\"\nid = 7\nnodes = 3\ndurability = \"fsnyc\"\n";
         let said = parse_toml::<ClusterConfig>(Path::new("c"), text).unwrap_err().to_string();
         assert!(said.starts_with("c:4:") && said.contains("did you mean `fsync`?"), "{said}");
@@ -168,6 +168,6 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap(), b"one");
         replace_file(&path, b"three").unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"three");
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "nothing is left beside");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1, "no .tmp file remains");
     }
 }

@@ -96,11 +96,11 @@ impl fmt::Display for ClusterName {
 #[derive(Debug, thiserror::Error)]
 pub enum LayoutError {
     #[error(
-        "`{name}` is no name for a cluster: up to 64 of a-z A-Z 0-9 . _ - are, beginning with a \
-         letter or digit"
+        "`{name}` is not a valid cluster name: use up to 64 characters from a-z A-Z 0-9 . _ - and \
+         begin with a letter or digit"
     )]
     BadName { name: String },
-    #[error("there is no place for clusters: set KVRAFT_HOME, XDG_STATE_HOME or HOME")]
+    #[error("cannot determine where to store clusters: set KVRAFT_HOME, XDG_STATE_HOME or HOME")]
     NoHome,
     #[error("{variable} is `{}`: it must be an absolute path", path.display())]
     Relative { variable: &'static str, path: PathBuf },
@@ -112,7 +112,7 @@ pub enum LayoutError {
          to a directory of your own", path.display()
     )]
     ForeignOwner { path: PathBuf, owner: u32, user: u32 },
-    #[error("{} is no directory: move it away, or set KVRAFT_HOME elsewhere", path.display())]
+    #[error("{} is not a directory: move it away, or set KVRAFT_HOME elsewhere", path.display())]
     NotADirectory { path: PathBuf },
     #[error("cannot {what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_place_that_is_set_counts() {
+    fn the_first_variable_that_is_set_determines_the_home() {
         let all = [("KVRAFT_HOME", "/k"), ("XDG_STATE_HOME", "/x"), ("HOME", "/h")];
         assert_eq!(home(&all).unwrap().path(), Path::new("/k"));
         assert_eq!(home(&all[1..]).unwrap().path(), Path::new("/x/kvraft"));
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_escape_their_place() {
+    fn cluster_names_cannot_escape_the_home_directory() {
         for good in ["default", "a", "9", "a.b_c-d"] {
             assert_eq!(good.parse::<ClusterName>().unwrap().as_str(), good);
         }
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_directory_is_ours_alone_and_an_open_one_is_closed() {
+    fn new_and_existing_directories_are_made_private() {
         let temporary = tempfile::tempdir().unwrap();
         let home = Home::at(temporary.path()).unwrap();
         let directory = home.cluster(&"a".parse().unwrap());

@@ -38,7 +38,7 @@ impl FromStr for LogFormat {
         match text {
             "text" => Ok(LogFormat::Text),
             "json" => Ok(LogFormat::Json),
-            _ => Err(format!("`{text}` is none of text, json")),
+            _ => Err(format!("`{text}` is not one of text, json")),
         }
     }
 }

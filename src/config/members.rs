@@ -41,7 +41,7 @@ impl Members {
         let configuration = self.configuration();
         if self.member.is_empty() || self.member.len() > MAX_NODES as usize {
             return Err(format!(
-                "{} members: from 1 to {MAX_NODES} are possible",
+                "the file lists {} members: it must list from 1 to {MAX_NODES}",
                 self.member.len()
             ));
         }
@@ -49,7 +49,7 @@ impl Members {
             return Err("two members have the same `id`".into());
         }
         if configuration.voters.contains(&NodeId(0)) {
-            return Err("`id = 0` is nobody: members are numbered from 1".into());
+            return Err("`id = 0` is not valid: members are numbered from 1".into());
         }
         Ok(())
     }
@@ -71,9 +71,9 @@ impl Members {
     pub fn to_commented_toml(&self) -> String {
         let mut text = build::comment();
         text.push_str(
-            "# The members that the cluster began with. Read once, when a node is initialised;\n\
-             # from then on the log says who the members are, and changing this file does\n\
-             # nothing.\n",
+            "# The initial members of the cluster. Read once, when a node is initialised;\n\
+             # from then on the log determines the members, and changing this file has\n\
+             # no effect.\n",
         );
         for member in &self.member {
             let address = toml::Value::String(member.address.to_string());
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_reads_back_and_is_a_configuration() {
+    fn the_file_round_trips_and_yields_a_configuration() {
         // The accent is a separate combining character, as some programs write file names.
         let text = "[[member]]\nid = 1\naddress = \"unix:/e\u{301} b/\\\"1\\\"\"\n\
                     [[member]]\nid = 2\naddress = \"tcp:127.0.0.1:5\"\n";
@@ -106,11 +106,11 @@ mod tests {
     }
 
     #[test]
-    fn nobody_and_twice_the_same_are_refused() {
+    fn zero_and_duplicate_ids_are_refused() {
         let twice = "[[member]]\nid = 1\naddress = \"unix:/a\"\n".repeat(2);
         assert!(members(&twice).validate().unwrap_err().contains("same"));
         let nobody = "[[member]]\nid = 0\naddress = \"unix:/a\"\n";
-        assert!(members(nobody).validate().unwrap_err().contains("nobody"));
+        assert!(members(nobody).validate().unwrap_err().contains("numbered from 1"));
         assert!(members("member = []").validate().is_err());
     }
 }

@@ -102,13 +102,13 @@ impl NodeConfig {
 
     fn validate(&self) -> Result<(), String> {
         if self.node.0 == 0 {
-            return Err("`node = 0` is nobody: nodes are numbered from 1".into());
+            return Err("`node = 0` is not valid: nodes are numbered from 1".into());
         }
         if !self.directory.is_absolute() {
             return Err("`directory` must be an absolute path".into());
         }
         if !matches!(self.control, Address::Unix(_)) {
-            return Err("`control` must be a Unix socket: whoever reaches it may do all".into());
+            return Err("`control` must be a Unix socket: its clients have full control".into());
         }
         if !self.http.ip().is_loopback() {
             return Err("`http` must be on the loopback interface, such as 127.0.0.1".into());
@@ -117,7 +117,7 @@ impl NodeConfig {
             return Err("`grpc` must be on the loopback interface, such as 127.0.0.1".into());
         }
         if let Some(key) = self.join.keys().find(|key| !key.parse().is_ok_and(|id: u64| id > 0)) {
-            return Err(format!("[join]: `{key}` is no node: they are numbered from 1"));
+            return Err(format!("[join]: `{key}` is not a node ID: nodes are numbered from 1"));
         }
         self.clients.validate()?;
         self.tuned().validate()
@@ -151,8 +151,8 @@ impl NodeConfig {
     pub fn to_commented_toml(&self) -> Result<String, toml::ser::Error> {
         let rest = toml::to_string(self)?;
         Ok(format!(
-            "{}# What this node needs to know to start. Written by the supervisor from\n\
-             # cluster.toml: edit that one (what is different on this node goes under\n\
+            "{}# Settings of this node. The supervisor generates this file from\n\
+             # cluster.toml: edit that file instead (overrides for this node go under\n\
              # [node.{}]). Membership is in the log.\n{rest}",
             build::comment(),
             self.node
@@ -192,7 +192,7 @@ impl FromStr for Durability {
         [Durability::Fsync, Durability::FsyncDropUnsynced, Durability::None]
             .into_iter()
             .find(|durability| durability.as_str() == text)
-            .ok_or_else(|| format!("`{text}` is none of fsync, fsync-drop-unsynced, none"))
+            .ok_or_else(|| format!("`{text}` is not one of fsync, fsync-drop-unsynced, none"))
     }
 }
 

@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_is_kept_and_an_address_stays_one() {
+    fn urls_round_trip_and_a_plain_address_stays_an_address() {
         for (given, text, address) in [
             (&["http://127.0.0.1:2380"][..], "tcp:127.0.0.1:2380", Some("tcp:127.0.0.1:2380")),
             (&["http://[::1]:2380"], "tcp:[::1]:2380", Some("tcp:[::1]:2380")),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_peer_could_be_reached_at_is_refused() {
+    fn unusable_urls_are_refused() {
         for url in [
             "",
             "127.0.0.1:2380",
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn two_members_overlap_if_one_place_is_the_same() {
+    fn two_members_overlap_if_they_share_an_endpoint() {
         let both = "urls:http://a.example:1 https://127.0.0.1:2";
         assert!(PeerUrls::overlap(both, "tcp:127.0.0.1:2"));
         assert!(PeerUrls::overlap("urls:https://a.example:1", both));

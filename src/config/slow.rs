@@ -40,7 +40,7 @@ impl Slow {
         if (1..=Slow::MAX).contains(&self.0) {
             return Ok(());
         }
-        Err(format!("`slow` is {}: from 1 to {} times are possible", self.0, Slow::MAX))
+        Err(format!("`slow` is {}: the factor must be from 1 to {}", self.0, Slow::MAX))
     }
 }
 
@@ -56,7 +56,7 @@ impl FromStr for Slow {
     fn from_str(text: &str) -> Result<Slow, String> {
         let number = text.strip_suffix('x').unwrap_or(text);
         let slow = Slow(number.parse().map_err(|_| {
-            format!("`{text}` is no number of times, such as 20x, from 1x to {}x", Slow::MAX)
+            format!("`{text}` is not a valid factor: use 1x to {}x, such as 20x", Slow::MAX)
         })?);
         slow.validate().map(|()| slow)
     }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn factors_are_parsed_with_or_without_a_suffix() {
         assert_eq!("20x".parse(), Ok(Slow(20)));
         assert_eq!("1".parse(), Ok(Slow(1)));
         assert_eq!(Slow(20).to_string().parse(), Ok(Slow(20)));
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_takes_a_fifth_of_a_heartbeat_and_nothing_in_real_time() {
+    fn the_link_delay_is_a_fifth_of_a_heartbeat_or_zero_in_real_time() {
         assert_eq!(Slow(20).link_delay_millis(Slow(20).stretch(50)), 200);
         assert_eq!(Slow(1).link_delay_millis(50), 0);
     }

@@ -27,39 +27,39 @@ impl Tuned {
         let (min, max) = (self.election_timeout_min_millis, self.election_timeout_max_millis);
         if min == 0 || min >= max {
             return Err(format!(
-                "the election time-out is drawn from {min} to {max} ms: the first must be above 0 \
-                 and below the second, or elections tie again and again"
+                "the election timeout ranges from {min} to {max} ms: the minimum must be above 0 \
+                 and below the maximum, or elections tie repeatedly"
             ));
         }
         if self.heartbeat_millis == 0 || self.heartbeat_millis >= min {
             return Err(format!(
-                "`heartbeat_millis` is {}: it must be above 0 and below the shortest election \
-                 time-out ({min} ms), or followers stand for election although there is a leader",
+                "`heartbeat_millis` is {}: it must be above 0 and below the minimum election \
+                 timeout ({min} ms), or followers start elections although there is a leader",
                 self.heartbeat_millis
             ));
         }
         if self.link_delay_millis * 2 >= min {
             return Err(format!(
-                "`link_delay_millis` is {}: an answer must be back well before the shortest \
-                 election time-out ({min} ms)",
+                "`link_delay_millis` is {}: a round trip must take much less than the minimum \
+                 election timeout ({min} ms)",
                 self.link_delay_millis
             ));
         }
         if let Some(error) = self.lease_clock_error_millis.filter(|error| *error >= min) {
             return Err(format!(
-                "`lease_clock_error_millis` is {error}: it must be below the shortest election \
-                 time-out ({min} ms), or no lease lasts; leave it out for reads without leases"
+                "`lease_clock_error_millis` is {error}: it must be below the minimum election \
+                 timeout ({min} ms), or leases expire at once; omit it to disable lease reads"
             ));
         }
         if self.segment_bytes < 4 << 20 {
             return Err(format!(
-                "`segment_bytes` is {}: a segment holds at least 4194304",
+                "`segment_bytes` is {}: it must be at least 4194304",
                 self.segment_bytes
             ));
         }
         if self.snapshot_log_bytes < 64 << 10 {
             return Err(format!(
-                "`snapshot_log_bytes` is {}: a snapshot is taken every 65536 bytes of log at most",
+                "`snapshot_log_bytes` is {}: it must be at least 65536",
                 self.snapshot_log_bytes
             ));
         }

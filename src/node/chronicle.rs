@@ -15,7 +15,7 @@ pub struct Chronicle {
 }
 
 impl Chronicle {
-    /// Creates the chronicle of a node that has just started. It keeps `standing`, which appears in
+    /// Creates the logger of a node that has just started. It keeps `standing`, which appears in
     /// all of the node's log lines, up to date.
     pub fn new(standing: Standing) -> Chronicle {
         Chronicle { standing, last: None }
@@ -41,24 +41,24 @@ fn tell(before: &Place, now: &Place) {
     if now.role != before.role {
         match now.role {
             Role::PreCandidate => {
-                tracing::info!(%term, %index, "hears no leader: asks whether it could be elected");
+                tracing::info!(%term, %index, "heard from no leader; starting a pre-vote");
             }
-            Role::Candidate => tracing::info!(%term, %index, "stands for election"),
-            Role::Leader => tracing::info!(%term, %index, "leads"),
+            Role::Candidate => tracing::info!(%term, %index, "started an election"),
+            Role::Leader => tracing::info!(%term, %index, "became leader"),
             Role::Follower if before.role == Role::Leader => {
-                tracing::warn!(%term, %index, "leads no longer");
+                tracing::warn!(%term, %index, "stepped down as leader");
             }
-            Role::Learner => tracing::info!(%term, %index, "is a member without a vote"),
+            Role::Learner => tracing::info!(%term, %index, "became a learner"),
             Role::Follower if before.role == Role::Learner => {
-                tracing::info!(%term, %index, "has a vote");
+                tracing::info!(%term, %index, "became a voter");
             }
             Role::Follower => {}
         }
     }
     if now.leader != before.leader && now.role != Role::Leader {
         match now.leader {
-            Some(leader) => tracing::info!(%term, %index, %leader, "follows a leader"),
-            None if !now.role.is_candidate() => tracing::info!(%term, %index, "knows no leader"),
+            Some(leader) => tracing::info!(%term, %index, %leader, "following a leader"),
+            None if !now.role.is_candidate() => tracing::info!(%term, %index, "no leader is known"),
             None => {}
         }
     }
@@ -73,7 +73,7 @@ fn tell(before: &Place, now: &Place) {
         tracing::warn!(
             %term,
             %index,
-            "entries {first} to {last} were never committed, are not the leader's, and are gone"
+            "removed uncommitted entries {first} to {last}, which conflict with the leader's log"
         );
     }
 }

@@ -66,12 +66,12 @@ impl ClientMetrics {
     pub fn new(registry: &Registry) -> Result<ClientMetrics, MetricError> {
         let requests = registry.counters(
             "kvraft_client_requests_total",
-            "Requests of clients that were answered, by kind and outcome.",
+            "Client requests answered, by kind and outcome.",
             &["kind", "outcome"],
         )?;
         let durations = registry.histograms(
             "kvraft_client_request_duration_seconds",
-            "From a client's request to its answer.",
+            "Time from a client's request to its response.",
             &["kind"],
             &LATENCY_BUCKETS,
         )?;

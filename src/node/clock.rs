@@ -2,8 +2,8 @@
 //! wrong.
 //!
 //! There are two times. Consensus uses the *node's* time for elections, heartbeats and leases. The
-//! *true* time applies to everything outside the node, such as the links: a node whose clock stands
-//! still continues to receive messages.
+//! *true* time applies to everything outside the node, such as the links: a node whose clock is
+//! paused continues to receive messages.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -58,7 +58,7 @@ impl Clock {
     }
 
     /// Makes the clock run at `rate`, and jump forward or back by the given numbers of
-    /// milliseconds. A clock that was set back stands still for a while. If `set_back` is false, it
+    /// milliseconds. A clock that was set back pauses for a while. If `set_back` is false, it
     /// continues at once.
     pub fn disturb(&self, rate: f64, jumps: &[i64], set_back: bool) {
         let now = self.true_now();

@@ -1,19 +1,19 @@
 //! Clients' requests that wait for their responses.
 //!
-//! The desk passes each request to the replica under a ticket, and keeps a slot for the response,
-//! which arrives some turns later. It also limits the requests in flight: their number per
-//! connection, their total number, and their size in bytes. Beyond these limits the client is told
-//! "busy, retry after …" at once, before anything is stored for it.
+//! This table passes each request to the replica under a unique ID, and keeps a slot for the
+//! response, which arrives some turns later. It also limits the requests in flight: their number
+//! per connection, their total number, and their size in bytes. Beyond these limits the client is
+//! told "busy, retry after …" at once, before anything is stored for it.
 //!
 //! Within these limits, a write waits if the cluster cannot accept it yet. A large write waits for
 //! its turn (`write_gate`). Any write is submitted again if the replica reports that it is busy,
 //! which means that nothing was written. Both kinds of waiting end with the client's timeout.
 //!
-//! If a client disconnects, the library drops the call. The desk then informs the replica that the
+//! If a client disconnects, the library drops the call. The table then informs the replica that the
 //! response is not needed, and frees the slot.
 //!
-//! Slots are reused, and each ticket contains a generation number. So a late response to a
-//! forgotten ticket is discarded and never reaches the wrong client.
+//! Slots are reused, and each request ID contains a generation number. So a late response to a
+//! forgotten request ID is discarded and never reaches the wrong client.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
@@ -81,7 +81,7 @@ pub struct Share {
 }
 
 impl Desk {
-    /// Creates a desk that passes requests to `inbox`.
+    /// Creates a table that passes requests to `inbox`.
     pub fn new(inbox: Rc<Inbox>, limits: DeskLimits) -> Desk {
         Desk {
             inbox,
@@ -124,11 +124,11 @@ impl Desk {
         }
         let size = request_size(&request);
         if share.waiting.get() >= self.limits.requests_of_one_connection {
-            return Err(busy("too many requests are under way on this connection"));
+            return Err(busy("too many requests are in flight on this connection"));
         }
         if self.waiting.get() >= self.limits.requests || self.bytes.get() + size > self.limits.bytes
         {
-            return Err(busy("too many requests are under way on this node"));
+            return Err(busy("too many requests are in flight on this node"));
         }
         share.waiting.set(share.waiting.get() + 1);
         self.waiting.set(self.waiting.get() + 1);
@@ -221,7 +221,7 @@ fn busy(message: &str) -> Response {
 }
 
 fn stopping() -> Response {
-    refused(Refused::Stopping, "this node is stopping; ask another")
+    refused(Refused::Stopping, "this node is stopping; try another node")
 }
 
 /// Future response to a request.
@@ -317,7 +317,7 @@ impl Future for Answer {
             }
             let Some(write) = write else { return Poll::Pending };
             let Some(left) = ready!(write.poll_begin(cx)) else {
-                return Poll::Ready(busy("the write waited for others until its time was over"));
+                return Poll::Ready(busy("the write timed out while waiting behind other writes"));
             };
             *ticket = Some(desk.hand_in(write.request.clone(), left, write.trace));
         }
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_reaches_who_asked() {
+    fn each_response_reaches_its_caller() {
         let (inbox, desk, share) = desk(DeskLimits::default());
         let mut first = ask(&desk, &share).unwrap();
         let mut second = ask(&desk, &share).unwrap();
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_goes_away_is_forgotten_and_its_answer_reaches_nobody_else() {
+    fn a_late_response_to_a_dropped_request_is_discarded() {
         let (inbox, desk, share) = desk(DeskLimits::default());
         let gone = ask(&desk, &share).unwrap();
         let ticket = gone.ticket.unwrap();
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_each_limit_a_client_hears_busy() {
+    fn requests_beyond_each_limit_are_refused_as_busy() {
         let limits = DeskLimits { requests: 3, requests_of_one_connection: 2, bytes: 20 };
         let (_inbox, desk, share) = desk(limits);
         let kept = [ask(&desk, &share).unwrap(), ask(&desk, &share).unwrap()];
@@ -404,7 +404,7 @@ mod tests {
         Request::Write { command: Bytes::from(vec![0; 3 << 20]) }
     }
 
-    /// Returns the tickets of the requests submitted since the last call.
+    /// Returns the IDs of the requests submitted since the last call.
     fn asked(inbox: &Inbox) -> Vec<Ticket> {
         let ticket = |event| match event {
             Event::Client { ticket, .. } => Some(ticket),
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_write_is_handed_in_again_while_the_replica_is_busy() {
+    async fn a_write_is_resubmitted_while_the_replica_is_busy() {
         for request in [write(), large()] {
             let (inbox, desk, share) = desk(DeskLimits::default());
             let mut answer = desk.ask(&share, request, Duration::from_secs(5)).unwrap();
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_desk_that_closes_sends_away_who_waits() {
+    async fn closing_refuses_the_waiting_writes() {
         let (_inbox, desk, share) = desk(DeskLimits::default());
         let time = Duration::from_secs(5);
         let mut writes: Vec<_> = (0..4).map(|_| desk.ask(&share, large(), time).unwrap()).collect();
@@ -470,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_desk_says_so() {
+    fn new_requests_are_refused_after_closing() {
         let (_inbox, desk, share) = desk(DeskLimits::default());
         desk.close();
         let response = ask(&desk, &share).unwrap_err();

@@ -24,7 +24,7 @@ pub enum NodeError {
     Log { directory: PathBuf, source: LogError },
     #[error("{0}")]
     Disk(#[from] DiskError),
-    #[error("node {node} is none of the members that {} names", file.display())]
+    #[error("node {node} is not one of the members listed in {}", file.display())]
     NotAMember { node: crate::types::NodeId, file: PathBuf },
     #[error(transparent)]
     Faults(#[from] super::faults::FaultsError),
@@ -34,11 +34,11 @@ pub enum NodeError {
     Http(#[from] HttpError),
     #[error(transparent)]
     Metric(#[from] MetricError),
-    #[error("the system refused what a node needs: {0}")]
+    #[error("the operating system refused a resource that the node needs: {0}")]
     System(#[from] io::Error),
     #[error(transparent)]
     Fatal(#[from] Fatal),
-    #[error("an invariant is broken, there is no safe way on: {0}")]
+    #[error("an invariant is broken, so the node cannot continue safely: {0}")]
     Panicked(String),
     #[cfg(feature = "museum")]
     #[error("{0}")]

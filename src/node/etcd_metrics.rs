@@ -34,21 +34,24 @@ metrics! {
         is_leader: IntGauge = gauge("etcd_server_is_leader", "1 if this member leads.");
         is_learner: IntGauge = gauge("etcd_server_is_learner", "1 if this member has no vote.");
         leader_changes: IntCounter = counter("etcd_server_leader_changes_seen_total",
-            "How often somebody else was seen to lead.");
+            "Leader changes that this member has seen.");
         committed: IntCounter = counter("etcd_server_proposals_committed_total",
             "The last entry known to be committed.");
         applied: IntCounter = counter("etcd_server_proposals_applied_total",
             "The last entry applied.");
-        pending: IntGauge = gauge("etcd_server_proposals_pending", "Requests under way.");
+        pending: IntGauge = gauge("etcd_server_proposals_pending", "Requests in flight.");
         failed: IntCounter = counter("etcd_server_proposals_failed_total",
-            "Writes that consensus did not take.");
+            "Writes that the consensus core refused.");
         quota: IntGauge = gauge("etcd_server_quota_backend_bytes",
-            "Bytes that may be stored; -1: there is no quota.");
-        id: IntGaugeVec = gauges("etcd_server_id", "Always 1; the label says who.", &["server_id"]);
+            "Storage quota in bytes; -1 if there is no quota.");
+        id: IntGaugeVec = gauges("etcd_server_id",
+            "Always 1; the label holds this member's ID.", &["server_id"]);
         version: IntGaugeVec = gauges("etcd_server_version",
-            "Always 1; the label says as which etcd this answers.", &["server_version"]);
+            "Always 1; the label holds the etcd version that this member reports.",
+            &["server_version"]);
         cluster_version: IntGaugeVec = gauges("etcd_cluster_version",
-            "Always 1; the label says as which etcd the cluster answers.", &["cluster_version"]);
+            "Always 1; the label holds the etcd version that the cluster reports.",
+            &["cluster_version"]);
         fsync: Histogram = histogram("etcd_disk_wal_fsync_duration_seconds",
             "Time the disk took to make a group of writes durable.", &FSYNC_BUCKETS);
         commit: Histogram = histogram("etcd_disk_backend_commit_duration_seconds",
@@ -57,19 +60,19 @@ metrics! {
         size: IntGauge = gauge("etcd_mvcc_db_total_size_in_bytes",
             "Bytes stored, as the quota counts them.");
         size_in_use: IntGauge = gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
-            "The same: what is freed can be used at once.");
-        keys: IntGauge = gauge("etcd_debugging_mvcc_keys_total", "Keys.");
-        revision: IntGauge = gauge("etcd_debugging_mvcc_current_revision", "The revision.");
+            "Bytes in use. Equals the total size, because freed space is reusable at once.");
+        keys: IntGauge = gauge("etcd_debugging_mvcc_keys_total", "Number of keys.");
+        revision: IntGauge = gauge("etcd_debugging_mvcc_current_revision", "Current revision.");
         compacted: IntGauge = gauge("etcd_debugging_mvcc_compact_revision",
             "The revision of the last compaction.");
         received: IntCounter = counter("etcd_network_client_grpc_received_bytes_total",
-            "Bytes that clients of gRPC sent.");
+            "Bytes received from gRPC clients.");
         sent: IntCounter = counter("etcd_network_client_grpc_sent_bytes_total",
-            "Bytes sent to clients of gRPC.");
+            "Bytes sent to gRPC clients.");
         peers_sent: IntCounterVec = counters("etcd_network_peer_sent_bytes_total",
-            "Bytes sent to a member, about.", &["To"]);
+            "Approximate bytes sent to a member.", &["To"]);
         peers_received: IntCounterVec = counters("etcd_network_peer_received_bytes_total",
-            "Bytes received from a member, about.", &["From"]);
+            "Approximate bytes received from a member.", &["From"]);
         peers_failed: IntCounterVec = counters("etcd_network_peer_sent_failures_total",
             "Messages to a member that were dropped, and connections to it that failed or ended.",
             &["To"]);
@@ -113,20 +116,20 @@ impl EtcdMetrics {
         let [kind, service, name] = ["grpc_type", "grpc_service", "grpc_method"];
         let started = registry.table(
             "grpc_server_started_total",
-            "Calls that began.",
+            "Calls started.",
             [kind, service, name],
             methods(),
         )?;
         let handled = registry.table(
             "grpc_server_handled_total",
-            "Calls that ended, by their code.",
+            "Calls completed, by status code.",
             [kind, service, name, "grpc_code"],
             with_codes,
         )?;
         let unary = unary(&meter).map(|it| [it.kind.into(), it.service.clone(), it.name.clone()]);
         let handling = registry.histogram_table(
             "grpc_server_handling_seconds",
-            "Time that calls with one message and one answer took.",
+            "Duration of unary calls.",
             &Meter::HANDLING_BUCKETS,
             [kind, service, name],
             unary,

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!     peers ──┐                    ┌──────────── a turn ────────────┐
-//!   clients ──┼──► inbox ──bell──► │ all that waits → handle(…)     │──► sends, to the peers
-//!      disk ──┘          timer ──► │ once at the end: finish_turn() │──► replies, to the desk
+//!   clients ──┼──► inbox ──wake──► │ all that waits → handle(…)     │──► sends, to the peers
+//!      disk ──┘          timer ──► │ once at the end: finish_turn() │──► replies, to the clients
 //!                                  └────────────────────────────────┘
 //! ```
 //!
@@ -261,7 +261,7 @@ impl<D: Disk> EventLoop<D> {
         if since.elapsed() >= STOP_GRACE {
             tracing::warn!(
                 unanswered = self.desk.waiting(),
-                "stopping although not everything was finished within {STOP_GRACE:?}"
+                "stopping with work still unfinished after {STOP_GRACE:?}"
             );
             return true;
         }

@@ -47,8 +47,8 @@ pub struct Faults {
 /// Reason why `faults.json` is unusable. The node must not start without its faults.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{}: {why}; if a newer kvraft wrote it, use that one; else remove it to start without the \
-     faults that it holds", path.display()
+    "{}: {why}; if a newer kvraft wrote this file, use that version; otherwise remove it to start \
+     without the faults that it holds", path.display()
 )]
 pub struct FaultsError {
     pub path: PathBuf,
@@ -91,7 +91,7 @@ impl Faults {
         };
         let in_force = faults.in_force();
         if in_force > 0 {
-            tracing::warn!("{in_force} injected faults are in force from the start");
+            tracing::warn!("{in_force} injected faults are active at startup");
         }
         faults.apply();
         Rc::new(faults)
@@ -105,7 +105,7 @@ impl Faults {
         self.version.set(table.version);
         let before = self.table.replace(table);
         if before.faults != self.table.borrow().faults {
-            tracing::info!("{} injected faults are in force", self.in_force());
+            tracing::info!("{} injected faults are active", self.in_force());
         }
         self.apply();
         self.changed.notify_one();
@@ -116,7 +116,7 @@ impl Faults {
         self.version.get()
     }
 
-    /// Number of faults currently in force.
+    /// Number of faults currently active.
     pub fn in_force(&self) -> usize {
         self.table.borrow().in_force(unix_millis())
     }

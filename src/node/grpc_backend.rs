@@ -118,7 +118,7 @@ impl<D: Disk + 'static> Backend for GrpcBackend<D> {
         let operators = Rc::clone(&self.operators);
         async move {
             let result = operators.ask(order.clone(), timeout).await;
-            tracing::info!("a client of etcd's API: {order:?}: {result:?}");
+            tracing::info!("etcd client requested {order:?}: {result:?}");
             result
         }
         .boxed_local()
@@ -176,7 +176,7 @@ fn explain(response: &Response, complaint: &Seldom) {
         response
         && let Some(held_back) = complaint.speak()
     {
-        tracing::warn!(held_back, "a client of etcd's API hears \"request timed out\": {why}");
+        tracing::warn!(held_back, "returned \"request timed out\" to an etcd client: {why}");
     }
 }
 

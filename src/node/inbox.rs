@@ -92,7 +92,7 @@ mod tests {
     use crate::types::Ticket;
 
     #[test]
-    fn a_flood_from_a_peer_waits_outside() {
+    fn a_flooding_peer_waits_until_the_inbox_has_room() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let inbox = Inbox::default();

@@ -11,44 +11,47 @@ metrics! {
     /// Metrics of the links to and from the other members, and of the sockets.
     LinkMetrics {
         match_index: IntGaugeVec = gauges("kvraft_peer_match_index",
-            "On a leader: last entry durable on the peer; else 0.", &["peer"]);
+            "Last entry that is durable on the peer; 0 unless this node leads.", &["peer"]);
         lag: IntGaugeVec = gauges("kvraft_peer_lag_entries",
-            "On a leader: entries that the peer is behind; else 0.", &["peer"]);
+            "Entries by which the peer lags; 0 unless this node leads.", &["peer"]);
         lag_seconds: GaugeVec = float_gauges("kvraft_peer_lag_seconds",
-            "On a leader: for how long the peer has lacked an entry, at least; else 0.", &["peer"]);
+            "Minimum time for which the peer has lacked an entry; 0 unless this node leads.",
+            &["peer"]);
         in_flight: IntGaugeVec = gauges("kvraft_peer_in_flight_messages",
-            "On a leader: messages with entries not answered by the peer; else 0.", &["peer"]);
+            "Messages with entries that the peer has not answered; 0 unless this node leads.",
+            &["peer"]);
         in_flight_bytes: IntGaugeVec = gauges("kvraft_peer_in_flight_bytes",
-            "On a leader: bytes of entries that the peer has not answered; else 0.", &["peer"]);
+            "Bytes of entries that the peer has not answered; 0 unless this node leads.",
+            &["peer"]);
         connected: IntGaugeVec = gauges("kvraft_peer_connected",
-            "1 while messages to the peer are taken.", &["peer"]);
+            "1 while the peer accepts messages.", &["peer"]);
         sent: IntCounterVec = counters("kvraft_peer_sent_messages_total",
             "Messages sent to the peer.", &["peer"]);
         sent_bytes: IntCounterVec = counters("kvraft_peer_sent_bytes_total",
-            "Bytes sent to the peer, about.", &["peer"]);
+            "Approximate bytes sent to the peer.", &["peer"]);
         received: IntCounterVec = counters("kvraft_peer_received_messages_total",
             "Messages received from the peer.", &["peer"]);
         received_bytes: IntCounterVec = counters("kvraft_peer_received_bytes_total",
-            "Bytes received from the peer, about.", &["peer"]);
+            "Approximate bytes received from the peer.", &["peer"]);
         delivery: HistogramVec = histograms("kvraft_peer_delivery_duration_seconds",
-            "From a message's being ready, what a fault holds back included, to its being taken in \
-             by the peer and its saying so.", &["peer"], &LATENCY_BUCKETS);
+            "Time from when a message is ready until the peer acknowledges it, including delays \
+             from injected faults.", &["peer"], &LATENCY_BUCKETS);
         dropped: IntCounterVec = counters("kvraft_peer_dropped_messages_total",
-            "Messages to the peer dropped: the queue was full, or nobody listened.", &["peer"]);
+            "Messages dropped because the queue was full or the peer was unreachable.", &["peer"]);
         failures: IntCounterVec = counters("kvraft_peer_connection_failures_total",
             "Connections to the peer that failed or ended.", &["peer"]);
         queued: IntGaugeVec = gauges("kvraft_peer_queued_bytes",
             "Bytes waiting to be sent to the peer.", &["peer"]);
         faulted: IntCounterVec = counters("kvraft_link_fault_messages_total",
-            "Messages to the peer that a fault met, by what it did.", &["peer", "effect"]);
+            "Messages to the peer that a fault affected, by effect.", &["peer", "effect"]);
         faults: IntGaugeVec = gauges("kvraft_link_fault_active",
-            "1 while an injected fault is in force on the link to the peer.", &["peer"]);
+            "1 while an injected fault is active on the link to the peer.", &["peer"]);
         refused_batches: IntCounter = counter("kvraft_peer_batches_refused_total",
             "Batches refused: malformed, or not for this node.");
         unroutable: IntCounter = counter("kvraft_peer_messages_unroutable_total",
-            "Messages to somebody who is no member or has no address.");
+            "Messages to nodes that are not members or have no address.");
         rejected: IntCounter = counter("kvraft_peer_messages_rejected_total",
-            "Messages that no correct member sends.");
+            "Messages rejected because no correct member would send them.");
         open: IntGaugeVec = gauges("kvraft_connections",
             "Open connections, by socket.", &["socket"]);
         accepted: IntCounterVec = counters("kvraft_connections_accepted_total",
@@ -56,7 +59,7 @@ metrics! {
         refused: IntCounterVec = counters("kvraft_connections_refused_total",
             "Connections closed because too many were open, by socket.", &["socket"]);
         malformed: IntCounterVec = counters("kvraft_connections_malformed_total",
-            "Connections ended because of what they sent, by socket.", &["socket"]);
+            "Connections closed because they sent malformed data, by socket.", &["socket"]);
     }
 }
 

@@ -1,8 +1,8 @@
 //! Lock that gives one process the exclusive use of a node directory.
 //!
 //! Two processes that append to the same log would destroy it. The kernel's lock on `<dir>/lock`
-//! ends with the process that holds it, however that process ends. The file itself stays and has no
-//! meaning.
+//! ends with the process that holds it, however that process exits. The file itself stays and has
+//! no meaning.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     #[error(
-        "the node directory {} is in use by process {holder}; stop that one first",
+        "the node directory {} is in use by process {holder}; stop that process first",
         directory.display()
     )]
     Held { directory: PathBuf, holder: String },
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_has_one_holder_and_the_lock_goes_with_it() {
+    fn the_lock_is_exclusive_and_released_on_drop() {
         let directory = tempfile::tempdir().unwrap();
         let lock = DirectoryLock::take(directory.path()).unwrap();
         let error = DirectoryLock::take(directory.path()).unwrap_err();

@@ -165,13 +165,13 @@ mod tests {
     fn a_restart_appends() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.log");
-        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "first life");
-        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "second life");
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), "first life\nsecond life\n");
+        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "first run");
+        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "second run");
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "first run\nsecond run\n");
     }
 
     #[test]
-    fn lost_lines_are_told_of() {
+    fn lost_lines_are_reported() {
         for (format, note) in [
             (LogFormat::Text, "(2 lines could not be written here)"),
             (LogFormat::Json, r#"{"level":"WARN","message":"2 lines could not be written here"}"#),

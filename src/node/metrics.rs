@@ -48,7 +48,7 @@ metrics! {
     NodeFigures {
         role: IntGaugeVec = gauges("kvraft_role", "1 for the role this node is in.", &["role"]);
         term: IntGauge = gauge("kvraft_term", "The current term.");
-        leader: IntGauge = gauge("kvraft_leader", "Who leads, as far as known; 0: unknown.");
+        leader: IntGauge = gauge("kvraft_leader", "ID of the leader; 0 if it is unknown.");
         ready: IntGauge = gauge("kvraft_ready",
             "1 if there is a leader and this node is caught up.");
         first_index: IntGauge = gauge("kvraft_log_first_index", "First entry in the log.");
@@ -64,56 +64,56 @@ metrics! {
         changing: IntGauge = gauge("kvraft_membership_change_under_way",
             "1 while two majorities are needed, because the voters change.");
         transferring: IntGauge = gauge("kvraft_leader_transfer_under_way",
-            "1 while this leader hands its leadership over.");
+            "1 while this leader is transferring its leadership.");
         elections_started: IntCounter = counter("kvraft_elections_started_total",
             "Elections that this node started.");
         elections: IntCounterVec = counters("kvraft_elections_total",
             "Elections that this node started and that have ended, by outcome.", &["outcome"]);
         proposals: IntCounterVec = counters("kvraft_proposals_total",
-            "Writes offered to consensus here, by outcome.", &["outcome"]);
+            "Writes proposed on this node, by outcome.", &["outcome"]);
         relayed: IntCounter = counter("kvraft_requests_relayed_total",
-            "Requests handed on to a leader.");
-        pending: IntGauge = gauge("kvraft_requests_pending", "Requests under way.");
+            "Requests forwarded to a leader.");
+        pending: IntGauge = gauge("kvraft_requests_pending", "Requests in flight.");
         applied: IntCounter = counter("kvraft_entries_applied_total",
             "Entries applied since the start.");
         commit: Histogram = histogram("kvraft_commit_duration_seconds",
-            "From a write's proposal to its being applied, on the leader.", &LATENCY_BUCKETS);
+            "Time from proposing a write to applying it, on the leader.", &LATENCY_BUCKETS);
         fsync: Histogram = histogram("kvraft_log_fsync_duration_seconds",
             "Time the disk took to make a group of writes durable.", &LATENCY_BUCKETS);
         append: Histogram = histogram("kvraft_log_append_duration_seconds",
             "Time the system took to accept a group of writes, before its fsync.",
             &LATENCY_BUCKETS);
         appended: IntCounter = counter("kvraft_log_appended_bytes_total",
-            "Bytes of groups of writes made durable.");
+            "Bytes made durable in the log.");
         groups: IntCounter = counter("kvraft_log_groups_total",
-            "Groups of writes made durable: each one fsync.");
+            "Groups of writes made durable, with one fsync each.");
         persists: IntCounter = counter("kvraft_log_persists_total",
-            "Writes of consensus made durable; divided by groups, how much an fsync carries.");
+            "Consensus writes made durable. Divide by the groups to get writes per fsync.");
         corrupt: IntCounter = counter("kvraft_log_corrupt_records_total",
             "Entries that could not be read at the start of this process, and had to be repaired.");
         missing: IntGauge = gauge("kvraft_log_repair_missing_entries",
-            "Damaged entries that nobody has supplied yet; the node takes no part before.");
-        log_bytes: IntGauge = gauge("kvraft_log_bytes", "Bytes that the log takes on the disk.");
+            "Damaged entries that peers must still supply before this node can take part.");
+        log_bytes: IntGauge = gauge("kvraft_log_bytes", "Size of the log on disk.");
         apply: Histogram = histogram("kvraft_apply_duration_seconds",
-            "Time the state machine took to apply what was committed together.", &LATENCY_BUCKETS);
+            "Time the state machine took to apply a batch of committed entries.", &LATENCY_BUCKETS);
         segments: IntGauge = gauge("kvraft_log_segments", "Segments of the log.");
         disk_full: IntGauge = gauge("kvraft_disk_full",
             "1 while the disk is full and writes are refused.");
         dropped_for_space: IntCounter = counter("kvraft_messages_dropped_for_space_total",
-            "Messages dropped because the disk has no room for what they carry.");
+            "Messages dropped because the disk has no room for their entries.");
         keys: IntGauge = gauge("kvraft_keys", "Keys in the state machine.");
         state_bytes: IntGauge = gauge("kvraft_key_value_bytes",
             "Bytes of keys and values in the state machine.");
         revision: IntGauge = gauge("kvraft_revision", "Revision of the key space.");
         compacted_revision: IntGauge = gauge("kvraft_compacted_revision",
-            "The revision before which nothing can be read or watched any more.");
+            "Compaction revision; earlier revisions cannot be read or watched.");
         past_bytes: IntGauge = gauge("kvraft_past_bytes",
-            "Bytes of keys and values of the past, in the state machine.");
+            "Bytes of old versions of keys and values in the state machine.");
         sessions: IntGauge = gauge("kvraft_sessions",
             "Client sessions that the state machine remembers.");
         turns: IntCounter = counter("kvraft_turns_total", "Turns of the event loop.");
         events: IntCounter = counter("kvraft_events_total",
-            "Events that the turns took in; divided by turns, how much is batched.");
+            "Events handled by the event loop. Divide by the turns to get the batch size.");
     }
 }
 
@@ -122,7 +122,7 @@ metrics! {
     SnapshotFigures {
         index: IntGauge = gauge("kvraft_snapshot_index",
             "Last entry that the newest snapshot here covers; 0 without one.");
-        bytes: IntGauge = gauge("kvraft_snapshot_bytes", "Bytes of the snapshots' files.");
+        bytes: IntGauge = gauge("kvraft_snapshot_bytes", "Size of the snapshot files.");
         taken: IntCounter = counter("kvraft_snapshots_taken_total",
             "Snapshots taken here that are durable.");
         failed: IntCounter = counter("kvraft_snapshots_failed_total",
@@ -130,19 +130,19 @@ metrics! {
         installed: IntCounter = counter("kvraft_snapshots_installed_total",
             "Snapshots received and installed.");
         sent: IntCounter = counter("kvraft_snapshots_sent_total",
-            "Snapshots sent to their end, to peers that may or may not have taken them.");
+            "Snapshots sent completely, whether or not the peer accepted them.");
         sent_bytes: IntCounter = counter("kvraft_snapshot_sent_bytes_total",
             "Bytes of snapshots sent to peers.");
         received: IntCounter = counter("kvraft_snapshots_received_total",
-            "Snapshots of which the end has come.");
+            "Snapshots whose last chunk was received.");
         received_bytes: IntCounter = counter("kvraft_snapshot_received_bytes_total",
             "Bytes of snapshots received.");
         compacted_bytes: IntCounter = counter("kvraft_log_compacted_bytes_total",
             "Bytes of the log removed because a snapshot covers them.");
         disagreed: IntGauge = gauge("kvraft_state_disagreed",
-            "1: the replicas' states differ, no majority agrees, and writes are refused.");
+            "1 if writes are refused because the replicas' states differ and no majority agrees.");
         version: IntGauge = gauge("kvraft_machine_version",
-            "Version of the state machine in force.");
+            "Active version of the state machine.");
     }
 }
 
@@ -151,13 +151,13 @@ metrics! {
     LeaseFigures {
         leases: IntGauge = gauge("kvraft_leases", "Leases in the state machine.");
         granted: IntCounter = counter("etcd_debugging_lease_granted_total",
-            "Grants of leases that were applied here.");
+            "Lease grants applied on this node.");
         revoked: IntCounter = counter("etcd_debugging_lease_revoked_total",
-            "Revocations of leases that were applied here.");
+            "Lease revocations applied on this node.");
         renewed: IntCounter = counter("etcd_debugging_lease_renewed_total",
             "Keep-alives that this node acknowledged as leader.");
         expired: IntCounter = counter("etcd_debugging_server_lease_expired_total",
-            "Leases that this node ended as leader, because their time was over.");
+            "Expired leases that this node revoked as leader.");
     }
 }
 
@@ -212,7 +212,7 @@ impl NodeMetrics {
         };
         registry.rename_histograms(
             "etcd_network_peer_round_trip_time_seconds",
-            "From a message's being ready to the peer's saying that it has it.",
+            "Time from when a message is ready until the peer acknowledges it.",
             metrics.link.delivery(),
             "To",
             |peer| peer.parse::<u64>().map_or_else(|_| peer.to_owned(), |id| etcd_id(NodeId(id))),

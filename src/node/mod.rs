@@ -9,12 +9,12 @@
 //! # One thread
 //!
 //! ```text
-//!   peers ◄──────── sender (one a peer) ◄── outgoing ◄──┐
+//!   peers ◄──────── sender (per peer) ◄── send queue ◄──┐
 //!   peers ───► peer server ───┐                         │
-//!   clients ─► client server ─┼─► inbox ─► event loop ──┼──► desk ──► client server ─► clients
-//!   operators ► control server ─(orders, status) ┘ ▲     │
-//!   Prometheus ► http ─ ─ ─ ─ ─ ─ ─(figures)─ ─ ─ ┘     └──► the log ──► disk's thread
-//!                                                                          └─(bell)─► event loop
+//!   clients ─► client server ─┼─► inbox ─► event loop ──┼──► in flight ─► client server ─► clients
+//!   operators ► control server ─(admin, status) ─┘ ▲     │
+//!   Prometheus ► http ─ ─ ─ ─ ─ ─ ─(metrics)─ ─ ─ ┘     └──► the log ──► disk's thread
+//!                                                                          └─(wake)─► event loop
 //! ```
 //!
 //! Cap'n Proto requires a single thread, and consensus has a single state. So both run on the same
@@ -23,7 +23,7 @@
 //! [`event_loop`] explains how work is batched. [`outgoing`] and [`desk`] describe the limits for
 //! waiting data, and [`peer_server`] and [`client_server`] the input that is refused on arrival.
 //!
-//! # How a node ends
+//! # How a node exits
 //!
 //! - *On request* (SIGTERM, SIGINT, `shutdown`): the node refuses new requests, answers those in
 //!   flight, and makes its log durable. Exit code 0.

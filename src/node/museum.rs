@@ -16,6 +16,6 @@ pub const VARIABLE: &str = "KVRAFT_BUG";
 pub fn bugs() -> Result<Bugs, String> {
     let Some(name) = std::env::var_os(VARIABLE) else { return Ok(Bugs::none()) };
     let bug: Bug = name.to_string_lossy().parse()?;
-    tracing::warn!("this node has the bug `{bug}` of the museum, on purpose");
+    tracing::warn!("the known bug `{bug}` is deliberately enabled on this node");
     Ok(Bugs::only(bug))
 }

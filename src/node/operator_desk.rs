@@ -1,13 +1,13 @@
-//! Operators' orders that wait for their results.
+//! Admin requests that wait for their results.
 //!
-//! An order goes to the replica under a ticket, and its result arrives many turns later, if at all.
-//! Orders are few, so the desk allows only a limited number at a time and refuses more. Each order
-//! has a timeout. If the replica has reported no result a little later than that, the result is
-//! *unknown*. If an operator disconnects, the desk forgets the order. The order continues anyway,
-//! because nothing can be recalled from the log.
+//! An admin request goes to the replica under a unique ID, and its result arrives many turns later,
+//! if at all. Admin requests are few, so the table allows only a limited number at a time and
+//! refuses more. Each request has a timeout. If the replica has reported no result a little later
+//! than that, the result is *unknown*. If an operator disconnects, the table forgets the request.
+//! The request continues anyway, because nothing can be recalled from the log.
 //!
-//! The tickets of orders have their highest bit set, and those of clients never do. So a replica
-//! that keeps both in one table cannot confuse them.
+//! The IDs of admin requests have their highest bit set, and those of clients never do. So a
+//! replica that keeps both in one table cannot confuse them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -20,16 +20,16 @@ use super::inbox::Inbox;
 use crate::replica::{Event, Order, OrderResult};
 use crate::types::Ticket;
 
-/// Maximum number of orders in progress.
+/// Maximum number of requests in progress.
 const MAX_ORDERS: usize = 64;
 
-/// Additional time after an order's timeout before its result counts as unknown.
+/// Additional time after an admin request's timeout before its result counts as unknown.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Bit that distinguishes the tickets of orders from those of clients.
+/// Bit that distinguishes the IDs of admin requests from those of clients.
 const OF_ORDERS: u64 = 1 << 63;
 
-/// Operators' orders in progress.
+/// Admin requests in progress.
 #[derive(Debug)]
 pub struct OperatorDesk {
     inbox: Rc<Inbox>,
@@ -39,7 +39,7 @@ pub struct OperatorDesk {
 }
 
 impl OperatorDesk {
-    /// Creates a desk that passes orders to `inbox`.
+    /// Creates a table that passes requests to `inbox`.
     pub fn new(inbox: Rc<Inbox>) -> OperatorDesk {
         OperatorDesk {
             inbox,
@@ -49,21 +49,21 @@ impl OperatorDesk {
         }
     }
 
-    /// Refuses all further orders.
+    /// Refuses all further requests.
     pub fn close(&self) {
         self.closed.set(true);
     }
 
-    /// Submits an order and waits for its result.
+    /// Submits an admin request and waits for its result.
     pub async fn ask(&self, order: Order, timeout: Duration) -> OrderResult {
         let refused =
             |message: &str| OrderResult::Refused { leader: None, message: message.into() };
         if self.closed.get() {
-            return refused("this node is stopping; ask another");
+            return refused("this node is stopping; try another node");
         }
         self.waiting.borrow_mut().retain(|_, waiting| !waiting.is_closed());
         if self.waiting.borrow().len() >= MAX_ORDERS {
-            return refused("too many orders are under way on this node; wait for them");
+            return refused("this node has too many admin requests in progress; wait for them");
         }
         self.next.set(self.next.get().wrapping_add(1));
         let ticket = Ticket(OF_ORDERS | self.next.get());
@@ -72,15 +72,15 @@ impl OperatorDesk {
         self.inbox.push(Event::Order { ticket, order, timeout });
         match tokio::time::timeout(timeout + GRACE, waiting).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => OrderResult::Unknown("this node stopped meanwhile".into()),
+            Ok(Err(_)) => OrderResult::Unknown("this node stopped during the request".into()),
             Err(_) => {
                 self.waiting.borrow_mut().remove(&ticket);
-                OrderResult::Unknown(format!("nothing was heard of it within {timeout:?}"))
+                OrderResult::Unknown(format!("the request had no result within {timeout:?}"))
             }
         }
     }
 
-    /// Delivers the result of an order. The operator may have disconnected.
+    /// Delivers the result of an admin request. The operator may have disconnected.
     pub fn answer(&self, ticket: Ticket, result: OrderResult) {
         if let Some(waiting) = self.waiting.borrow_mut().remove(&ticket) {
             let _ = waiting.send(result);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outcome_reaches_who_asked_and_a_late_one_nobody() {
+    fn a_result_reaches_its_caller_and_a_late_one_is_discarded() {
         run(async {
             let (inbox, desk) = desk();
             let time = Duration::from_secs(1);
@@ -128,14 +128,14 @@ mod tests {
             assert!(a != b && a.0 & OF_ORDERS != 0);
             desk.answer(b, OrderResult::Done("b".into()));
             assert_eq!(second.await, OrderResult::Done("b".into()));
-            assert!(matches!(first.await, OrderResult::Unknown(_)), "its time is over");
+            assert!(matches!(first.await, OrderResult::Unknown(_)), "it timed out");
             desk.answer(a, OrderResult::Done("late".into()));
             assert!(desk.waiting.borrow().is_empty());
         });
     }
 
     #[test]
-    fn beyond_the_limit_and_at_the_end_orders_are_refused() {
+    fn requests_are_refused_beyond_the_limit_and_after_closing() {
         run(async {
             let (_inbox, desk) = desk();
             let time = Duration::from_secs(1);
@@ -147,7 +147,7 @@ mod tests {
                 if message.contains("too many")));
             drop(kept.pop());
             let mut another = Box::pin(desk.ask(Order::TakeSnapshot, time));
-            assert!((&mut another).now_or_never().is_none(), "who went away makes room");
+            assert!((&mut another).now_or_never().is_none(), "a dropped request frees its slot");
             desk.close();
             let refused = desk.ask(Order::TakeSnapshot, time).await;
             assert!(matches!(&refused, OrderResult::Refused { message, .. }

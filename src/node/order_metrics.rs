@@ -1,4 +1,4 @@
-//! Metrics of operators' orders.
+//! Metrics of admin requests.
 
 use prometheus::IntCounterVec;
 
@@ -9,7 +9,7 @@ const ORDERS: [&str; 3] = ["transfer", "change_membership", "take_snapshot"];
 
 const ORDER_OUTCOMES: [&str; 3] = ["done", "refused", "unknown"];
 
-/// Metrics of operators' orders.
+/// Metrics of admin requests.
 #[derive(Debug)]
 pub struct OrderMetrics {
     orders: IntCounterVec,
@@ -19,7 +19,7 @@ impl OrderMetrics {
     pub fn new(registry: &Registry) -> Result<OrderMetrics, MetricError> {
         let orders = registry.counters(
             "kvraft_orders_total",
-            "Orders of operators given to this node, by kind and by what became of them.",
+            "Admin requests sent to this node, by kind and outcome.",
             &["order", "outcome"],
         )?;
         for order in ORDERS {
@@ -28,7 +28,7 @@ impl OrderMetrics {
         Ok(OrderMetrics { orders })
     }
 
-    /// Counts an order by its result.
+    /// Counts an admin request by its result.
     pub fn ended(&self, order: &Order, result: &OrderResult) {
         let order = match order {
             Order::Transfer { .. } => ORDERS[0],

@@ -212,7 +212,7 @@ mod tests {
     const ALL: Take = Take { messages: 100, bytes: 1 << 20, urgent_only: false };
 
     #[test]
-    fn the_urgent_overtakes_bulk() {
+    fn urgent_messages_overtake_bulk_messages() {
         let mut queue = Outgoing::default();
         queue.push(entries(1, 10).into());
         queue.push(vote(1).into());
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn without_bulk_the_oldest_urgent_goes() {
+    fn the_oldest_urgent_message_is_dropped_if_there_is_no_bulk() {
         let limits = OutgoingLimits { messages: 3, bytes: 1 << 20 };
         let mut queue = Outgoing::with_limits(limits);
         (1..=5).for_each(|term| queue.push(vote(term).into()));

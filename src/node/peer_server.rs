@@ -82,7 +82,7 @@ impl PeerServer {
         let Batch { cluster, from, to, .. } = batch;
         if *cluster != self.cluster {
             return Err(format!(
-                "node {from} is of cluster {cluster}, this is node {} of cluster {}",
+                "node {from} belongs to cluster {cluster}, but this is node {} of cluster {}",
                 self.own, self.cluster
             ));
         }
@@ -90,7 +90,7 @@ impl PeerServer {
             return Err(format!("this is node {}, not node {to}: an address is wrong", self.own));
         }
         if *from == self.own {
-            return Err(format!("somebody else says that it is node {}", self.own));
+            return Err(format!("another process claims to be node {}", self.own));
         }
         Ok(())
     }

@@ -125,8 +125,8 @@ impl Peers {
                         self.peers.insert(id, peer);
                     }
                 }
-                Some(Err(error)) => tracing::error!(peer = %id, "in the configuration: {error}"),
-                None => tracing::error!(peer = %id, "the configuration holds no address"),
+                Some(Err(error)) => tracing::error!(peer = %id, "invalid configuration: {error}"),
+                None => tracing::error!(peer = %id, "the configuration has no address"),
             }
         }
     }
@@ -146,7 +146,7 @@ impl Peers {
         if let Some(policy) = self.policies.get(&to)
             && let Err(error) = faults.set_policy(policy.clone(), Instant::default())
         {
-            tracing::error!(peer = %to, "a fault that makes no sense: {error}");
+            tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
         }
         let way = (!self.way.is_zero()).then(|| self.slow_way(to));
         Peer { urls, faults, way, link, task }
@@ -156,7 +156,7 @@ impl Peers {
         let mut way = Link::new(Random::from_seed(self.random.bits()));
         let policy = Policy { delay: self.way, ..Policy::default() };
         if let Err(error) = way.set_policy(policy, Instant::default()) {
-            tracing::error!(peer = %to, "no slow motion: {error}");
+            tracing::error!(peer = %to, "cannot enable slow motion: {error}");
         }
         way
     }
@@ -167,7 +167,7 @@ impl Peers {
             && to != self.own
             && let Some(address) = self.strangers.get(&to).cloned()
         {
-            tracing::info!(peer = %to, "not in the configuration here; node.toml says where it is");
+            tracing::info!(peer = %to, "peer is not in the configuration; using node.toml");
             let peer = self.start(to, address.into());
             self.peers.insert(to, peer);
         }
@@ -208,7 +208,7 @@ impl Peers {
             let policy = self.policies.get(to).cloned().unwrap_or_default();
             if let Err(error) = peer.faults.set_policy(policy, now) {
                 // Policies are validated where they arrive.
-                tracing::error!(peer = %to, "a fault that makes no sense: {error}");
+                tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
             }
         }
     }

@@ -4,8 +4,8 @@
 //!
 //! A linearizable read needs confirmation that this replica is up to date. That takes a round of
 //! messages, which the core already shares among all reads. But if each read were a separate
-//! request to the replica, it would also need a ticket, two deadlines and entries in five maps. Its
-//! query and answer would be encoded and decoded, although neither leaves the node.
+//! request to the replica, it would also need a request ID, two deadlines and entries in five maps.
+//! Its query and answer would be encoded and decoded, although neither leaves the node.
 //!
 //! # The rule
 //!
@@ -64,8 +64,10 @@ impl Reads {
         self.bell.notify_one();
         match tokio::time::timeout(patience, confirmed).await {
             Ok(Ok(confirmed)) => confirmed,
-            Ok(Err(_)) => Err(refused(Refused::Stopping, "this node is stopping; ask another")),
-            Err(_) => Err(refused(Refused::TimedOut, "nobody confirmed the read in time")),
+            Ok(Err(_)) => {
+                Err(refused(Refused::Stopping, "this node is stopping; try another node"))
+            }
+            Err(_) => Err(refused(Refused::TimedOut, "the read was not confirmed in time")),
         }
     }
 
@@ -109,7 +111,7 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(5);
 
-    /// Desk without a replica. The test sends the responses.
+    /// Request table without a replica. The test sends the responses.
     struct World {
         inbox: Rc<Inbox>,
         desk: Rc<Desk>,
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_question_serves_all_that_began_before_it_and_nobody_else() {
+    async fn a_confirmation_covers_only_reads_that_began_before_it() {
         let within = LocalSet::new();
         let test = async {
             let world = World::new();
@@ -169,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_read_ends_in_its_time_and_one_that_went_away_is_not_asked_for() {
+    async fn reads_time_out_and_dropped_reads_send_no_request() {
         let within = LocalSet::new();
         let test = async {
             let world = World::new();

@@ -74,14 +74,14 @@ pub fn run(config: NodeConfig) -> Result<(), NodeError> {
         cluster = %config.cluster_name,
         pid = std::process::id(),
         durability = config.durability.as_str(),
-        "kvnode {VERSION} starts"
+        "kvnode {VERSION} is starting"
     );
     if let Some(error) = config.lease_clock_error_millis {
-        tracing::info!("leaders serve reads by a lease; clocks may differ by {error} ms at most");
+        tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
     }
     #[cfg(feature = "otel")]
     if let Err(error) = trace::export::begin("kvnode", Some(config.node)) {
-        tracing::error!("nobody is told of requests' paths: {error}");
+        tracing::error!("cannot export traces: {error}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = LocalSet::new().block_on(&runtime, live(config, standing));
@@ -183,13 +183,13 @@ fn open(
     let (mut replica, report) = Replica::<Raft, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
     if let Some(tear) = &report.tear {
-        tracing::warn!("the last stop cut a write short, which nobody was told of: {tear:?}");
+        tracing::warn!("the last stop left a torn write, which was never acknowledged: {tear:?}");
     }
     if let Some(first) = report.damaged.first() {
         let (count, index) = (report.damaged.len(), first.index);
         tracing::warn!(
             "{count} entries of the log are damaged, the first at index {index} ({}, offset {}): \
-             this node asks the others for them before it takes part",
+             this node will fetch them from its peers before it takes part",
             first.file,
             first.offset
         );
@@ -197,7 +197,7 @@ fn open(
     tracing::info!(last_index = %report.last_index, "recovered the log in {:?}", clock.uptime());
     if config.record {
         let place = config.directory.join("record");
-        tracing::info!("keeps a record of its core's life in {}", place.display());
+        tracing::info!("recording the inputs of the consensus core in {}", place.display());
         let options = recorder::Options::new(place, config.cluster, config.node);
         replica.record(Box::new(Recorder::start(&options)?));
     }
@@ -364,7 +364,7 @@ async fn serve_grpc<D: Disk + 'static>(
     observed: Rc<dyn Observed>,
 ) -> Result<(Rc<grpc::Server>, [Aborting; 2]), NodeError> {
     let listener = listen_within(&Address::Tcp(address), LISTEN_PATIENCE).await?;
-    let no_tcp = || std::io::Error::other(format!("{address} is no TCP address"));
+    let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
     let listener = listener.into_tcp().ok_or_else(no_tcp)?;
     let identity = Rc::new(Identity {
         cluster: node.config.cluster,

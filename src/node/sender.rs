@@ -228,7 +228,7 @@ impl<'s> Conversation<'s> {
             match returned.await {
                 Ok(Ok(_)) => Ok((bytes, since)),
                 Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err(format!("a message was not taken within {DELIVER_DEADLINE:?}")),
+                Err(_) => Err(format!("a message was not accepted within {DELIVER_DEADLINE:?}")),
             }
         }
     }

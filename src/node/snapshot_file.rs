@@ -47,7 +47,7 @@ impl SnapshotFile {
                 Err(error) => return Err(format!("cannot open {}: {error}", path.display())),
             }
         }
-        Err("snapshots come and go too fast: try again".into())
+        Err("newer snapshots kept replacing the file before it could be opened: try again".into())
     }
 }
 
@@ -56,7 +56,7 @@ const TRIES: u32 = 5;
 
 /// Returns the snapshot with the highest index.
 fn look(log: &Path) -> Result<Option<(PathBuf, LogIndex, Term)>, String> {
-    let failed = |error: io::Error| format!("cannot look into {}: {error}", log.display());
+    let failed = |error: io::Error| format!("cannot list {}: {error}", log.display());
     let mut newest = None;
     for entry in fs::read_dir(log).map_err(failed)? {
         let entry = entry.map_err(failed)?;
@@ -112,9 +112,9 @@ mod tests {
     use crate::storage::snapshot_format::snapshot_name;
 
     #[test]
-    fn the_newest_is_found_among_whatever_else_lies_there() {
+    fn the_newest_snapshot_is_found_among_other_files() {
         let node = tempfile::tempdir().unwrap();
-        assert!(SnapshotFile::newest(node.path()).unwrap_err().contains("cannot look into"));
+        assert!(SnapshotFile::newest(node.path()).unwrap_err().contains("cannot list"));
         let log = node.path().join("log");
         fs::create_dir(&log).unwrap();
         assert!(SnapshotFile::newest(node.path()).unwrap_err().contains("no snapshot yet"));

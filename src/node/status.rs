@@ -48,7 +48,7 @@ fn readiness(
         return Err(repair.waits_for.clone());
     }
     if let Some(index) = status.disagreed_at {
-        return Err(format!("the replicas' states differed at index {index}: no writes"));
+        return Err(format!("the replicas' states differed at index {index}: writes are refused"));
     }
     let (Some(leader), Some(commit)) = (status.consensus.leader, commit) else {
         return Err("no leader is known".to_owned());
@@ -63,7 +63,7 @@ fn readiness(
     }
     if !commit.is_of_this_term {
         let term = status.consensus.term;
-        return Err(format!("it is not known yet in term {term} how much is committed"));
+        return Err(format!("the commit index is not known yet in term {term}"));
     }
     Ok(())
 }
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_ready_when_it_has_what_the_leader_of_now_has_committed() {
+    fn a_node_is_ready_once_it_has_caught_up_with_the_current_leader() {
         assert_eq!(why_not(|_, _| {}), None);
         let why = why_not(|status, _| status.consensus.leader = None);
         assert_eq!(why.as_deref(), Some("no leader is known"));

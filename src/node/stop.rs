@@ -24,7 +24,7 @@ impl Stop {
     /// Asks the node to stop.
     pub fn ask(&self, who: &str) {
         if !self.asked.replace(true) {
-            tracing::info!("stopping: {who} asked for it");
+            tracing::info!("stopping: requested by {who}");
         }
         self.bell.notify_one();
     }

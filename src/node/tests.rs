@@ -29,7 +29,7 @@ const THEM: NodeId = NodeId(2);
 fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new()
-        .block_on(&runtime, async { tokio::time::timeout(PATIENCE, test).await.expect("it hangs") })
+        .block_on(&runtime, async { tokio::time::timeout(PATIENCE, test).await.expect("timeout") })
 }
 
 fn entries(bytes: usize) -> PeerMessage<Message> {
@@ -132,7 +132,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
 }
 
 #[test]
-fn what_waits_together_leaves_together_and_in_order() {
+fn queued_messages_are_delivered_in_order() {
     local(async {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
@@ -153,7 +153,7 @@ fn what_waits_together_leaves_together_and_in_order() {
 }
 
 #[test]
-fn a_connection_begins_with_saying_who_is_there() {
+fn a_connection_begins_with_an_empty_batch() {
     local(async {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
@@ -163,7 +163,7 @@ fn a_connection_begins_with_saying_who_is_there() {
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);
         until(|| peer.batches.get() == 1 && link.connected.get()).await;
-        assert_eq!(*peer.messages.borrow(), [], "and there is nothing else to say");
+        assert_eq!(*peer.messages.borrow(), [], "the first batch is empty");
     });
 }
 
@@ -227,7 +227,7 @@ fn nothing_passes_a_link_that_is_cut() {
         let delay = Policy { delay: Duration::from_millis(50), ..Policy::default() };
         peers.set_policies(now, [(THEM, delay)].into());
         peers.send(now, THEM, vote(3));
-        let due = peers.next_deadline().expect("something waits");
+        let due = peers.next_deadline().expect("a message is delayed");
         assert_eq!(due, now + Duration::from_millis(50));
         peers.release(due);
         until(|| peer.messages.borrow().len() == 2).await;
@@ -235,7 +235,7 @@ fn nothing_passes_a_link_that_is_cut() {
 }
 
 #[test]
-fn whoever_is_no_member_any_more_is_not_spoken_to() {
+fn a_removed_member_receives_no_messages() {
     local(async {
         let fixture = fixture();
         let mut peers = peers(BTreeMap::new());
@@ -256,14 +256,14 @@ fn whoever_is_no_member_any_more_is_not_spoken_to() {
 }
 
 #[test]
-fn a_stranger_whose_place_is_written_down_is_answered_until_the_log_knows_better() {
+fn a_join_address_is_used_until_the_configuration_has_one() {
     local(async {
         let (before, after) = (fixture(), fixture());
         let strangers = BTreeMap::from([(THEM, before.address.clone())]);
         let mut peers = peers(strangers);
         // A node that joins has an empty log.
         peers.reconcile(&Configuration::default());
-        assert_eq!(peers.links().count(), 0, "nobody is called before there is something to say");
+        assert_eq!(peers.links().count(), 0, "no link exists before the first message");
         let peer = Rc::new(Peer::default());
         peers.send(Instant::default(), THEM, vote(1));
         answer(before.listener.accept().await.unwrap(), &peer);

@@ -19,22 +19,22 @@ impl WatchMetrics {
         let gauges = |ours: &str, etcds: &str, help: &str| -> Result<_, MetricError> {
             Ok([registry.gauge(ours, help)?, registry.gauge(etcds, help)?])
         };
-        let events = "Events told to clients that watch.";
+        let events = "Events sent to watching clients.";
         Ok(WatchMetrics {
             watches: gauges(
                 "kvraft_watch_watches",
                 "etcd_debugging_mvcc_watcher_total",
-                "Watches.",
+                "Number of open watches.",
             )?,
             feeds: gauges(
                 "kvraft_watch_streams",
                 "etcd_debugging_mvcc_watch_stream_total",
-                "Streams of clients that watch, and services here that wait for a change.",
+                "Watch streams of clients, and of local services that wait for a change.",
             )?,
             behind: gauges(
                 "kvraft_watch_behind",
                 "etcd_debugging_mvcc_slow_watcher_total",
-                "Watches that are catching up with what has changed.",
+                "Watches that are catching up with earlier changes.",
             )?,
             events: [
                 registry.counter("kvraft_watch_events_total", events)?,
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_names_show_the_same() {
+    fn both_metric_names_have_the_same_value() {
         let registry = Registry::new("kvtest").unwrap();
         let metrics = WatchMetrics::new(&registry).unwrap();
         metrics.refresh(&HubFigures { watches: 3, feeds: 2, behind: 1, events: 4 });

@@ -10,9 +10,9 @@
 //! Each connection serves one request. Monitoring tools connect only every few seconds, so
 //! keep-alive would save little, and a few idle connections could lock out other clients.
 //!
-//! A program may let a [`Guest`] serve its own paths here. A guest's response may last as long as
-//! the client keeps reading it. So guests have a separate limit and cannot use up the connections
-//! for monitoring.
+//! A program may use [`Guest`] to serve its own paths here. Such a response may last as long as
+//! the client keeps reading it. So extra routes have a separate limit and cannot use up the
+//! connections for monitoring.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -54,12 +54,12 @@ pub trait Observed {
     fn ready(&self) -> Result<(), String>;
 }
 
-/// Body of a guest's response. It may be streamed, and may end early with an error.
+/// Body of an extra route's response. It may be streamed, and may end early with an error.
 pub type GuestBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Additional API on this server, with its own paths.
 pub trait Guest {
-    /// True if the guest serves `path`.
+    /// True if this API serves `path`.
     fn has(&self, path: &str) -> bool;
 
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<GuestBody>>;
@@ -68,15 +68,15 @@ pub trait Guest {
 /// Limits of the server.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
-    /// Maximum number of open connections, not counting those of the guest. Further ones are
+    /// Maximum number of open connections, not counting those of the extra routes. Further ones are
     /// refused.
     pub connections: usize,
-    /// Maximum number of concurrent requests to the guest. Further ones are refused.
+    /// Maximum number of concurrent requests to the extra routes. Further ones are refused.
     pub guests: usize,
     /// Timeout for receiving a request's headers.
     pub request: Duration,
-    /// Maximum duration of a connection. For a guest's response, the time within which the client
-    /// must accept more data.
+    /// Maximum duration of a connection. For an extra route's response, the time within which the
+    /// client must accept more data.
     pub conversation: Duration,
     /// Time for open connections to finish after the server is stopped.
     pub grace: Duration,
@@ -199,7 +199,7 @@ async fn serve(
                 Err(error) => {
                     // The usual cause is a lack of file descriptors. Give open connections time to
                     // end.
-                    tracing::warn!(%error, "cannot accept a connection to the metrics");
+                    tracing::warn!(%error, "cannot accept a metrics connection");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             },
@@ -232,7 +232,7 @@ async fn converse(
     answers: Rc<Answers>,
     room: Arc<Semaphore>,
 ) {
-    // Permit of a guest's request, held until the connection ends.
+    // Permit of an extra route's request, held until the connection ends.
     let place: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
     let service = hyper::service::service_fn(|request: Request<Incoming>| {
         let (answers, room, place) = (&answers, &room, &place);
@@ -242,7 +242,7 @@ async fn converse(
                 return Ok::<_, Infallible>(answers.to(&request).map(whole));
             };
             let Ok(permit) = Arc::clone(room).try_acquire_owned() else {
-                let why = "too many requests are under way\n";
+                let why = "too many requests are in flight\n";
                 return Ok(reply(StatusCode::TOO_MANY_REQUESTS, TEXT, why).map(whole));
             };
             place.replace(Some(permit));
@@ -265,8 +265,8 @@ async fn converse(
         }
     };
     tokio::select! {
-        ended = connection => tracing::trace!(?ended, "a conversation about metrics ended"),
-        () = is_over => tracing::trace!("a conversation about metrics was cut"),
+        ended = connection => tracing::trace!(?ended, "a metrics connection ended"),
+        () = is_over => tracing::trace!("a metrics connection timed out"),
     }
 }
 
@@ -299,7 +299,7 @@ impl Answers {
             "/health" => |_: &Answers| reply(StatusCode::OK, TEXT, "live\n"),
             "/ready" => Answers::ready,
             _ => {
-                let paths = "not found; there are /metrics, /health and /ready\n";
+                let paths = "not found; try /metrics, /health or /ready\n";
                 return reply(StatusCode::NOT_FOUND, TEXT, paths);
             }
         };

@@ -4,14 +4,14 @@
 //! orchestrators check health and readiness. Both the node and the supervisor support this.
 //!
 //! - One [`Registry`] per process holds all metrics and renders them as text. It includes the
-//!   figures of the process under the names that Prometheus client libraries use (`process_*`).
+//!   statistics of the process under the names that Prometheus client libraries use (`process_*`).
 //! - One [`HttpServer`] serves `/metrics`, `/health` (the process runs and its event loop is not
 //!   blocked) and `/ready` (200 if the program can do its work, otherwise 503 with the reason). It
 //!   runs as local tasks on the caller's thread, so `/health` tests the program's own event loop.
 //! - A client that sends nothing, reads slowly or opens thousands of connections must not exhaust
 //!   memory, file descriptors or the event loop. So the number and duration of connections are
 //!   limited, and each connection serves one request.
-//! - A program may serve its own API on the same port as a [`Guest`]. Guests have separate limits
+//! - A program may serve its own API on the same port through [`Guest`]. These have separate limits
 //!   and cannot displace the requests above.
 //! - The server listens on loopback only, so only users of the machine can read the metrics.
 //!

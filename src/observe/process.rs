@@ -1,4 +1,4 @@
-//! Figures of a process, as the kernel reports them.
+//! Statistics of a process, as the kernel reports them.
 //!
 //! They are read from `/proc/<pid>/{stat,status,fd,limits}`. So the same code works for this
 //! process and for any other process of the same user, such as the nodes in a benchmark.
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 /// interface, and 100 on every architecture that Rust supports on Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Figures of a process at one moment.
+/// Statistics of a process at one moment.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Figures {
     /// User and system time of all threads, in steps of 10 ms.
@@ -37,12 +37,12 @@ pub enum FiguresError {
 }
 
 impl Figures {
-    /// Returns the figures of this process.
+    /// Returns the statistics of this process.
     pub fn of_self() -> Result<Figures, FiguresError> {
         Figures::read(PathBuf::from("/proc/self"))
     }
 
-    /// Returns the figures of process `pid`, which must belong to the current user.
+    /// Returns the statistics of process `pid`, which must belong to the current user.
     pub fn of_process(pid: u32) -> Result<Figures, FiguresError> {
         Figures::read(PathBuf::from(format!("/proc/{pid}")))
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_with_its_file() {
+    fn errors_name_the_missing_field_and_its_file() {
         let message = page("7 (x) S 1").field(14, "utime").unwrap_err().to_string();
         assert!(message.contains("/proc/1/stat") && message.contains("utime"), "{message}");
         assert!(page("Threads:\tmany").line("Threads:").is_err());
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_file_and_used_memory_show() {
+    fn open_files_and_used_memory_are_counted() {
         let before = Figures::of_self().unwrap();
         let files: Vec<_> =
             (0..64).map(|_| fs::File::open("/proc/self/stat").expect("it was just read")).collect();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn the_start_lies_in_the_past_and_the_processor_time_grows() {
+    fn the_start_time_is_in_the_past_and_cpu_time_grows() {
         let first = Figures::of_self().unwrap();
         let now = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)

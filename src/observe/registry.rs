@@ -3,7 +3,7 @@
 //! This module wraps the `prometheus` crate for three reasons:
 //!
 //! - Names are checked against the project's rules, so that dashboards can rely on them.
-//! - The figures of the process are always included.
+//! - The statistics of the process are always included.
 //! - An invalid metric is an error at startup, not a panic later.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,14 +43,14 @@ const PREFIXES: [&str; 9] = [
 /// Prefix under which etcd has gauges that end in `_total`.
 const ETCDS_OWN_RULES: &str = "etcd_debugging_";
 
-/// Error for an invalid metric, which is a mistake in the program.
+/// Error for an invalid metric, which is a bug in the program.
 #[derive(Debug, thiserror::Error)]
 pub enum MetricError {
     #[error("metric `{name}`: {why}")]
     BadName { name: String, why: &'static str },
     #[error("metric `{name}` cannot be registered: {source}")]
     Refused { name: String, source: prometheus::Error },
-    #[error("metric `{name}` is there already")]
+    #[error("metric `{name}` is already registered")]
     Twice { name: String },
 }
 
@@ -78,8 +78,8 @@ impl Tables {
 }
 
 impl Registry {
-    /// Creates a registry with the figures of the process and `kvraft_build_info`. `program` is the
-    /// name of the binary.
+    /// Creates a registry with the statistics of the process and `kvraft_build_info`. `program` is
+    /// the name of the binary.
     pub fn new(program: &str) -> Result<Registry, MetricError> {
         let inner = prometheus::Registry::new();
         let process = ProcessMetrics::new(&inner)?;
@@ -87,7 +87,7 @@ impl Registry {
         registry
             .gauges(
                 "kvraft_build_info",
-                "Always 1; the labels say what runs.",
+                "Always 1; the labels identify the program and its build.",
                 &["program", "version", "commit"],
             )?
             .with_label_values(&[program, VERSION, COMMIT])
@@ -232,7 +232,7 @@ impl Registry {
             .map_err(|source| MetricError::Refused { name: name.to_owned(), source })
     }
 
-    /// Renders all metrics as Prometheus text, with the current figures of the process.
+    /// Renders all metrics as Prometheus text, with the current statistics of the process.
     ///
     /// etcd's gauges that end in `_total` are exported as untyped: by Prometheus' rules, which
     /// `promtool check metrics` enforces, only counters may have such names.
@@ -284,7 +284,7 @@ fn objection(name: &str, kind: Kind) -> Option<&'static str> {
         ["_ms", "_millis", "_micros", "_milliseconds", "_kb", "_mb", "_minutes", "_percent"];
     let bare = name.strip_suffix("_total").unwrap_or(name);
     if !PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-        Some("a name begins with kvraft_ (or is one of etcd's)")
+        Some("a name must begin with kvraft_ (or be one of etcd's)")
     } else if (kind == Kind::Counter) != name.ends_with("_total")
         && !name.starts_with(ETCDS_OWN_RULES)
     {
@@ -326,18 +326,19 @@ impl ProcessMetrics {
             virtual_memory: gauge("process_virtual_memory_bytes", "Address space.")?,
             threads: gauge("process_threads", "Threads of the process.")?,
             open_fds: gauge("process_open_fds", "Open file descriptors.")?,
-            max_fds: float("process_max_fds", "How many file descriptors may be open.")?,
+            max_fds: float("process_max_fds", "Maximum number of open file descriptors.")?,
             start_time: float("process_start_time_seconds", "Unix time of the start.")?,
         })
     }
 
-    /// Updates the metrics from the kernel's figures. If those cannot be read, for example because
-    /// no file descriptor is free, the old values stay: a partly stale scrape is better than none.
+    /// Updates the metrics from the kernel's statistics. If those cannot be read, for example
+    /// because no file descriptor is free, the old values stay: a partly stale scrape is better
+    /// than none.
     fn refresh(&self) {
         let figures = match Figures::of_self() {
             Ok(figures) => figures,
             Err(error) => {
-                tracing::warn!(%error, "the process's own figures are stale");
+                tracing::warn!(%error, "cannot refresh the process metrics");
                 return;
             }
         };
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn process_figures_and_the_build_are_always_there() {
+    fn process_and_build_metrics_are_always_present() {
         let registry = Registry::new("kvtest").unwrap();
         let text = text(&registry);
         assert!(value(&text, "process_resident_memory_bytes") > 100_000.0);
@@ -416,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_reads_like_counters_and_bears_a_name_once() {
+    fn static_counters_render_like_counters_and_have_unique_names() {
         let registry = Registry::new("kvtest").unwrap();
         let rows = || [("b", "\"\\"), ("a", "x")].map(|it| [it.0.to_owned(), it.1.to_owned()]);
         let table = |name| registry.table(name, "c", ["method", "code"], rows());
@@ -437,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_histograms_and_a_renamed_one_read_like_the_librarys() {
+    fn static_and_renamed_histograms_render_like_ordinary_ones() {
         let registry = Registry::new("kvtest").unwrap();
         let bounds = [0.005, 0.25, 1.0];
         let rows = || [["b".to_owned()], ["a".to_owned()]];
@@ -467,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn processor_time_never_goes_down() {
+    fn cpu_time_never_decreases() {
         let registry = Registry::new("kvtest").unwrap();
         let first = value(&text(&registry), "process_cpu_seconds_total");
         let second = value(&text(&registry), "process_cpu_seconds_total");

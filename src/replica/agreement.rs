@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_of_the_voters_convicts() {
+    fn only_a_majority_of_the_voters_proves_divergence() {
         assert_eq!(judge(1, &[]), Verdict::Fine);
         assert_eq!(judge(1, &[Some(1), Some(2)]), Verdict::Fine);
         assert_eq!(judge(1, &[Some(2), None]), Verdict::Fine, "the third may say either");
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_and_a_difference_is_answered_once() {
+    fn stored_hashes_are_bounded_and_a_difference_is_answered_once() {
         let mut agreement = Agreement::at_every(1);
         agreement.own.insert(LogIndex(500), 7);
         for index in 0..1000 {
@@ -221,6 +221,6 @@ mod tests {
         }
         assert_eq!(agreement.theirs[&NodeId(2)].len(), KEPT);
         agreement.own.insert(LogIndex(999), 7);
-        assert!(!agreement.heard(NodeId(2), LogIndex(999), 8), "not news");
+        assert!(!agreement.heard(NodeId(2), LogIndex(999), 8), "already known");
     }
 }

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn time_that_was_slept_through_does_not_count() {
+    fn time_during_a_pause_does_not_count() {
         let mut deadlines = Deadlines::starting_at(Instant::from_millis(0));
         deadlines.renew(LeaseId(1), 2 * SECOND);
         awake(&mut deadlines, SECOND);
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_whose_end_is_under_way_is_not_over_again() {
+    fn a_lease_that_is_being_revoked_does_not_expire_again() {
         let mut deadlines = Deadlines::starting_at(Instant::from_millis(0));
         for id in 1..=3 {
             deadlines.renew(LeaseId(id), (4 - id) as u32 * SECOND / 4);
@@ -216,7 +216,7 @@ mod tests {
         deadlines.set_ending(LeaseId(2), true);
         assert_eq!(over(&deadlines), [3, 1]);
         deadlines.renew(LeaseId(2), Duration::ZERO);
-        assert_eq!(over(&deadlines), [3, 1], "whoever renews it does not decide that");
+        assert_eq!(over(&deadlines), [3, 1], "a renewal does not cancel the revocation");
         deadlines.set_ending(LeaseId(2), false);
         assert_eq!(over(&deadlines), [3, 1, 2]);
         deadlines.forget(LeaseId(3));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_long_is_noted_every_five_minutes() {
+    fn long_leases_are_checkpointed_every_five_minutes() {
         let mut deadlines = Deadlines::starting_at(Instant::from_millis(0));
         deadlines.renew(LeaseId(1), 2 * NOTE_EVERY + SECOND / 2);
         deadlines.renew(LeaseId(2), NOTE_EVERY);

@@ -210,13 +210,13 @@ mod tests {
     }
 
     #[test]
-    fn a_doubled_part_is_taken_once_and_a_whole_snapshot_is_not_asked_for() {
+    fn duplicate_chunks_are_ignored_and_requests_stop_after_the_last_chunk() {
         let mut fetch = Fetch::default();
-        let (from, _) = asks(&mut fetch).expect("somebody is asked");
+        let (from, _) = asks(&mut fetch).expect("a peer is asked");
         assert!(!fetch.takes(from, OF, 4, &chunk(false)), "it has not begun");
         assert!(fetch.takes(from, OF, 0, &chunk(false)));
-        assert!(!fetch.takes(from, OF, 0, &chunk(false)), "doubled");
-        assert!(!fetch.takes(NodeId(7), OF, 4, &chunk(false)), "of another's");
+        assert!(!fetch.takes(from, OF, 0, &chunk(false)), "duplicate");
+        assert!(!fetch.takes(NodeId(7), OF, 4, &chunk(false)), "from another peer");
         assert_eq!(asks(&mut fetch), Some((from, 4)));
         assert!(fetch.takes(from, OF, 4, &chunk(true)));
         assert_eq!(asks(&mut fetch), None, "the log verifies it");
@@ -225,9 +225,9 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_peer_is_left_for_another_but_not_at_once() {
+    fn a_silent_peer_is_replaced_after_several_retries() {
         let mut fetch = Fetch::default();
-        let (from, _) = asks(&mut fetch).expect("somebody is asked");
+        let (from, _) = asks(&mut fetch).expect("a peer is asked");
         assert!(fetch.takes(from, OF, 0, &chunk(false)));
         for _ in 0..PATIENCE {
             assert_eq!(asks(&mut fetch), Some((from, 4)));

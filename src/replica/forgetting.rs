@@ -252,7 +252,7 @@ mod tests {
 
     /// The revision was 11,000 five minutes before it is 20,000.
     #[test]
-    fn of_a_number_and_a_time_the_longer_past_is_kept() {
+    fn retention_by_count_and_time_keeps_the_longer_history() {
         let (start, time) = (Instant(Duration::ZERO), Duration::from_secs(300));
         let goal = |keep, now| {
             let mut forgetting = Forgetting::starting_at(start, keep);
@@ -272,11 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_revisions_is_kept_and_an_eighth_more_may_gather() {
+    fn compaction_starts_when_the_count_is_exceeded_by_an_eighth() {
         let keep = Retention::Revisions;
         assert_eq!(goal(keep(8_000), 10_000, 1_000, false), None);
         assert_eq!(goal(keep(8_000), 10_001, 1_000, false), Some(2_001));
-        assert_eq!(goal(keep(1), 165, 100, false), None, "for so few it is not worth an entry");
+        assert_eq!(goal(keep(1), 165, 100, false), None, "too few to be worth an entry");
         assert_eq!(goal(keep(1), 166, 100, false), Some(165));
         assert_eq!(goal(keep(8_000), 10, 0, false), None);
         assert_eq!(goal(Retention::All, 10_000, 0, true), None);
@@ -284,7 +284,7 @@ mod tests {
 
     /// Half of the history goes, then half of the rest, until only the current revision is left.
     #[test]
-    fn a_past_of_too_many_bytes_goes_by_halves() {
+    fn an_oversized_history_is_halved_repeatedly() {
         for keep in [Retention::Revisions(10_000), Retention::default()] {
             let (mut compacted, mut steps) = (1_000, 0);
             while let Some(goal) = goal(keep, 2_000, compacted, true) {

@@ -76,7 +76,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             return;
         }
         let Some(part) = part else {
-            let why = "a part of it cannot be read back, although it was verified when it came";
+            let why = "a part of it is unreadable, although it was verified on arrival";
             self.failure.get_or_insert(Fatal::Snapshot { index, why: why.into() });
             return;
         };
@@ -118,7 +118,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.counters.snapshots_installed += 1;
         self.pending.unapplied.applied(index);
         for ticket in self.pending.proposed_up_to(index) {
-            let why = "this node was sent a snapshot in which the write may be contained";
+            let why = "this node received a snapshot that may or may not contain the write";
             self.finish(ticket, Response::Unknown(why.into()));
         }
         self.orders_swallowed(index);

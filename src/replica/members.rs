@@ -1,16 +1,16 @@
 //! Changes of membership that etcd clients request from any member.
 //!
 //! # The problem
-//! An operator sends an [order](super::orders) to the leader, which carries it out if the core
-//! allows it. An etcd client contacts *any* member and does not choose the ID of a new member. It
-//! also expects the cluster to refuse changes that would put it at risk, such as adding a member to
-//! three of which one is down, or removing one of the only two that are up.
+//! An operator sends an [admin request](super::orders) to the leader, which carries it out if the
+//! core allows it. An etcd client contacts *any* member and does not choose the ID of a new member.
+//! It also expects the cluster to refuse changes that would put it at risk, such as adding a member
+//! to three of which one is down, or removing one of the only two that are up.
 //!
 //! # The rule
 //! A change is a [`Request`](super::Request). So it reaches the leader like a write, and gets one
-//! true response. The leader judges it by its own view of the members: which ones are reachable and
-//! for how long, which ones have ever started (and [announced](super::announcing) themselves), and
-//! which ones are behind. It then orders the change like an operator.
+//! true response. The leader checks it against its own view of the members: which ones are
+//! reachable and for how long, which ones have ever started (and [announced](super::announcing)
+//! themselves), and which ones are behind. It then requests the change like an operator.
 //!
 //! - The ID of a new member is one above the highest ID ever used ([`roster`](crate::kv::roster)).
 //! - Even a new voter begins as a learner, because a voter that lacks the log may cost the cluster
@@ -104,7 +104,7 @@ const IN_REACH_HEARTBEATS: u32 = 3;
 /// Time for which members must have been reachable before another one is added, as in etcd.
 const HEALTHY_FOR: Duration = Duration::from_secs(5);
 
-/// Interval between checks for learners to promote and for orders that another change delays.
+/// Interval between checks for learners to promote and for requests that another change delays.
 const GLANCE: Duration = Duration::from_millis(100);
 
 /// Maximum number of learners that are to remain learners, as in etcd.
@@ -120,11 +120,11 @@ pub struct Reach {
     last: Instant,
 }
 
-/// Reachability of the other members, and delayed orders.
+/// Reachability of the other members, and delayed requests.
 #[derive(Clone, Debug)]
 pub struct Membership {
     reach: BTreeMap<NodeId, Reach>,
-    /// Orders that another change delays, to be retried.
+    /// Requests that another change delays, to be retried.
     held_up: BTreeSet<Ticket>,
     /// Members that are to become voters, by the request that waits for the entry.
     pub(super) enlisting: BTreeMap<Ticket, NodeId>,
@@ -166,7 +166,7 @@ struct View<'a> {
     in_reach: Duration,
 }
 
-/// Steps that carry out an order.
+/// Steps that carry out a request.
 #[derive(Debug, PartialEq, Eq)]
 struct Plan {
     node: NodeId,
@@ -379,14 +379,14 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         }
     }
 
-    /// Delays an order until another change is complete.
+    /// Delays a request until another change is complete.
     fn hold_up(&mut self, now: Instant, ticket: Ticket) {
         self.pending.advance(ticket, super::pending::Stage::Waiting);
         self.membership.held_up.insert(ticket);
         self.membership.next = self.membership.next.max(now + GLANCE);
     }
 
-    /// Handles the core's refusal of a client's order.
+    /// Handles the core's refusal of a client's request.
     pub(super) fn order_of_client_refused(&mut self, now: Instant, ticket: Ticket, why: Refusal) {
         match why {
             Refusal::ChangeUnderWay => self.hold_up(now, ticket),
@@ -401,7 +401,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         }
     }
 
-    /// Handles the result of a client's order.
+    /// Handles the result of a client's request.
     pub(super) fn order_of_client_ended(
         &mut self,
         ticket: Ticket,
@@ -424,7 +424,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.finish(ticket, response);
     }
 
-    /// Time at which this replica must retry delayed orders or promote learners, if there are any.
+    /// Time at which this replica must retry delayed requests or promote learners, if there are
+    /// any.
     pub(super) fn membership_deadline(&self) -> Option<Instant> {
         let leads = self.core.leader() == Some(self.id);
         let waits = !self.membership.held_up.is_empty() || self.enlisted().next().is_some();
@@ -438,7 +439,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.announced.learners.iter().filter(enlisted).copied()
     }
 
-    /// Retries delayed orders, and promotes a learner that has caught up.
+    /// Retries delayed requests, and promotes a learner that has caught up.
     pub(super) fn look_after_the_membership(&mut self, now: Instant) {
         let pending = &self.pending;
         self.membership.enlisting.retain(|ticket, _| pending.get(*ticket).is_some());

@@ -20,7 +20,7 @@ pub enum Event<M> {
     Client { ticket: Ticket, request: Request, timeout: Duration, trace: Option<TraceContext> },
     /// The client has disconnected, and `ticket` needs no response.
     Forget { ticket: Ticket },
-    /// Order of an operator. [`Output::OrderDone`] answers it exactly once, within about `timeout`.
+    /// Admin request. [`Output::OrderDone`] answers it exactly once, within about `timeout`.
     Order { ticket: Ticket, order: Order, timeout: Duration },
     /// Request to start an election now.
     Campaign,
@@ -44,7 +44,7 @@ pub enum Output<M> {
     PeerRejected { from: NodeId, why: String },
 }
 
-/// Order of an operator to one replica. Replicas do not forward orders, so an order that only the
+/// Admin request to one replica. Replicas do not forward these, so one that only the
 /// leader can carry out must be sent to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
@@ -59,12 +59,12 @@ pub enum Order {
 /// Result of an [`Order`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OrderResult {
-    /// The order is complete. The text describes the new state to the operator.
+    /// The request is complete. The text describes the new state to the operator.
     Done(String),
-    /// The order certainly had no effect. If it needs the leader, `leader` names the leader, if
+    /// The request certainly had no effect. If it needs the leader, `leader` names the leader, if
     /// known.
     Refused { leader: Option<NodeId>, message: String },
-    /// The order was started, but its result is unknown.
+    /// The request was started, but its result is unknown.
     Unknown(String),
 }
 

@@ -160,19 +160,19 @@ pub enum Fatal {
     #[error("the log failed: {0}")]
     Log(#[from] LogError),
     #[error(
-        "the cluster raised its state machine to version {to}, and this program knows versions up \
-         to {supports}: start this node with a newer program"
+        "the cluster raised its state machine to version {to}, but this program supports only \
+         versions up to {supports}: start this node with a newer program"
     )]
     Outgrown { to: u16, supports: u16 },
     #[error(
-        "at index {index} this node's state has the hash {own:032x}, and a majority of the voters \
-         has {majority:032x}: this node is wrong. Keep its directory for whoever looks into it, \
-         and let the node come back without its data, under a new id"
+        "at index {index} this node's state has the hash {own:032x}, but a majority of the voters \
+         has {majority:032x}: this node has diverged. Keep its directory for investigation, and \
+         add the node again without its data, under a new id"
     )]
     Diverged { index: LogIndex, own: u128, majority: u128 },
     #[error(
-        "the received snapshot of index {index} cannot be installed: {why}. The disk or the memory \
-         of this machine is not to be trusted; if it is sound, start the node again"
+        "the received snapshot of index {index} cannot be installed: {why}. This machine's disk \
+         or memory may be faulty; if both are sound, start the node again"
     )]
     Snapshot { index: LogIndex, why: String },
 }
@@ -188,7 +188,7 @@ pub struct Replica<C: Consensus, D: Disk> {
     recorder: Option<Box<dyn Recorder<C>>>,
 }
 
-/// Phase in the life of a replica.
+/// Lifecycle phase of a replica.
 enum Life<C: Consensus, D: Disk> {
     /// The log is damaged, and the replica takes no part in the cluster.
     Repairing(Box<Repairing<C, D>>),
@@ -369,7 +369,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
         }
     }
 
-    /// Ends the record in good order. The core must get no input after this call.
+    /// Ends the recording cleanly. The core must get no input after this call.
     pub fn end_record(&mut self, now: Instant) {
         if let Some(running) = self.running_mut() {
             running.end_record(now);

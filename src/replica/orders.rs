@@ -1,4 +1,4 @@
-//! Orders of operators to one replica, and their results.
+//! Admin requests to one replica, and their results.
 //!
 //! # The rule
 //! Like a client, an operator gets exactly one response, and the response is *true*. It depends on
@@ -8,12 +8,12 @@
 //! - A change of membership is complete when a configuration without outgoing voters is applied, at
 //!   or after the entry that began the change.
 //! - A snapshot is complete when a durable one covers everything that was applied at the time of
-//!   the order.
+//!   the request.
 //!
-//! If an order was started but did not complete in time, its result is *unknown*.
+//! If an admin request was started but did not complete in time, its result is *unknown*.
 //!
-//! Replicas never forward orders. Only the leader can transfer the leadership or change members,
-//! and any other replica names the leader in its refusal.
+//! Replicas never forward admin requests. Only the leader can transfer the leadership or change
+//! members, and any other replica names the leader in its refusal.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,10 +23,10 @@ use crate::consensus::{Configuration, Consensus, Input, Refusal};
 use crate::storage::Disk;
 use crate::types::{Instant, LogIndex, NodeId, Term, Ticket};
 
-/// Maximum number of orders in progress.
+/// Maximum number of admin requests in progress.
 const MAX_ORDERS: usize = 64;
 
-/// Order in progress.
+/// Admin request in progress.
 #[derive(Clone, Debug)]
 struct UnderWay {
     theirs: Ticket,
@@ -35,7 +35,7 @@ struct UnderWay {
     whose: Whose,
 }
 
-/// Sender of an order.
+/// Sender of an admin request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Whose {
     Operator,
@@ -57,7 +57,7 @@ enum What {
     Snapshot { from: LogIndex },
 }
 
-/// All orders in progress, by this replica's own ticket.
+/// All admin requests in progress, by this replica's own request ID.
 #[derive(Clone, Debug, Default)]
 pub struct Orders {
     under_way: BTreeMap<Ticket, UnderWay>,
@@ -66,7 +66,7 @@ pub struct Orders {
 }
 
 impl Orders {
-    /// True if `ticket` belongs to an order, or to the transfer before a stop.
+    /// True if `ticket` belongs to an admin request, or to the transfer before a stop.
     pub fn knows(&self, ticket: Ticket) -> bool {
         self.under_way.contains_key(&ticket) || self.farewell == Some(ticket)
     }
@@ -83,7 +83,7 @@ impl Orders {
         }
     }
 
-    /// Returns the orders for which `end` returns a result.
+    /// Returns the admin requests for which `end` returns a result.
     fn ended(&self, end: impl Fn(&What) -> Option<OrderResult>) -> Vec<(Ticket, OrderResult)> {
         let ended = |(ticket, order): (&Ticket, &UnderWay)| Some((*ticket, end(&order.what)?));
         self.under_way.iter().filter_map(ended).collect()
@@ -91,12 +91,14 @@ impl Orders {
 }
 
 impl<C: Consensus, D: Disk> Running<C, D> {
-    /// Handles an order of an operator.
+    /// Handles an admin request.
     pub(super) fn order(&mut self, now: Instant, theirs: Ticket, order: Order, timeout: Duration) {
         if self.stopping || self.orders.under_way.len() >= MAX_ORDERS {
             let message = match self.stopping {
-                true => "this node is stopping: ask another".to_owned(),
-                false => format!("{MAX_ORDERS} orders are under way here: wait for one to end"),
+                true => "this node is stopping; try another node".to_owned(),
+                false => {
+                    format!("{MAX_ORDERS} admin requests are in progress: wait for one to end")
+                }
             };
             let result = OrderResult::Refused { leader: None, message };
             self.outputs.push(Output::OrderDone { ticket: theirs, result });
@@ -147,7 +149,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.orders.farewell.is_some() && self.core.leader() == Some(self.id)
     }
 
-    /// Handles the core's refusal of an order.
+    /// Handles the core's refusal of an admin request.
     pub(super) fn order_refused(&mut self, now: Instant, ticket: Ticket, why: Refusal) {
         if self.orders.farewell == Some(ticket) {
             self.orders.farewell = None;
@@ -164,9 +166,11 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         let result = match why {
             Refusal::NotLeader { leader } => {
                 let message = match leader {
-                    Some(id) => format!("node {} does not lead, node {id} does: ask it", self.id),
+                    Some(id) => {
+                        format!("node {} is not the leader: ask the leader, node {id}", self.id)
+                    }
                     None => format!(
-                        "node {} does not lead and knows of no leader: is a majority up?",
+                        "node {} is not the leader and knows of no leader: is a majority up?",
                         self.id
                     ),
                 };
@@ -174,9 +178,9 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             }
             // The successor may already have received the message, and may still take over.
             Refusal::TransferFailed { to } => OrderResult::Unknown(format!(
-                "node {to} did not take over within an election time-out, so node {} leads on; a \
-                 message that is still under way may yet depose it: is node {to} up, and close \
-                 behind?",
+                "node {to} did not take over within an election timeout, so node {} is still the \
+                 leader, although a message in flight may yet depose it: is node {to} up, and has \
+                 it caught up?",
                 self.id
             )),
             why => OrderResult::Refused { leader: Some(self.id), message: words(&why) },
@@ -233,8 +237,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.end_orders(|what| {
             let What::Change { begun: Some((at, in_term)) } = what else { return None };
             if *at == index && *in_term != term {
-                let message = "another leader took over first, and its entry stands where the \
-                               change would: nothing was changed";
+                let message = "another leader took over and overwrote the entry of the change: \
+                               nothing was changed";
                 return Some(OrderResult::Refused { leader: None, message: message.into() });
             }
             let configuration = configuration.filter(|c| *at <= index && c.outgoing.is_empty())?;
@@ -242,13 +246,13 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         });
     }
 
-    /// Ends the orders that a received snapshot affects. It has replaced the state up to `index`,
-    /// so changes that began there can no longer be followed.
+    /// Ends the admin requests that a received snapshot affects. It has replaced the state up to
+    /// `index`, so changes that began there can no longer be followed.
     pub(super) fn orders_swallowed(&mut self, index: LogIndex) {
         self.end_orders(|what| match what {
             What::Change { begun: Some((at, _)) } if *at <= index => {
-                let why = "this node was sent a snapshot in which the change may be contained: \
-                           look at the members";
+                let why = "this node received a snapshot that may or may not contain the change: \
+                           check the member list";
                 Some(OrderResult::Unknown(why.into()))
             }
             What::Snapshot { from } if *from <= index => {
@@ -258,7 +262,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         });
     }
 
-    /// Ends the orders that wait for a snapshot. The snapshot of `index` is durable, or has failed.
+    /// Ends the admin requests that wait for a snapshot. The snapshot of `index` is durable, or has
+    /// failed.
     pub(super) fn snapshot_ended(&mut self, index: LogIndex, failed: Option<&str>) {
         self.end_orders(|what| match (what, failed) {
             (What::Snapshot { from }, None) if *from <= index => {
@@ -272,14 +277,14 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         });
     }
 
-    /// True if an order requires a snapshot beyond `index`.
+    /// True if an admin request requires a snapshot beyond `index`.
     pub(super) fn is_snapshot_wanted(&self, index: LogIndex) -> bool {
         let wants =
             |order: &UnderWay| matches!(order.what, What::Snapshot { from } if from > index);
         self.orders.under_way.values().any(wants)
     }
 
-    /// Answers the orders whose deadline has passed.
+    /// Answers the admin requests whose deadline has passed.
     pub(super) fn orders_expired(&mut self, now: Instant) {
         let expired = self.orders.under_way.iter().filter(|(_, order)| order.deadline <= now);
         let expired: Vec<_> = expired.map(|(ticket, o)| (*ticket, late(&o.what))).collect();
@@ -289,33 +294,35 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 }
 
-/// Returns the result of an order whose deadline has passed.
+/// Returns the result of an admin request whose deadline has passed.
 fn late(what: &What) -> OrderResult {
     OrderResult::Unknown(match what {
         What::Transfer { .. } => {
-            "no other node was seen to lead in time; the hand-over may still come".into()
+            "no other node became leader in time; the transfer may still happen".into()
         }
         What::Change { begun: Some((index, term)) } => format!(
-            "the change stands in the log at index {index} of term {term}, and was not complete in \
-             time: look at the members"
+            "the change is in the log at index {index} of term {term}, but did not complete in \
+             time: check the member list"
         ),
-        What::Change { begun: None } => "the leader did not take the change up in time".into(),
-        What::Snapshot { .. } => "the snapshot was not durable in time; it is taken on".into(),
+        What::Change { begun: None } => "the leader did not start the change in time".into(),
+        What::Snapshot { .. } => {
+            "the snapshot was not durable in time; it is still in progress".into()
+        }
     })
 }
 
 /// Explains a refusal by the core, and what the operator can do.
 fn words(why: &Refusal) -> String {
     match why {
-        Refusal::Busy => "the leader has too much under way: try again".into(),
+        Refusal::Busy => "the leader has too many requests in flight: try again".into(),
         Refusal::ChangeUnderWay => {
-            "another change of membership or another transfer is under way, or this leader's term \
+            "another membership change or leader transfer is in progress, or this leader's term \
              has just begun: wait a moment and try again"
                 .into()
         }
-        Refusal::NotCaughtUp { node } => format!(
-            "node {node} lacks too much of the log to do this now: wait until it has caught up"
-        ),
+        Refusal::NotCaughtUp { node } => {
+            format!("node {node} is too far behind the leader's log: wait until it has caught up")
+        }
         Refusal::Invalid(why) => why.clone(),
         Refusal::NotLeader { .. } | Refusal::TransferFailed { .. } => format!("{why:?}"),
     }

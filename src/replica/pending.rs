@@ -71,7 +71,7 @@ pub enum Stage {
     Deciding,
 }
 
-/// All requests in flight, by ticket and by deadline.
+/// All requests in flight, by request ID and by deadline.
 #[derive(Debug, Default)]
 pub struct PendingRequests {
     requests: BTreeMap<Ticket, Pending>,
@@ -88,9 +88,9 @@ pub struct PendingRequests {
 }
 
 impl PendingRequests {
-    /// Creates an empty set of requests. `seed` determines the first ticket, so that each run of
-    /// this node uses different tickets. Otherwise a leader's late response to a request of an
-    /// earlier run could be taken for the response to a new one.
+    /// Creates an empty set of requests. `seed` determines the first request ID, so that each run
+    /// of this node uses different request IDs. Otherwise a leader's late response to a request of
+    /// an earlier run could be taken for the response to a new one.
     pub fn starting_from(seed: u64) -> PendingRequests {
         let last = Ticket(Random::from_seed(!seed).bits() >> 1);
         PendingRequests { last, ..PendingRequests::default() }
@@ -100,13 +100,13 @@ impl PendingRequests {
         self.requests.len()
     }
 
-    /// Returns an unused ticket.
+    /// Returns an unused request ID.
     pub fn draw(&mut self) -> Ticket {
         self.last = Ticket(self.last.0 + 1);
         self.last
     }
 
-    /// Adds a request and returns the ticket that identifies it on this replica.
+    /// Adds a request and returns the ID that identifies it on this replica.
     pub fn insert(&mut self, pending: Pending) -> Ticket {
         let ticket = self.draw();
         self.deadlines.insert((pending.deadline, ticket));
@@ -165,7 +165,7 @@ impl PendingRequests {
         }
     }
 
-    /// Returns this replica's ticket for a client's request.
+    /// Returns this replica's request ID for a client's request.
     pub fn of_client(&self, theirs: Ticket) -> Option<Ticket> {
         self.clients.get(&theirs).copied()
     }
@@ -236,15 +236,15 @@ impl PendingRequests {
     }
 }
 
-/// Tickets that one node has recently relayed. The network may deliver a relay twice, and a write
-/// without a session would then be applied twice.
+/// Request IDs that one node has recently relayed. The network may deliver a relay twice, and a
+/// write without a session would then be applied twice.
 #[derive(Debug, Default)]
 pub struct Seen {
     lately: VecDeque<Ticket>,
     tickets: BTreeSet<Ticket>,
 }
 
-/// Number of recent relays whose tickets are remembered.
+/// Number of recent relays whose request IDs are remembered.
 const SEEN: usize = 4096;
 
 impl Seen {
@@ -278,28 +278,28 @@ impl Pending {
         match self.stage {
             // Only writes are proposed. A leader that is handing over the leadership holds them.
             Stage::Proposing => Response::Unknown(
-                "the leader holds the write while it hands over its leadership, and may still \
-                 take it"
+                "the leader is holding the write during a leadership transfer, and may still \
+                 accept it"
                     .into(),
             ),
             Stage::Waiting => refused(
                 NoLeader { leader: None },
-                "no leader was known in time, so the request went nowhere: is a majority of the \
+                "no leader was known in time, so the request was not sent: is a majority of the \
                  nodes up and connected?",
             ),
             Stage::Proposed { index, term } => Response::Unknown(format!(
-                "the write stands in the log at index {index} of term {term}, but no majority \
+                "the write is in the log at index {index} of term {term}, but no majority \
                  confirmed it in time",
             )),
             Stage::Relayed { to, .. } if write => Response::Unknown(format!(
-                "the write was handed to node {to}, the leader, who did not answer in time",
+                "the write was forwarded to node {to}, the leader, which did not answer in time",
             )),
             Stage::Relayed { to, .. } if keeps_alive => Response::Unknown(format!(
-                "the keep-alive was handed to node {to}, the leader, who did not answer in time",
+                "the keep-alive was forwarded to node {to}, the leader, which did not answer in \
+                 time",
             )),
             Stage::Deciding => Response::Unknown(
-                "an end or a checkpoint of the lease was under way, and was not decided in time"
-                    .into(),
+                "a pending revocation or checkpoint of the lease was not decided in time".into(),
             ),
             Stage::Relayed { to, .. } => refused(
                 TimedOut,
@@ -321,10 +321,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_relay_is_taken_once_and_the_memory_of_it_is_bounded() {
+    fn duplicate_relays_are_filtered_with_bounded_memory() {
         let mut seen = Seen::default();
         assert!(seen.is_new(Ticket(7)));
-        assert!(!seen.is_new(Ticket(7)), "doubled by the network");
+        assert!(!seen.is_new(Ticket(7)), "duplicated by the network");
         for ticket in 100..100 + SEEN as u64 {
             assert!(seen.is_new(Ticket(ticket)));
         }

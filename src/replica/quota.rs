@@ -79,7 +79,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         if self.will_free_room() {
             self.limit.waits_for_sweep = true;
             let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
-            let message = "the room that compaction frees is not free yet".into();
+            let message = "compaction has not freed enough space yet".into();
             return Err(Response::Refused { why, message });
         }
         self.limit.is_reached = true;

@@ -14,6 +14,6 @@ pub trait Recorder<C: Consensus> {
     fn after(&mut self, effects: &[Effect<C>]);
 
     /// Called after the last step of an orderly stop. If a recorder is dropped without this call,
-    /// the node did not stop in good order.
+    /// the node did not stop cleanly.
     fn end(&mut self, core: &C, now: Instant);
 }

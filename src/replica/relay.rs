@@ -164,7 +164,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.outputs.push(Output::Send { to: leader, message });
     }
 
-    /// Repeats unanswered questions under new tickets, because a leader ignores tickets that it has
+    /// Repeats unanswered questions under new request IDs, because a leader ignores IDs that it has
     /// seen.
     fn ask_again_for_restarts(&mut self, now: Instant) {
         if self.relays.restart_questions.is_empty() {
@@ -188,7 +188,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 && matches!(stage, Some(Stage::Relayed { term: then, .. }) if then <= term)
             {
                 let why = format!(
-                    "the leader that the write was handed to, node {leader}, has restarted since"
+                    "the write was forwarded to the leader, node {leader}, which has restarted \
+                     since"
                 );
                 self.finish(ticket, Response::Unknown(why));
             }

@@ -74,7 +74,7 @@ pub struct Repairing<C: Consensus, D: Disk> {
     id: NodeId,
     options: Options,
     pub(super) log: SegmentLog<D>,
-    /// Mark of the snapshot at which the log begins, with the configuration in force there.
+    /// Mark of the snapshot at which the log begins, with the configuration active there.
     pub(super) snapshot: SnapshotMark,
     pub(super) configurations: Vec<(LogIndex, Configuration)>,
     pub(super) log_start: (LogIndex, Term),
@@ -146,7 +146,7 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         self.configurations.last().map_or(&self.snapshot.configuration, |(_, c)| c)
     }
 
-    /// Returns the configuration in force right before `index`.
+    /// Returns the configuration active right before `index`.
     fn configuration_before(&self, index: LogIndex) -> &Configuration {
         let before = self.configurations.partition_point(|(at, _)| *at < index);
         self.configurations[..before].last().map_or(&self.snapshot.configuration, |(_, c)| c)
@@ -250,16 +250,16 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         };
         let (count, index, file, offset) = (damaged.len(), first.index, &first.file, first.offset);
         let what = format!(
-            "node {} repairs its log before it takes part again: {count} entries are damaged, the \
-             first at index {index} ({file}, offset {offset})",
+            "node {} is repairing its log before it takes part again: {count} entries are \
+             damaged, the first at index {index} ({file}, offset {offset})",
             self.id
         );
         match self.fetch.progress() {
             Some((peer, of, bytes)) => format!(
-                "{what}; others have compacted that part of their logs: the snapshot of {of} comes \
-                 from node {peer}, {bytes} bytes so far"
+                "{what}; its peers have compacted that part of their logs, so it is fetching the \
+                 snapshot of {of} from node {peer}: {bytes} bytes so far"
             ),
-            None => format!("{what}; it asks the other members for them: are they up?"),
+            None => format!("{what}; it is asking the other members for them: are they up?"),
         }
     }
 
@@ -296,7 +296,7 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
                 // This node may have accepted the write before it restarted.
                 let response = match request.is_write() {
                     true => Response::Unknown(format!(
-                        "the leader that the write was handed to, node {}, has restarted since",
+                        "the write was forwarded to the leader, node {}, which has restarted since",
                         self.id
                     )),
                     false => self.refusal(),
@@ -383,7 +383,7 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         if let RepairVerdict::Entry(entry) = &verdict
             && entry.index != index
         {
-            let why = format!("it supplies entry {} for {index}", entry.index);
+            let why = format!("the peer sent entry {} instead of entry {index}", entry.index);
             self.outputs.push(Output::PeerRejected { from, why });
             return;
         }

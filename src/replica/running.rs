@@ -40,7 +40,7 @@ pub struct Running<C: Consensus, D: Disk> {
     pub(super) keep_log_bytes: u64,
     pub(super) stopping: bool,
     pub(super) pending: PendingRequests,
-    /// Tickets that each node has recently relayed here.
+    /// Request IDs that each node has recently relayed here.
     pub(super) relays_seen: BTreeMap<NodeId, Seen>,
     /// First term that this replica has led since its start.
     pub(super) first_led: Option<Term>,
@@ -53,7 +53,7 @@ pub struct Running<C: Consensus, D: Disk> {
     /// Leader and term for which the waiting requests were last dispatched.
     pub(super) known_leader: Option<(NodeId, Term)>,
     pub(super) announced: Configuration,
-    /// Term of the last applied entry, and the configuration in force there. The mark of a snapshot
+    /// Term of the last applied entry, and the configuration active there. The mark of a snapshot
     /// records both.
     pub(super) applied_term: Term,
     pub(super) applied_configuration: Configuration,
@@ -85,7 +85,7 @@ pub struct Running<C: Consensus, D: Disk> {
     /// Recipients of the pending log reads, in order.
     pub(super) reads: VecDeque<Reader>,
     pub(super) lending: Lending,
-    /// Recorder of the core's inputs, on a node that keeps a record.
+    /// Recorder of the core's inputs, on a node that keeps a recording.
     pub(super) recorder: Option<Box<dyn Recorder<C>>>,
 }
 

@@ -84,7 +84,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         // This node may have accepted the write before it restarted.
         if request.is_write() && self.first_led.is_none_or(|first| term < first) {
             let why = format!(
-                "the leader that the write was handed to, node {}, has restarted since",
+                "the write was forwarded to the leader, node {}, which has restarted since",
                 self.id
             );
             self.answer(origin, Response::Unknown(why));
@@ -110,10 +110,10 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     ) -> Result<Option<LeaseId>, Response> {
         let refused = |why, message: String| Err(Response::Refused { why, message });
         if self.stopping {
-            return refused(Refused::Stopping, "this node is stopping: ask another".into());
+            return refused(Refused::Stopping, "this node is stopping; try another node".into());
         }
         if self.pending.count() >= self.max_requests {
-            let message = format!("this node has {} requests under way", self.pending.count());
+            let message = format!("this node has {} requests in flight", self.pending.count());
             return refused(Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS }, message);
         }
         let checked = match request {
@@ -129,12 +129,12 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 .map(|()| None),
             Request::Lease { .. } => Ok(None),
             Request::Member(_) if self.machine.version() < MEMBERS_ARE_KNOWN => {
-                Err("some member's program is too old for changes by clients".into())
+                Err("a member's program is too old for membership changes by clients".into())
             }
             Request::Member(order)
                 if order.has_urls() && self.machine.version() < MEMBERS_HAVE_URLS =>
             {
-                Err("some member's program is too old for URLs with names".into())
+                Err("a member's program is too old for URLs with host names".into())
             }
             Request::Member(_) => Ok(None),
         };
@@ -165,24 +165,24 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     /// Returns the operation of a command if a local client, or the node `from`, may write it.
     fn may_write(&self, command: Command, from: Option<NodeId>) -> Result<Operation, String> {
         let why = match &command.operation {
-            Operation::RaiseVersion { .. } => "the cluster raises its version itself",
-            Operation::LeaseCheckpoint(_) => "the cluster notes itself how long its leases last",
-            Operation::Enlist { .. } => "the cluster itself writes down who is to vote",
+            Operation::RaiseVersion { .. } => "only the cluster itself may raise its version",
+            Operation::LeaseCheckpoint(_) => "only the cluster itself may checkpoint leases",
+            Operation::Enlist { .. } => "only the cluster itself may mark a future voter",
             Operation::Announce(announcement) => {
                 let node = announcement.node;
                 if from == Some(node) && is_member(&self.announced, node) {
                     return Ok(command.operation);
                 }
-                "a member is announced by itself alone"
+                "only a member itself may publish its attributes"
             }
             _ => return Ok(command.operation),
         };
         Err(why.into())
     }
 
-    /// Adds an operation of the cluster itself to this turn's batch and returns its ticket. Returns
-    /// `None` if this replica is stopping, the replicas' states differ, or the log has no room. The
-    /// operation gets no response; its result appears in the state machine.
+    /// Adds an operation of the cluster itself to this turn's batch and returns its request ID.
+    /// Returns `None` if this replica is stopping, the replicas' states differ, or the log has no
+    /// room. The operation gets no response; its result appears in the state machine.
     pub(super) fn propose_of_itself(&mut self, operation: Operation) -> Option<Ticket> {
         let command = Command { session: None, operation }.encode();
         let fits = command.len() as u64 + self.log_reserve <= self.log.room();
@@ -199,13 +199,13 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     fn no_room(&self) -> Response {
         if self.log.status().full {
             let message = format!(
-                "the disk of node {} is full: it takes no writes until there is space again",
+                "the disk of node {} is full: the node refuses writes until there is space again",
                 self.id
             );
             return Response::Refused { why: Refused::NoSpace, message };
         }
         let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
-        let message = format!("the log of node {} is just being extended", self.id);
+        let message = format!("the log of node {} is being extended", self.id);
         Response::Refused { why, message }
     }
 
@@ -273,7 +273,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             if !write {
                 self.pending.advance(ticket, Stage::Waiting);
             } else if to != leader {
-                let why = "the leader that the write was handed to was replaced before it answered";
+                let why =
+                    "the write was forwarded to a leader that was replaced before it answered";
                 self.finish(ticket, Response::Unknown(why.into()));
             }
         }
@@ -338,7 +339,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             | Refusal::TransferFailed { .. } => {}
             Refusal::Busy => {
                 let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
-                let message = "the leader has too much under way".into();
+                let message = "the leader has too many requests in flight".into();
                 self.finish(ticket, Response::Refused { why, message });
             }
         }
@@ -422,21 +423,21 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
 /// Returns the response for a member that was added but may remain a learner.
 fn half_done() -> Response {
-    let why = "the member was added, and whether it will vote is unknown: look at the members";
+    let why = "the member was added, but it may not become a voter: check the member list";
     Response::Unknown(why.into())
 }
 
 fn disagreement(index: LogIndex) -> String {
     format!(
-        "at index {index} the replicas' states differed, and no majority had the same: nothing is \
-         written any more until an operator has compared them"
+        "at index {index} the replicas' states differed and no majority agreed: writes are \
+         refused until an operator has compared them"
     )
 }
 
 pub(super) fn no_leader(leader: Option<NodeId>) -> Response {
     let message = match leader {
-        Some(id) => format!("this node does not lead, node {id} does; nothing was written"),
-        None => "no leader took the request; nothing was written".to_owned(),
+        Some(id) => format!("the leader is node {id}, not this node; nothing was written"),
+        None => "no leader accepted the request; nothing was written".to_owned(),
     };
     Response::Refused { why: Refused::NoLeader { leader }, message }
 }

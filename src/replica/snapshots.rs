@@ -157,7 +157,7 @@ impl Snapshots {
 }
 
 impl<C: Consensus, D: Disk> Running<C, D> {
-    /// Handles an operator's order to take a snapshot, however little was applied since the last
+    /// Handles an operator's request to take a snapshot, however little was applied since the last
     /// one.
     pub(super) fn snapshot_wanted(&mut self) {
         self.snapshots.retry_at = None;

@@ -90,7 +90,7 @@ pub struct ReplicaStatus {
     /// Last entry that the state machine has applied. It is behind the core's applied index while a
     /// snapshot is being installed.
     pub machine_applied: LogIndex,
-    /// Version of the state machine in force, and the newest version that this program supports.
+    /// Active version of the state machine, and the newest version that this program supports.
     pub machine_version: u16,
     pub machine_supports: u16,
     /// Highest ID that a member ever had, as known to the state machine.

@@ -144,7 +144,7 @@ fn a_snapshot_waits_until_a_deletion_is_finished() {
 
 /// Otherwise the new leader would be silent for so long that it is deposed, and so would the next.
 #[test]
-fn a_new_leader_takes_up_a_bounded_number_of_leases_a_turn() {
+fn a_new_leader_loads_a_bounded_number_of_leases_per_turn() {
     const LEASES: usize = 3 * GATHERED_AT_ONCE + 1;
     let mut node = Node::new(None);
     for id in 1..=LEASES {
@@ -160,5 +160,5 @@ fn a_new_leader_takes_up_a_bounded_number_of_leases_a_turn() {
         node.wait();
         turns += usize::from(node.replica.running().unwrap().leases.gathering.is_some());
     }
-    assert_eq!(turns, 3, "and one that took up the last lease");
+    assert_eq!(turns, 3, "a fourth turn loads the last lease");
 }

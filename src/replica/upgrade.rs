@@ -6,7 +6,7 @@
 //! with an older program would stop.
 //!
 //! # The rule
-//! A replica whose program supports a newer version than the one in force reports this to its
+//! A replica whose program supports a newer version than the active one reports this to its
 //! leader: immediately after a change of leader, and then every few heartbeats. The leader proposes
 //! the next version once *all* members, learners included, have reported within the last seconds
 //! that they support it. Once the cluster is up to date, no reports are sent.
@@ -41,7 +41,7 @@ pub struct Upgrade {
     every: Duration,
     /// Time of the next report or check.
     next: Instant,
-    /// Leader and version in force at the last report or check.
+    /// Leader and active version at the last report or check.
     under: (Option<(NodeId, Term)>, u16),
     heard: BTreeMap<NodeId, (u16, Instant)>,
 }
@@ -55,7 +55,7 @@ impl Upgrade {
 }
 
 impl<C: Consensus, D: Disk> Running<C, D> {
-    /// Time of the next report or check; `None` if the latest known version is in force.
+    /// Time of the next report or check; `None` if the latest known version is active.
     pub(super) fn upgrade_deadline(&self) -> Option<Instant> {
         (self.machine.supports() > self.machine.version()).then_some(self.upgrade.next)
     }

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_not_known_yet_is_no_mistake() {
+    fn an_unknown_key_from_a_newer_version_names_that_version() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("cluster.toml");
         let config = ClusterConfig::new("a".parse().unwrap(), 1);

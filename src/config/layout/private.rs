@@ -27,12 +27,12 @@ pub(super) fn create(path: &Path) -> Result<(), LayoutError> {
             Err(error) => return Err(refused(directory, error)),
             Ok(()) if directory == path => {}
             Ok(()) => give_to_parents_owner(directory)
-                .map_err(LayoutError::io("give to its owner", directory))?,
+                .map_err(LayoutError::io("change the owner of", directory))?,
         }
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = parent.unwrap_or(Path::new("."));
         let synced = File::open(parent).and_then(|parent| parent.sync_all());
-        synced.map_err(LayoutError::io("make durable", parent))?;
+        synced.map_err(LayoutError::io("sync", parent))?;
     }
     Ok(())
 }
@@ -68,7 +68,7 @@ pub(super) fn check_owner(path: &Path) -> Result<(), LayoutError> {
     let metadata = match fs::metadata(path) {
         Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(LayoutError::io("look at", path)(error)),
+        Err(error) => return Err(LayoutError::io("access", path)(error)),
     };
     let user = nix::unistd::geteuid().as_raw();
     if !metadata.is_dir() {
@@ -84,7 +84,7 @@ pub(super) fn check_owner(path: &Path) -> Result<(), LayoutError> {
     if metadata.mode() & 0o077 != 0 {
         // The directory is ours, but a loose umask left it open to others.
         fs::set_permissions(path, fs::Permissions::from_mode(0o700))
-            .map_err(LayoutError::io("close to others", path))?;
+            .map_err(LayoutError::io("restrict the permissions of", path))?;
     }
     Ok(())
 }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_leads_to_a_cluster_belongs_to_whom_the_home_belongs() {
+    fn parent_directories_belong_to_the_owner_of_the_home() {
         if !nix::unistd::geteuid().is_root() {
             return; // only root can change owners
         }

@@ -67,13 +67,13 @@ impl LongReads {
             Response::Answer(_) => {}
             other => return other,
         }
-        let nobody = || refused(Refused::Stopping, "this node has no state any more; ask another");
+        let nobody = || refused(Refused::Stopping, "this node's state is unavailable; try another");
         let Some(state) = (self.state)() else { return nobody() };
         if let Some(answer) = state.query_small(&query) {
             return Response::Answer(answer.encode());
         }
         drop(state);
-        let late = || refused(Refused::TimedOut, "other reads that are much work took too long");
+        let late = || refused(Refused::TimedOut, "the read timed out behind other expensive reads");
         let place = match timeout_at(deadline, Arc::clone(&self.places).acquire_owned()).await {
             Ok(Ok(place)) => place,
             Ok(Err(_)) | Err(_) => return late(),
@@ -86,7 +86,7 @@ impl LongReads {
         match timeout_at(deadline, made).await {
             Ok(Ok(answer)) => Response::Answer(answer),
             Ok(Err(_)) => nobody(),
-            Err(_) => refused(Refused::TimedOut, "the read was much work, and took too long"),
+            Err(_) => refused(Refused::TimedOut, "the read is expensive and timed out"),
         }
     }
 }
@@ -127,7 +127,7 @@ mod tests {
         tokio::task::LocalSet::new().block_on(&runtime, async {
             let (busy, opened) = mpsc::channel();
             tokio::task::spawn_blocking(move || opened.recv());
-            tokio::time::timeout(PATIENCE, test(busy)).await.expect("it hangs");
+            tokio::time::timeout(PATIENCE, test(busy)).await.expect("the test hangs");
         });
     }
 
@@ -150,7 +150,7 @@ mod tests {
                 None => tokio::task::yield_now().await,
             }
         };
-        assert!(!asking.is_finished(), "nobody has confirmed it");
+        assert!(!asking.is_finished(), "the read is not confirmed yet");
         desk.answer(ticket, Response::Answer(machine_revision()));
         asking
     }
@@ -160,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn much_work_is_done_beside_the_nodes_thread() {
+    fn expensive_reads_run_on_another_thread() {
         with_a_busy_thread(async |busy| {
             let asking = ask(5000).await;
             for _ in 0..100 {
                 tokio::task::yield_now().await;
             }
-            assert!(!asking.is_finished(), "this thread has done it");
+            assert!(!asking.is_finished(), "the read ran on the node's thread");
             drop(busy);
             let answer = machine(5000).query(&query()).encode();
             assert_eq!(asking.await.unwrap(), Response::Answer(answer));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn little_work_is_done_at_once() {
+    fn cheap_reads_are_answered_at_once() {
         with_a_busy_thread(async |_busy| {
             let answer = machine(100).query(&query()).encode();
             assert_eq!(ask(100).await.await.unwrap(), Response::Answer(answer));
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_surely_little_work_goes_the_usual_way() {
+    fn simple_queries_bypass_the_offloading() {
         let consistency = Consistency::Stale;
         for query in [Query::Get { key: "k".into() }, Query::Range(RangeRequest::default())] {
             let request = Request::Read { query: query.encode(), consistency };

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_go_on_in_order_as_far_as_the_window_allows() {
+    fn writes_start_in_order_as_the_window_allows() {
         let gate = Rc::new(WriteGate::default());
         let mut turns: Vec<_> = (0..4).map(|_| gate.arrive(MAX_WINDOW / 2)).collect();
         assert!(!turns[1].begins(None), "another came first");
@@ -142,7 +142,7 @@ mod tests {
         assert!(!turns[2].begins(None) && turns[1].begins(None));
         drop(turns);
         assert_eq!((gate.bytes.get(), gate.waiting.borrow().len()), (0, 0));
-        assert!(gate.arrive(2 * MAX_WINDOW).begins(None), "one may be under way, however large");
+        assert!(gate.arrive(2 * MAX_WINDOW).begins(None), "a single write may exceed the window");
     }
 
     #[test]

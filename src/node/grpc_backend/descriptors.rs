@@ -20,8 +20,8 @@ pub fn max_connections(configured: Option<u32>) -> usize {
     let wanted = configured.map_or(MOST, u64::from);
     if configured.is_some() && wanted > room {
         tracing::warn!(
-            "`max_connections` is {wanted}, and there are file descriptors for {room} connections: \
-             raise the hard limit on open files (`ulimit -Hn`)"
+            "`max_connections` is {wanted}, but there are file descriptors for only {room} \
+             connections: raise the hard limit on open files (`ulimit -Hn`)"
         );
     }
     wanted.min(room) as usize
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_descriptors_decide_and_their_limit_is_raised() {
+    fn the_connection_limit_follows_the_raised_descriptor_limit() {
         assert_eq!([0, 100, 1024, 8192, u64::MAX].map(room), [0, 75, 768, 6656, u64::MAX - 1536]);
         let most = max_connections(None);
         let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();

@@ -6,20 +6,20 @@
 //!
 //! # The rule
 //! ```text
-//!   core ──► Recorder: a step becomes bytes ──► waiting (bounded) ──► thread ──► record/…0007.rec
+//!   core ──► Recorder: a step becomes bytes ──► queue (bounded) ────► thread ──► record/…0007.rec
 //!            (the node's thread)         └────► spool                            record/…0006.rec
 //! ```
 //! - The node's thread only encodes a step and appends it to a queue. A separate thread takes
 //!   everything in the queue five times a second, and writes it as one block. Nothing is synced.
 //! - A SIGKILL also ends that thread. Everything that it has not written yet is in the [`spool`], a
-//!   memory-mapped file, which the node appends to the record at its next start.
+//!   memory-mapped file, which the node appends to the recording at its next start.
 //! - If the queue is full, or the disk fails or is full, steps are not recorded, and `node.log`
-//!   reports this. Once there is room again, the record continues in a new file that begins with a
-//!   checkpoint. The step count in its header shows how many steps are missing.
+//!   reports this. Once there is room again, the recording continues in a new file that begins with
+//!   a checkpoint. The step count in its header shows how many steps are missing.
 //! - A file ends when it holds [`FILE_BYTES`] of steps. The oldest files are deleted, so that all
 //!   files together stay within about [`RING_BYTES`].
 //! - If the core panics, the recorder is dropped while the stack unwinds. The queue is then written
-//!   before the process ends, including the step that caused the panic.
+//!   before the process exits, including the step that caused the panic.
 
 pub mod ring;
 pub mod spool;
@@ -50,22 +50,22 @@ pub const RING_BYTES: u64 = 64 << 20;
 /// Delay before the next attempt after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Interval between digests of the core's state in the record, in the node's own time.
+/// Interval between digests of the core's state in the recording, in the node's own time.
 const STATE_EVERY: Duration = Duration::from_secs(5);
 
-/// Name of the current [`spool`] in the record's directory.
+/// Name of the current [`spool`] in the recording's directory.
 const SPOOL: &str = "last-moments";
 
-/// Name of the spool of a process that was killed, until it is appended to the record.
+/// Name of the spool of a process that was killed, until it is appended to the recording.
 const KILLED_SPOOL: &str = "last-moments.killed";
 
-/// Returns the parts that are missing from the record in `directory`, oldest first. Parts are
+/// Returns the parts that are missing from the recording in `directory`, oldest first. Parts are
 /// missing if the node was killed or is still running.
 pub fn left_in(directory: &Path) -> std::io::Result<Vec<Left>> {
     [KILLED_SPOOL, SPOOL].iter().map(|name| Left::read(&directory.join(name))).collect()
 }
 
-/// Location, owner and size limits of a record.
+/// Location, owner and size limits of a recording.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub directory: PathBuf,
@@ -246,7 +246,7 @@ impl Drop for Recorder {
 fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
     let (path, killed) = (directory.join(SPOOL), directory.join(KILLED_SPOOL));
     if path.exists() {
-        // This spool is even older. The previous process ended before its thread could append it.
+        // This spool is even older. The previous process exited before its thread could append it.
         complete(&killed, ring);
     }
     let begin = || {
@@ -261,7 +261,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
         Ok(spool) => Some(spool),
         Err(error) => {
             let _ = std::fs::remove_file(&path);
-            tracing::info!("if this node is killed, its record lacks the last moments: {error}");
+            tracing::info!("a kill would lose the last steps of the recording: {error}");
             None
         }
     }
@@ -269,7 +269,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
 
 fn complete(killed: &Path, ring: &mut Ring) {
     if let Err(error) = ring.complete(killed) {
-        tracing::warn!("the record lacks the last moments before the node was killed: {error}");
+        tracing::warn!("the recording lacks the last steps before the node was killed: {error}");
     }
 }
 

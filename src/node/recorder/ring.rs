@@ -1,4 +1,5 @@
-//! Files of a record. The oldest ones are deleted, so that all files together stay within a limit.
+//! Files of a recording. The oldest ones are deleted, so that all files together stay within a
+//! limit.
 //!
 //! The files are numbered, and numbers are never reused, so their order does not depend on the
 //! clock. The limit applies to bytes, not to the number of files. So the many short files of a node
@@ -15,10 +16,10 @@ use crate::record::block;
 /// Maximum number of files, however short.
 const MAX_FILES: usize = 1024;
 
-/// File name extension of the record's files.
+/// File name extension of the recording's files.
 pub const EXTENSION: &str = "rec";
 
-/// Files of one record, of which the newest is being written.
+/// Files of one recording, of which the newest is being written.
 #[derive(Debug)]
 pub struct Ring {
     directory: PathBuf,
@@ -35,7 +36,7 @@ struct Current {
     length: u64,
 }
 
-/// Returns the number and the path of each file of a record, oldest first.
+/// Returns the number and the path of each file of a recording, oldest first.
 pub fn files(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
@@ -48,7 +49,7 @@ pub fn files(directory: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(files)
 }
 
-/// Returns the number of the record's file at `path`, if it is one.
+/// Returns the number of the recording's file at `path`, if it is one.
 pub fn number(path: &Path) -> Option<u64> {
     let is_record = path.extension().is_some_and(|extension| extension == EXTENSION);
     path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).filter(|_| is_record)
@@ -92,7 +93,7 @@ impl Ring {
         }
         let mut file = OpenOptions::new().write(true).open(self.path(number))?;
         if file.metadata()?.len() < length {
-            return Err(io::Error::other("it is shorter than it was"));
+            return Err(io::Error::other("the recording's file has been truncated"));
         }
         file.set_len(length)?;
         file.seek(SeekFrom::End(0))?;
@@ -142,7 +143,7 @@ impl Ring {
     /// Writes complete records to the current file.
     pub fn write(&mut self, records: &[u8]) -> io::Result<()> {
         let Some(Current { file, length, .. }) = &mut self.file else {
-            return Err(io::Error::other("no file was begun"));
+            return Err(io::Error::other("the recording has no open file"));
         };
         let head = block(records);
         file.write_all(&head)?;

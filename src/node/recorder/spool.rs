@@ -1,15 +1,16 @@
 //! Copy of the latest records in a file that survives a SIGKILL.
 //!
 //! # The problem
-//! The thread that writes the record takes the waiting data a few times a second. A SIGKILL ends it
-//! together with the node, and the waiting data is lost. These last moments are the very reason for
-//! keeping a record. The node's own thread must not write them, because it would wait for the disk.
+//! The thread that writes the recording takes the waiting data a few times a second. A SIGKILL ends
+//! it together with the node, and the waiting data is lost. These last moments are the very reason
+//! for keeping a recording. The node's own thread must not write them, because it would wait for
+//! the disk.
 //!
 //! # The rule
 //! All data for that thread is also copied into a memory-mapped file. The mapped memory belongs to
 //! the kernel and outlives the process, and a copy costs no system call. At its next start, the
-//! node appends the missing data to the record. `kvctl replay` reads it as well, without changing
-//! the record. A node that stops in good order removes the file.
+//! node appends the missing data to the recording. `kvctl replay` reads it as well, without
+//! changing the recording. A node that stops cleanly removes the file.
 //!
 //! ```text
 //!   0     "kvraftsp" · version (u64) · number of marks so far · two marks · bytes in each half
@@ -17,8 +18,8 @@
 //! ```
 //!
 //! Parts go into one half until it is full, and then into the other half, whose old parts are
-//! discarded. A mark names the last part that the record on disk contains, and the length of the
-//! record's file at that time.
+//! discarded. A mark names the last part that the recording on disk contains, and the length of the
+//! recording's file at that time.
 //!
 //! # Failures
 //! - *The disk is full.* If a process touches a mapped page for which there is no disk space,
@@ -56,7 +57,7 @@ const FILE_BYTES: usize = HALVES_AT + 2 * HALF_BYTES;
 /// Size of a part's header: sequence number, length with kind, and checksum.
 const PART_HEAD: usize = 16;
 
-/// Flag in a part's length: the part begins a file of the record.
+/// Flag in a part's length: the part begins a file of the recording.
 const BEGINS_FILE: u32 = 1 << 31;
 
 /// Positions of the values on the first page, in words.
@@ -78,7 +79,7 @@ const PAGE: usize = 4096;
 /// File system type that `statfs` returns for Btrfs.
 const BTRFS: i64 = 0x9123_683e;
 
-/// Part of the record.
+/// Part of the recording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Header that begins a new file.
@@ -87,13 +88,13 @@ pub enum Part {
     Records(Vec<u8>),
 }
 
-/// Position up to which the record on disk is complete.
+/// Position up to which the recording on disk is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
     /// Number of the last file, and its length.
     pub file: u64,
     pub length: u64,
-    /// Number of the last part that the record contains.
+    /// Number of the last part that the recording contains.
     pub sequence: u64,
 }
 
@@ -124,7 +125,7 @@ impl Spool {
         if map == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
         }
-        let map = NonNull::new(map.cast()).ok_or_else(|| io::Error::other("nothing is mapped"))?;
+        let map = NonNull::new(map.cast()).ok_or_else(|| io::Error::other("mmap returned null"))?;
         let spool = Spool { map };
         spool.word(1).store(VERSION, Ordering::Relaxed);
         // Written last, so that an incomplete file lacks it.
@@ -139,7 +140,7 @@ impl Spool {
         unsafe { self.map.cast::<AtomicU64>().add(at).as_ref() }
     }
 
-    /// Records that the record on disk is complete up to `mark`.
+    /// Records that the recording on disk is complete up to `mark`.
     pub fn mark(&self, mark: Mark) {
         let number = self.word(MARKS).load(Ordering::Relaxed) + 1;
         let at = MARK_AT[number as usize % 2];
@@ -232,7 +233,7 @@ fn checksum(head: &[u8], bytes: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(head), bytes)
 }
 
-/// Parts that a killed process has left and that the record on disk lacks.
+/// Parts that a killed process has left and that the recording on disk lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {
     /// `None` if that process began no file.
@@ -272,7 +273,7 @@ impl Left {
             parts_of(half.get(..used)?, &mut parts);
         }
         parts.sort_by_key(|(sequence, _)| *sequence);
-        // Only parts that continue the record without a gap are usable.
+        // Only parts that continue the recording without a gap are usable.
         let mut next = mark.map_or(1, |mark| mark.sequence + 1);
         let mut lacking = Vec::new();
         for (sequence, part) in parts {
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_record_lacks_is_read_back_in_order() {
+    fn unwritten_parts_are_read_back_in_order() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("spool");
         assert_eq!(Left::read(&path).unwrap(), Left::default());
@@ -336,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_parts_are_overwritten_and_a_gap_ends_what_can_be_used() {
+    fn the_oldest_parts_are_overwritten_and_reading_stops_at_a_gap() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("spool");
         let spool = Spool::create(&path).unwrap();
@@ -358,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_ends_what_can_be_used() {
+    fn reading_stops_at_the_first_damaged_part() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("spool");
         let mut writer = Writer::new(Spool::create(&path).unwrap());

@@ -90,7 +90,7 @@ fn replayed(directory: &Path) -> Vec<(Header, Replayed)> {
 }
 
 #[test]
-fn the_oldest_files_go_and_each_that_is_left_can_be_replayed() {
+fn the_oldest_files_are_deleted_and_the_rest_can_be_replayed() {
     let place = tempfile::tempdir().unwrap();
     let directory = place.path().join("record");
     let mut alone = Alone::recorded_in(&directory);
@@ -136,7 +136,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_life_that_is_killed_is_recorded_up_to_its_last_step() {
+fn a_killed_process_is_recorded_up_to_its_last_step() {
     let place = tempfile::tempdir().unwrap();
     let mut alone = Alone::recorded_in(&place.path().join("record"));
     for round in 0..50 {
@@ -149,14 +149,14 @@ fn a_life_that_is_killed_is_recorded_up_to_its_last_step() {
         let life = replayed[0].0.life;
         let (last, left) = replayed.iter().rfind(|(header, _)| header.life == life).unwrap();
         assert_eq!(last.first_step + left.steps, steps, "round {round}: {left:?}");
-        assert_ne!(replayed.last().unwrap().0.life, life, "the next life is recorded, too");
+        assert_ne!(replayed.last().unwrap().0.life, life, "the next incarnation is recorded");
         assert!(!killed.join(SPOOL).exists() && !killed.join(KILLED_SPOOL).exists());
     }
     alone.end();
 }
 
 #[test]
-fn a_core_that_ends_its_node_is_recorded_up_to_that_step() {
+fn a_panicking_core_is_recorded_up_to_the_failing_step() {
     let place = tempfile::tempdir().unwrap();
     let mut alone = Alone::recorded_in(place.path());
     alone.put();
@@ -169,8 +169,8 @@ fn a_core_that_ends_its_node_is_recorded_up_to_that_step() {
     assert!(matches!(&replayed.ending, Ending::Died { .. }), "{replayed:?}");
 }
 
-/// Steps that cannot be written are lost. The steps after them are recorded, and the record shows
-/// how many are missing.
+/// Steps that cannot be written are lost. The steps after them are recorded, and the recording
+/// shows how many are missing.
 #[test]
 fn a_disk_that_fails_leaves_a_gap_of_known_length() {
     let place = tempfile::tempdir().unwrap();

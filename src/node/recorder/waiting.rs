@@ -142,7 +142,7 @@ impl Waiting {
 }
 
 /// Writes the waiting parts to `ring` until the queue is closed. After a failure, it tries again
-/// with a delay of `retry`. `spool` is informed how far the record is complete. Returns true if
+/// with a delay of `retry`. `spool` is informed how far the recording is complete. Returns true if
 /// everything was written.
 pub fn write(waiting: &Waiting, mut ring: Ring, retry: Duration, spool: Option<&Spool>) -> bool {
     let mut failed = false;
@@ -163,13 +163,13 @@ pub fn write(waiting: &Waiting, mut ring: Ring, retry: Duration, spool: Option<&
         match written {
             Ok(()) if failed => {
                 failed = false;
-                tracing::info!("the record goes on; what is missing is said in its new file");
+                tracing::info!("recording resumed; the new file shows how many steps are missing");
             }
             Ok(()) => {}
             Err(error) => {
                 if !failed {
                     tracing::warn!(
-                        "the record stops: cannot write {}: {error}; trying again every {retry:?}",
+                        "recording paused: cannot write {}: {error}; retrying every {retry:?}",
                         ring.directory().display()
                     );
                 }

@@ -66,7 +66,7 @@ fn locally(test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn metrics_are_as_fresh_as_the_scrape() {
+fn each_scrape_refreshes_the_metrics() {
     locally(async {
         let (server, program) = start(HttpLimits::default());
         let first = get(server.address(), "/metrics").await;
@@ -77,13 +77,13 @@ fn metrics_are_as_fresh_as_the_scrape() {
         let second = get(server.address(), "/metrics?ignored=1").await;
         assert!(second.contains("\nkvraft_looks 2\n"), "{second}");
         get(server.address(), "/health").await;
-        assert_eq!(program.looks.get(), 2, "only a scrape looks");
+        assert_eq!(program.looks.get(), 2, "only a scrape refreshes the metrics");
         server.stop().await;
     });
 }
 
 #[test]
-fn readiness_tells_why_not_and_health_does_not_care() {
+fn an_unready_program_reports_the_reason_and_stays_healthy() {
     locally(async {
         let (server, program) = start(HttpLimits::default());
         let ready = get(server.address(), "/ready").await;
@@ -99,13 +99,13 @@ fn readiness_tells_why_not_and_health_does_not_care() {
 }
 
 #[test]
-fn other_paths_methods_and_nonsense_get_their_status() {
+fn invalid_requests_get_the_right_status() {
     locally(async {
         let (server, _program) = start(HttpLimits::default());
         let address = server.address();
         let missing = get(address, "/metrics/x").await;
         assert!(missing.starts_with("HTTP/1.1 404 "), "{missing}");
-        assert!(missing.contains("/ready"), "says what there is: {missing}");
+        assert!(missing.contains("/ready"), "the response lists the paths: {missing}");
         let post =
             ask(address, "POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n").await;
         assert!(post.starts_with("HTTP/1.1 405 "), "{post}");
@@ -123,7 +123,7 @@ fn other_paths_methods_and_nonsense_get_their_status() {
 }
 
 #[test]
-fn silent_clients_are_cut_and_lock_nobody_out() {
+fn silent_clients_are_disconnected_and_do_not_block_others() {
     locally(async {
         let short = Duration::from_millis(100);
         let limits = HttpLimits { connections: 2, request: short, ..HttpLimits::default() };
@@ -143,7 +143,7 @@ fn silent_clients_are_cut_and_lock_nobody_out() {
 }
 
 #[test]
-fn who_finds_no_room_hears_so_at_once() {
+fn excess_connections_are_refused_at_once() {
     locally(async {
         let limits = HttpLimits { connections: 1, guests: 1, ..HttpLimits::default() };
         let (server, _program) = start(limits);
@@ -160,7 +160,7 @@ fn who_finds_no_room_hears_so_at_once() {
 }
 
 #[test]
-fn a_client_that_sends_a_byte_at_a_time_is_cut_too() {
+fn a_client_that_sends_a_byte_at_a_time_is_disconnected() {
     locally(async {
         let limits = HttpLimits { request: Duration::from_millis(200), ..HttpLimits::default() };
         let (server, _program) = start(limits);
@@ -179,7 +179,7 @@ fn a_client_that_sends_a_byte_at_a_time_is_cut_too() {
 }
 
 #[test]
-fn a_stopped_server_frees_its_port_and_lets_the_next_have_it() {
+fn a_stopped_server_frees_its_port() {
     locally(async {
         let limits = HttpLimits { grace: Duration::from_millis(50), ..HttpLimits::default() };
         let (server, program) = start(limits);
@@ -187,7 +187,7 @@ fn a_stopped_server_frees_its_port_and_lets_the_next_have_it() {
         let _lingering = TcpStream::connect(address).await.unwrap();
         assert!(get(address, "/health").await.contains(" 200 "));
         server.stop().await;
-        assert!(TcpStream::connect(address).await.is_err(), "nobody listens any more");
+        assert!(TcpStream::connect(address).await.is_err(), "the port is closed");
         let registry = Rc::new(Registry::new("kvtest").unwrap());
         let again = HttpServer::start(address, limits, registry, program, None).unwrap();
         assert!(get(again.address(), "/health").await.contains(" 200 "));
@@ -196,7 +196,7 @@ fn a_stopped_server_frees_its_port_and_lets_the_next_have_it() {
 }
 
 #[test]
-fn dropped_it_ends_and_beyond_loopback_it_never_begins() {
+fn the_server_stops_on_drop_and_listens_only_on_loopback() {
     locally(async {
         let (server, program) = start(HttpLimits::default());
         let address = server.address();
@@ -211,7 +211,7 @@ fn dropped_it_ends_and_beyond_loopback_it_never_begins() {
     });
 }
 
-/// Guest that responds with `bytes` bytes after a notification.
+/// Extra route that responds with `bytes` bytes after a notification.
 struct Slow {
     bytes: usize,
     bell: Rc<tokio::sync::Notify>,
@@ -240,7 +240,7 @@ impl Guest for Slow {
 }
 
 #[test]
-fn a_guest_takes_its_time_and_nobody_elses_room() {
+fn extra_routes_have_their_own_limit_and_no_deadline() {
     locally(async {
         let short = Duration::from_millis(100);
         let limits =
@@ -254,7 +254,7 @@ fn a_guest_takes_its_time_and_nobody_elses_room() {
         let _both = arrived.acquire_many(2).await.unwrap();
         let refused = get(address, "/slow").await;
         assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
-        // The server's own request has room, and its time limit applies. The guests' requests have
+        // The server's own request has room, and its time limit applies. Extra routes have
         // none.
         let mut silent = TcpStream::connect(address).await.unwrap();
         assert!(!until_closed(&mut silent).await.contains(" 200 "));
@@ -269,7 +269,7 @@ fn a_guest_takes_its_time_and_nobody_elses_room() {
 }
 
 #[test]
-fn a_guests_client_that_takes_nothing_is_cut() {
+fn a_client_that_does_not_read_an_extra_route_is_disconnected() {
     locally(async {
         let limits =
             HttpLimits { conversation: Duration::from_millis(100), ..HttpLimits::default() };
@@ -285,7 +285,7 @@ fn a_guests_client_that_takes_nothing_is_cut() {
             }
         };
         let cut = tokio::time::timeout(Duration::from_secs(20), cut).await;
-        assert!(cut.is_ok(), "it is waited for");
+        assert!(cut.is_ok(), "the server still waits for the client");
         server.stop().await;
     });
 }

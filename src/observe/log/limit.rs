@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_says_a_burst_and_then_one_each_time() {
+    fn a_call_site_logs_a_burst_and_then_one_line_per_refill() {
         let limit = Limit::default();
         let (one, other) = (places()[0].clone(), places()[1].clone());
         let start = Instant::now();
@@ -55,7 +55,7 @@ mod tests {
         assert_eq!(said, BURST as usize);
         assert_eq!(limit.speak(one.clone(), start + REFILL), Some(80));
         assert_eq!(limit.speak(one.clone(), start + REFILL), None);
-        assert_eq!(limit.speak(other, start), Some(0), "another place has a bucket of its own");
+        assert_eq!(limit.speak(other, start), Some(0), "each call site has its own bucket");
         let later = start + REFILL * 1000;
         assert_eq!(limit.speak(one.clone(), later), Some(1));
         let said = (0..100).filter(|_| limit.speak(one.clone(), later).is_some()).count();
@@ -69,7 +69,7 @@ mod tests {
         impl Callsite for Nowhere {
             fn set_interest(&self, _: tracing::subscriber::Interest) {}
             fn metadata(&self) -> &tracing::Metadata<'_> {
-                unreachable!("place {} is asked nothing", self.0)
+                unreachable!("the metadata of call site {} is never read", self.0)
             }
         }
         static PLACES: [Nowhere; 2] = [Nowhere(1), Nowhere(2)];

@@ -41,12 +41,12 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// Returns the standing of a program that is not a node.
+    /// Returns the log context of a program that is not a node.
     pub fn nowhere() -> Standing {
         Standing::default()
     }
 
-    /// Returns the standing of `node`, with term and commit index unknown.
+    /// Returns the log context of `node`, with term and commit index unknown.
     pub fn of(node: NodeId) -> Standing {
         Standing { node: Some(node), at: Arc::default() }
     }

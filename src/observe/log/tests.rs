@@ -40,7 +40,7 @@ fn written(format: LogFormat, standing: Standing, say: impl FnOnce()) -> Vec<Str
 }
 
 #[test]
-fn a_line_says_whose_it_is_and_where_in_the_history() {
+fn a_line_includes_the_node_term_and_commit_index() {
     let standing = Standing::of(NodeId(2));
     let lines = written(LogFormat::Text, standing.clone(), || {
         tracing::info!("starts");
@@ -61,7 +61,7 @@ fn a_line_says_whose_it_is_and_where_in_the_history() {
 }
 
 #[test]
-fn a_program_that_is_no_node_says_only_what_it_says() {
+fn lines_of_other_programs_have_no_node_fields() {
     let lines = written(LogFormat::Text, Standing::nowhere(), || tracing::info!("here"));
     assert!(lines[0].ends_with("INFO here"), "{lines:?}");
 }
@@ -88,7 +88,7 @@ fn json_has_the_same_fields_and_numbers_are_numbers() {
 }
 
 #[test]
-fn who_shouts_is_held_back_and_who_debugs_is_not() {
+fn node_warnings_are_rate_limited_but_debug_lines_are_not() {
     let shout = || (0..1000).for_each(|_| tracing::warn!("again"));
     let node = || Standing::of(NodeId(1));
     let lines = written(LogFormat::Text, node(), shout);

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_json_reads_like_one_of_text() {
+    fn a_json_line_is_rendered_like_a_text_line() {
         let json = r#"{"timestamp":"T","level":"WARN","message":"a disk is slow","node":1}"#;
         assert_eq!(readable(json), "T  WARN a disk is slow node=1");
         assert_eq!(readable("T  WARN a disk is slow node=1"), "T  WARN a disk is slow node=1");

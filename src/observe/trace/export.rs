@@ -123,7 +123,7 @@ pub fn end(patience: Duration) {
     if let Some(exporter) = EXPORTER.get()
         && let Err(error) = exporter.processor.shutdown_with_timeout(patience)
     {
-        tracing::warn!(%error, "not all of the requests' paths were told");
+        tracing::warn!(%error, "could not export all traces");
     }
 }
 

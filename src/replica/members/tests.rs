@@ -1,4 +1,4 @@
-//! Tests of the leader's decisions about orders, which match those of etcd.
+//! Tests of the leader's decisions about requests, which match those of etcd.
 
 use super::*;
 use crate::kv::Announcement;
@@ -80,7 +80,7 @@ fn apply(machine: &mut Machine, operation: Operation) {
 }
 
 #[test]
-fn a_new_member_gets_a_number_that_nobody_had_and_begins_as_a_learner() {
+fn a_new_member_gets_an_unused_id_and_begins_as_a_learner() {
     let mut scene = Scene::of(&[1, 2, 3], &[]);
     let members = [1, 2, 3, 9].map(NodeId).into();
     scene.machine.know_members(&members, &members);
@@ -92,7 +92,7 @@ fn a_new_member_gets_a_number_that_nobody_had_and_begins_as_a_learner() {
 }
 
 #[test]
-fn nobody_is_added_to_three_while_one_is_out_of_reach_or_was_lately() {
+fn a_cluster_of_three_refuses_additions_until_all_members_are_healthy() {
     let mut scene = Scene::of(&[1, 2, 3], &[]);
     scene.pass(2_000, &[3]);
     for learner in [false, true] {
@@ -134,7 +134,7 @@ fn a_member_is_added_while_others_are_down_if_a_majority_remains_without_it() {
 }
 
 #[test]
-fn a_second_is_added_only_when_the_first_was_started() {
+fn a_second_addition_is_refused_until_the_first_has_started() {
     let mut scene = Scene::of(&[1], &[]);
     assert!(scene.add("unix:/2", false).is_ok(), "the only member may");
     scene.configuration.learners.insert(NodeId(2));
@@ -147,7 +147,7 @@ fn a_second_is_added_only_when_the_first_was_started() {
 }
 
 #[test]
-fn addresses_and_learners_are_counted() {
+fn duplicate_addresses_and_too_many_members_are_refused() {
     let mut scene = Scene::of(&[1, 2, 3], &[4]);
     assert_eq!(scene.add("unix:/2", false), Err(MemberRefusal::AddressExists));
     assert_eq!(scene.add("unix:/4", false), Err(MemberRefusal::AddressExists));
@@ -164,7 +164,7 @@ fn addresses_and_learners_are_counted() {
 }
 
 #[test]
-fn whoever_is_needed_is_not_removed() {
+fn a_member_needed_for_the_quorum_is_not_removed() {
     let mut scene = Scene::of(&[1, 2, 3], &[4]);
     for id in 1..=4 {
         assert_eq!(scene.remove(id), None);
@@ -172,8 +172,8 @@ fn whoever_is_needed_is_not_removed() {
     assert_eq!(scene.remove(7), Some(MemberRefusal::NotFound));
     scene.pass(3_000, &[3]);
     assert_eq!(scene.remove(2), Some(MemberRefusal::Unhealthy), "two are needed of two");
-    assert_eq!(scene.remove(3), None, "it is no part of what works");
-    assert_eq!(scene.remove(4), None, "learners never are");
+    assert_eq!(scene.remove(3), None, "it is not part of the working majority");
+    assert_eq!(scene.remove(4), None, "a learner is never needed");
     assert_eq!(Scene::of(&[1], &[]).remove(1), Some(MemberRefusal::NotEnoughStarted));
     let mut fresh = Scene::of(&[1], &[]);
     fresh.configuration.voters.insert(NodeId(2));
@@ -181,7 +181,7 @@ fn whoever_is_needed_is_not_removed() {
 }
 
 #[test]
-fn only_a_learner_in_reach_is_promoted() {
+fn only_a_reachable_learner_is_promoted() {
     let mut scene = Scene::of(&[1, 2, 3], &[4]);
     let promote = |scene: &Scene, id| scene.judge(&MemberOrder::Promote { node: NodeId(id) });
     assert_eq!(promote(&scene, 9), Err(MemberRefusal::NotFound));
@@ -193,7 +193,7 @@ fn only_a_learner_in_reach_is_promoted() {
 }
 
 #[test]
-fn a_member_moves_to_an_address_that_nobody_has() {
+fn a_member_may_move_only_to_an_unused_address() {
     let scene = Scene::of(&[1, 2], &[]);
     let update = |node: u64, address: &str| {
         let (node, address) = (NodeId(node), address.to_owned());
@@ -204,7 +204,7 @@ fn a_member_moves_to_an_address_that_nobody_has() {
     assert_eq!(update(2, "unix:/2"), Ok(Plan::of(NodeId(2), None)), "it is there already");
     assert_eq!(update(2, "urls:unixs:/1 http://a:1"), Err(MemberRefusal::AddressExists));
     let more = update(2, "urls:unix:///2 http://a:1");
-    assert!(more.unwrap().change.is_some(), "one of its own among others is no obstacle");
+    assert!(more.unwrap().change.is_some(), "a member may keep its own address");
     let (node, address) = (NodeId(2), "unix:/new".to_owned());
     assert_eq!(
         update(2, "unix:/new"),

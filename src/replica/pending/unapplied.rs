@@ -130,7 +130,7 @@ mod tests {
         assert_eq!(find(&unapplied, 1, 2), Some(6));
         assert_eq!(find(&unapplied, 1, 3), None);
         assert_eq!(find(&unapplied, 0, 0), None, "without a session, each is a new one");
-        assert_eq!(unapplied.find(&command(1, 2, 1)), None, "it says something else");
+        assert_eq!(unapplied.find(&command(1, 2, 1)), None, "its stamp differs");
         unapplied.appended(LogIndex(9), TERM, &command(1, 1, 0));
         unapplied.applied(LogIndex(6));
         assert_eq!(find(&unapplied, 1, 1), Some(9), "the last copy");

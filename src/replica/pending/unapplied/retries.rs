@@ -112,7 +112,7 @@ fn only_requests(_: NodeId, message: &PeerMessage<Message>) -> bool {
 }
 
 #[test]
-fn a_retry_waits_for_the_entry_whoever_hands_it_on() {
+fn a_retry_through_any_node_waits_for_the_existing_entry() {
     let mut group = Group::new();
     let command = command();
     group.ask(2, 1, &command);
