@@ -58,7 +58,7 @@ struct Conversation<C> {
 
 impl<C> std::fmt::Debug for Conversation<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "conversation with {}", self.who)
+        write!(f, "connection to {}", self.who)
     }
 }
 

@@ -28,10 +28,10 @@ pub enum ControlError {
     #[error("{0}")]
     Unfinished(String),
     /// The connection broke or the other side failed. The outcome is unknown.
-    #[error("the conversation with {who} broke off: {why}")]
+    #[error("lost the connection to {who}: {why}")]
     Broken { who: String, why: String },
     /// The response contains something that this program does not understand.
-    #[error("an answer is not understood: {field}: {why}")]
+    #[error("malformed control message: {field}: {why}")]
     Malformed { field: &'static str, why: String },
 }
 

@@ -1,4 +1,4 @@
-//! Prometheus and Grafana, which the supervisor can run beside a cluster.
+//! Prometheus and Grafana, which the supervisor can run as sidecars of a cluster.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ pub enum OpsOrder {
     Look,
 }
 
-/// Status of the programs beside the cluster. Empty if none is configured.
+/// Status of the sidecars. Empty if none is configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpsStatus {
     pub windows: Windows,
@@ -67,7 +67,7 @@ pub struct FiringAlert {
     pub since_millis: Option<u64>,
 }
 
-/// Status of one program beside the cluster.
+/// Status of one sidecar.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SideCarStatus {
     /// `prometheus` or `grafana`.
@@ -82,7 +82,7 @@ pub struct SideCarStatus {
     pub log: PathBuf,
 }
 
-/// State of a program beside the cluster.
+/// State of a sidecar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SideCarState {

@@ -1,10 +1,10 @@
-//! Orders to a node: leadership transfers, membership changes and snapshots.
+//! Admin requests to a node: leadership transfers, membership changes and snapshots.
 //!
-//! The outcome of an order is *done*, *refused*, or *unknown*, if the leader loses leadership
-//! before the order is finished. Operators' tools must distinguish these cases. A refused order had
-//! no effect and may be sent to another node. After an unknown outcome, the tool must check the
-//! configuration before it repeats the order. The replica reports the outcome ([`OrderResult`]),
-//! and every layer must preserve it. If the connection breaks after an order was sent, the outcome
+//! The outcome of a request is *done*, *refused*, or *unknown*, if the leader loses leadership
+//! before the request is finished. Operators' tools must distinguish these cases. A refused request
+//! had no effect and may be sent to another node. After an unknown outcome, the tool must check the
+//! configuration before it repeats the request. The replica reports the outcome ([`OrderResult`]),
+//! and every layer must preserve it. If the connection breaks after a request was sent, the outcome
 //! is also *unknown*.
 //!
 //! This module also reads snapshots. The node holds the snapshot's file open, so a newer snapshot
@@ -21,19 +21,19 @@ use crate::replica::{Order, OrderResult};
 use crate::schema::control_capnp as schema;
 use crate::types::{LogIndex, Term};
 
-/// Maximum number of changes in one order.
+/// Maximum number of changes in one request.
 pub const MAX_CHANGES: usize = 64;
 
 /// Maximum number of bytes in one chunk of a snapshot.
 pub const MAX_CHUNK: usize = 1 << 20;
 
-/// Timeout of an order that does not specify one.
+/// Timeout of a request that does not specify one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum timeout of an order.
+/// Maximum timeout of a request.
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Extra time for the response after the order's own timeout.
+/// Extra time for the response after the request's own timeout.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Timeout for a chunk of a snapshot or its description.
@@ -51,7 +51,7 @@ pub(super) fn wire_millis(timeout: Duration) -> u32 {
     u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
-/// Writes the outcome of an order.
+/// Writes the outcome of a request.
 pub fn write_outcome(result: &OrderResult, mut to: schema::outcome::Builder<'_>) {
     use schema::outcome::Kind;
     let (kind, message) = match result {
@@ -107,13 +107,13 @@ pub fn read_changes(
 ) -> Result<Vec<Change>, ControlError> {
     use schema::change::Kind;
     if from.len() as usize > MAX_CHANGES {
-        let why = format!("{} at once: at most {MAX_CHANGES} are possible", from.len());
+        let why = format!("got {} at once, but the limit is {MAX_CHANGES}", from.len());
         return Err(ControlError::Malformed { field: "changes", why });
     }
     let change = |change: schema::change::Reader<'_>| {
         let node = somebody(change.get_node()).ok_or_else(|| ControlError::Malformed {
             field: "changes",
-            why: "node 0 is nobody".into(),
+            why: "0 is not a valid node id".into(),
         })?;
         Ok(match change.get_kind().map_err(not_in_schema("changes"))? {
             Kind::AddLearner => {
@@ -142,7 +142,7 @@ pub struct SnapshotFacts {
 }
 
 impl NodeClient {
-    /// Sends an order to the node. If the connection breaks meanwhile, the outcome is unknown.
+    /// Sends a request to the node. If the connection breaks meanwhile, the outcome is unknown.
     pub async fn order(
         &self,
         order: &Order,
@@ -224,7 +224,7 @@ mod tests {
     use crate::types::NodeId;
 
     #[test]
-    fn what_became_of_an_order_arrives_as_it_was_said() {
+    fn outcomes_round_trip() {
         for result in [
             OrderResult::Done("node 2 leads".into()),
             OrderResult::Refused { leader: Some(NodeId(3)), message: "not me".into() },
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_arrive_whole_and_nobody_is_refused() {
+    fn changes_round_trip_and_invalid_ones_are_refused() {
         let all = vec![
             Change::AddLearner { node: NodeId(4), address: "unix:/4".into() },
             Change::Promote { node: NodeId(3) },
@@ -256,13 +256,13 @@ mod tests {
         };
         assert_eq!(round(&all).unwrap(), all);
         let nobody = round(&[Change::Remove { node: NodeId(0) }]).unwrap_err();
-        assert!(nobody.to_string().contains("nobody"), "{nobody}");
+        assert!(nobody.to_string().contains("not a valid node id"), "{nobody}");
         let many = vec![Change::Promote { node: NodeId(1) }; MAX_CHANGES + 1];
         assert!(round(&many).unwrap_err().to_string().contains("65 at once"));
     }
 
     #[test]
-    fn times_are_kept_within_bounds() {
+    fn timeouts_are_clamped() {
         assert_eq!(order_timeout(0), DEFAULT_TIMEOUT);
         assert_eq!(order_timeout(u32::MAX), MAX_TIMEOUT);
         assert_eq!(wire_millis(Duration::ZERO), 1);

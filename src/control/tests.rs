@@ -115,7 +115,7 @@ fn a_cluster_status_survives_the_wire_and_json() {
 }
 
 #[test]
-fn absent_is_absent_on_the_other_side_too() {
+fn absent_fields_round_trip() {
     let mut before = cluster();
     let node = &mut before.nodes[0];
     (node.last_exit, node.next_start_millis, node.problem) = (None, None, None);
@@ -128,7 +128,7 @@ fn absent_is_absent_on_the_other_side_too() {
 }
 
 #[test]
-fn every_state_and_action_keeps_its_meaning() {
+fn every_state_and_action_round_trips() {
     for state in State::ALL {
         assert_eq!(State::from(schema::node_state::State::from(*state)), *state);
         assert_eq!(state.as_str().parse(), Ok(*state));
@@ -141,12 +141,12 @@ fn every_state_and_action_keeps_its_meaning() {
     }
     assert_eq!(
         "kil".parse::<Action>().unwrap_err(),
-        "`kil` is none of start, stop, kill, pause, resume, restart"
+        "`kil` is not one of start, stop, kill, pause, resume, restart"
     );
 }
 
 #[test]
-fn an_unknown_word_names_its_field() {
+fn the_error_for_an_unknown_value_names_its_field() {
     let mut message = capnp::message::Builder::new_default();
     {
         let mut status = message.init_root::<schema::node_status::Builder<'_>>();

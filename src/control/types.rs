@@ -48,7 +48,7 @@ macro_rules! words {
             fn from_str(text: &str) -> Result<$name, String> {
                 $name::ALL.iter().copied().find(|it| it.as_str() == text).ok_or_else(|| {
                     let known: Vec<_> = $name::ALL.iter().map(|it| it.as_str()).collect();
-                    format!("`{text}` is none of {}", known.join(", "))
+                    format!("`{text}` is not one of {}", known.join(", "))
                 })
             }
         }

@@ -18,7 +18,7 @@ pub(super) const START_PATIENCE: Duration = Duration::from_secs(15);
 /// Maximum wait of a new supervisor for the first status of the nodes that it adopts.
 const FIRST_ANSWERS: Duration = Duration::from_millis(500);
 
-/// Maximum wait for a process to end after SIGKILL.
+/// Maximum wait for a process to exit after SIGKILL.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
 
 impl Daemon {
@@ -88,7 +88,7 @@ impl Daemon {
         let inner = self.inner.borrow();
         let roll = inner.state.roll();
         match inner.state.nodes.contains_key(&id) {
-            true => format!("node {id} was removed, there is no node {id} any more: {roll}"),
+            true => format!("node {id} was removed, so there is no node {id} any more: {roll}"),
             false => format!("there is no node {id}: {roll}"),
         }
     }
@@ -109,11 +109,11 @@ impl Daemon {
         let state = state.map_or("unknown", State::as_str);
         match action {
             Action::Start | Action::Restart if state != State::Running.as_str() => Err(format!(
-                "node {id} was started, and is {state}{problem} (its log: {})",
+                "node {id} was started but is {state}{problem} (its log: {})",
                 self.directory.node(id).log_file().display()
             )),
             Action::Stop if state == State::Stopping.as_str() => {
-                Err(format!("node {id} was sent SIGKILL and is still there"))
+                Err(format!("node {id} was sent SIGKILL but has not exited"))
             }
             _ => Ok(id),
         }
@@ -124,7 +124,7 @@ impl Daemon {
         self.wait_until(patience, || self.inner.borrow().leader.is_some()).await;
         let leader = self.inner.borrow().leader;
         leader.ok_or_else(|| {
-            format!("no leader is known, not even after {patience:?}: name a node by number")
+            format!("no leader is known after {patience:?}: specify a node by its id")
         })
     }
 
@@ -161,7 +161,7 @@ impl Daemon {
         }
     }
 
-    /// Stops every node and returns when all have ended. Followers stop first: the leader stays up
+    /// Stops every node and returns when all have exited. Followers stop first: the leader stays up
     /// longest, and no election starts in between.
     pub(super) async fn down(self: &Rc<Self>, grace: Option<Duration>) -> Vec<Stopped> {
         let phase = self.inner.borrow().phase.clone();
@@ -193,7 +193,7 @@ impl Daemon {
         stopped.sort_by_key(|stopped| stopped.node);
         self.clean_up();
         self.forget_faults();
-        self.tell(None, "cluster-down", "every node has ended");
+        self.tell(None, "cluster-down", "all nodes have exited");
         self.is_saved().await;
         self.inner.borrow_mut().phase = Phase::Down(stopped.clone());
         self.look();
@@ -220,7 +220,7 @@ impl Daemon {
             let stop =
                 |node: &mut super::lifecycle::Lifecycle, now| node.act(now, Action::Stop, grace);
             if let Err(why) = self.judge(*id, stop) {
-                tracing::error!(node = %id, why, "cannot be stopped");
+                tracing::error!(node = %id, why, "cannot stop the node");
             }
         }
         let gone = || {
@@ -242,7 +242,7 @@ impl Daemon {
         ran.into_iter().filter_map(how).collect()
     }
 
-    /// Removes the sockets of nodes that have ended, because a killed node cannot. Also kills
+    /// Removes the sockets of nodes that have exited, because a killed node cannot. Also kills
     /// processes that run as nodes of this cluster but are missing from the state.
     fn clean_up(&self) {
         let inner = self.inner.borrow();
@@ -253,7 +253,7 @@ impl Daemon {
             let place = self.directory.node(*id);
             match process::running("kvnode", &place.node_toml()) {
                 Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
-                Err(error) => tracing::warn!(node = %id, %error, "cannot look for strays"),
+                Err(error) => tracing::warn!(node = %id, %error, "cannot list stray processes"),
             }
             remove_sockets(&place);
         }
@@ -276,7 +276,7 @@ fn kill(id: NodeId, stray: &process::Identity) {
     let killed = process::Process::of_identity(stray).and_then(|process| {
         process.map_or(Ok(()), |process| process.send(super::lifecycle::Signal::Kill))
     });
-    tracing::warn!(node = %id, pid = stray.pid, ?killed, "killed a process that nobody knew of");
+    tracing::warn!(node = %id, pid = stray.pid, ?killed, "killed a stray process");
 }
 
 /// True if a start has succeeded or failed.

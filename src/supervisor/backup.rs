@@ -52,11 +52,11 @@ const RESTORING: &str = ".restoring";
 pub enum BackupError {
     #[error("cannot {what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
-    #[error("{} is no snapshot that can be used: {what}", path.display())]
+    #[error("{} is not a usable snapshot: {what}", path.display())]
     Damaged { path: PathBuf, what: String },
-    #[error("there is a cluster in {} already", path.display())]
+    #[error("a cluster already exists in {}", path.display())]
     Exists { path: PathBuf },
-    #[error("{} is neither free nor an empty directory", path.display())]
+    #[error("{} exists and is not an empty directory", path.display())]
     Occupied { path: PathBuf },
     #[error(transparent)]
     Layout(#[from] LayoutError),
@@ -201,7 +201,7 @@ pub fn load(path: &Path) -> Result<(Facts, Machine), BackupError> {
         mark.ok_or_else(|| damaged("it has no header".into()))?;
     if machine.applied_index() != index {
         let applied = machine.applied_index();
-        return Err(damaged(format!("its state is of entry {applied}, and not of {index}")));
+        return Err(damaged(format!("its state is at entry {applied} instead of {index}")));
     }
     let facts = Facts {
         bytes,
@@ -272,7 +272,7 @@ pub fn restore(
         return Err(BackupError::Occupied { path: directory.path().to_owned() });
     }
     config.validate().map_err(|message| ConfigError::wrong(&directory.cluster_toml(), message))?;
-    told(format!("reads and checks {}", path.display()));
+    told(format!("reading and checking {}", path.display()));
     let facts = inspect(path)?;
     let mut make = |beside: &ClusterDirectory| make(&directory, beside, config, path, &facts, told);
     match is_there {
@@ -324,7 +324,7 @@ fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError>
     removal::empty(path, None).map_err(io_error("empty", path))?;
     let inside = ClusterDirectory::at(path.join(RESTORING))?;
     let made = make(&inside).and_then(|()| {
-        let failed = io_error("move into place what is in", inside.path());
+        let failed = io_error("move the restored files out of", inside.path());
         for entry in fs::read_dir(inside.path()).map_err(&failed)? {
             let entry = entry.map_err(&failed)?;
             if entry.path() != inside.cluster_toml() {
@@ -346,7 +346,7 @@ fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError>
 
 fn make_durable(directory: &Path) -> Result<(), BackupError> {
     let synced = File::open(directory).and_then(|directory| directory.sync_all());
-    synced.map_err(io_error("make durable", directory))
+    synced.map_err(io_error("sync", directory))
 }
 
 /// Writes all files of the cluster in `directory` into `beside`.
@@ -373,7 +373,7 @@ fn make(
         configuration: members.configuration(),
     };
     for (id, record) in &mut state.nodes {
-        told(format!("writes the log of node {id}"));
+        told(format!("writing the log of node {id}"));
         let place = beside.node(*id);
         place.create()?;
         let identity = Identity { cluster: config.id, node: *id };
@@ -384,7 +384,7 @@ fn make(
                 parts.next()
             })?;
         if format!("{:032x}", machine.state_hash()) != facts.state_hash {
-            let what = "it changed while it was read".into();
+            let what = "it changed while it was being read".into();
             return Err(BackupError::Damaged { path: path.to_owned(), what });
         }
         record.initialised = true;
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_made_out_of_a_file_as_a_whole() {
+    fn a_cluster_is_restored_from_a_file_atomically() {
         let temporary = tempfile::tempdir().unwrap();
         let path = file(temporary.path());
         let home = Home::at(temporary.path().join("home")).unwrap();
@@ -430,11 +430,11 @@ mod tests {
         }
         let again = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
         assert!(matches!(again, BackupError::Exists { .. }), "{again}");
-        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "nothing is left beside");
+        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "no staging directory is left");
     }
 
     #[test]
-    fn an_empty_directory_is_filled_also_after_an_attempt_that_ended_in_the_middle() {
+    fn restoring_into_an_empty_directory_works_after_an_interrupted_attempt() {
         let temporary = tempfile::tempdir().unwrap();
         let path = file(temporary.path());
         let home = Home::at(temporary.path()).unwrap();
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_refused_with_the_place_and_changes_nothing() {
+    fn a_damaged_file_is_refused_with_the_offset_and_changes_nothing() {
         let temporary = tempfile::tempdir().unwrap();
         let path = file(temporary.path());
         let whole = fs::read(&path).unwrap();

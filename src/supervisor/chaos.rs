@@ -156,7 +156,7 @@ impl Daemon {
         }
         let chaos = &mut inner.state.chaos;
         if chaos.faults.len() >= MAX_FAULTS {
-            let why = format!("{MAX_FAULTS} faults are in force already: heal some of them");
+            let why = format!("{MAX_FAULTS} faults are already active: heal some of them");
             return Err(why.into());
         }
         let id = FaultId(chaos.last.0 + 1);
@@ -229,12 +229,12 @@ impl Daemon {
             None => true,
         };
         let why = |fault: &Fault| match &fault.wish {
-            _ if fault.is_over(now) => Some("its time was over"),
+            _ if fault.is_over(now) => Some("it expired"),
             Wish::Node { fault: NodeFault::Pause, .. } => {
-                fault.nodes.iter().all(goes_on).then_some("what it paused goes on")
+                fault.nodes.iter().all(goes_on).then_some("the paused nodes are running again")
             }
             Wish::Node { fault: kind, .. } if kind.keeps_down() => {
-                fault.nodes.iter().all(runs).then_some("what it stopped runs")
+                fault.nodes.iter().all(runs).then_some("the stopped nodes are running again")
             }
             _ => None,
         };
@@ -253,7 +253,7 @@ impl Daemon {
         let begins = || self.inner.borrow().beginning.keys().any(is_meant);
         self.wait_until(BEGINNING_PATIENCE, || !begins()).await;
         if begins() {
-            return Err("a fault is still beginning: ask again when it has begun".to_owned());
+            return Err("a fault is still being injected: try again once it is active".to_owned());
         }
         let now = unix_millis();
         let ended: Vec<Fault> = {
@@ -455,7 +455,7 @@ const NO_QUORUM: &str = "this leaves no majority that can reach each other: no w
                          acknowledged until it is healed";
 
 fn protected() -> Refused {
-    let why = format!("{NO_QUORUM}, and this cluster is protected: say --yes to do it");
+    let why = format!("{NO_QUORUM}, and this cluster is protected: pass --yes to proceed");
     Refused::Guarded(why)
 }
 

@@ -68,7 +68,7 @@ pub(super) struct Inner {
     pub beginning: BTreeMap<FaultId, BTreeSet<NodeId>>,
     /// Recently ended faults for the console, oldest first.
     pub ended: VecDeque<Ended>,
-    /// Programs that run beside the cluster or are being stopped.
+    /// Sidecars that are running or are being stopped.
     pub side_cars: BTreeMap<SideCar, Beside>,
     pub leader: Option<NodeId>,
     pub term: Term,
@@ -205,7 +205,7 @@ impl Daemon {
     }
 
     fn write_down(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(KINDS.contains(&kind), "{kind} is missing among the kinds of events");
+        debug_assert!(KINDS.contains(&kind), "{kind} is not a known event kind");
         tracing::info!(node = node.map(|node| node.0), kind, "{detail}");
         self.inner.borrow_mut().events.tell(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);
@@ -326,7 +326,7 @@ impl Daemon {
                 self.metrics.leader_changed();
                 self.tell(Some(leader), "leader-changed", &format!("leads in term {term}"));
             }
-            None if before.0.is_some() => self.tell(before.0, "leader-lost", "leads no more"),
+            None if before.0.is_some() => self.tell(before.0, "leader-lost", "no longer leads"),
             None => {}
         }
         self.touch();
@@ -372,7 +372,7 @@ impl Daemon {
                 let path = self.directory.supervisor_json();
                 let written = tokio::task::spawn_blocking(move || {
                     if let Some(Err(error)) = events.map(|events| events.sync_data()) {
-                        tracing::warn!(%error, "cannot make the history durable");
+                        tracing::warn!(%error, "cannot sync the history");
                     }
                     state.write(&path)
                 });

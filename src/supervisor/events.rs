@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_goes_on_after_a_restart_and_a_torn_line() {
+    fn the_history_continues_after_a_restart_and_a_torn_line() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::at(temporary.path()).unwrap();
         let mut log = EventLog::open(&directory).unwrap();

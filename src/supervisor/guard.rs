@@ -22,7 +22,7 @@ use crate::types::NodeId;
 /// Maximum sleep of a guard, so that it notices a change of the system clock in time.
 const LONGEST_NAP: Duration = Duration::from_secs(1);
 
-/// Maximum wait for a guard to end after SIGKILL.
+/// Maximum wait for a guard to exit after SIGKILL.
 const END_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Period in which a slowed node runs once and is suspended once.
@@ -60,7 +60,7 @@ pub fn guard(identity: &str, until_millis: Option<u64>, share: Option<f64>) -> i
     })
 }
 
-/// Waits for `time` or for the end of the process. Returns true if the process has ended.
+/// Waits for `time` or for the process to exit. Returns true if it has exited.
 async fn stays(process: &Process, time: Duration) -> io::Result<bool> {
     tokio::select! {
         () = tokio::time::sleep(time) => Ok(false),
@@ -100,18 +100,18 @@ impl Daemon {
             match Process::of_identity(&guard.process) {
                 Ok(Some(process)) => self.watch_guard(guard.node, process),
                 Ok(None) => self.go_on(guard.node),
-                Err(error) => tracing::error!(node = %guard.node, %error, "has lost its guard"),
+                Err(error) => tracing::error!(node = %guard.node, %error, "cannot watch the guard"),
             }
         }
     }
 
-    /// Waits for the end of a guard. This reaps it, so that it does not stay a zombie. If it was
+    /// Waits for a guard to exit. This reaps it, so that it does not stay a zombie. If it was
     /// killed while the node that it slows was suspended, the node must be resumed.
     fn watch_guard(self: &Rc<Self>, id: NodeId, guard: Process) {
         let this = self.clone();
         tokio::task::spawn_local(async move {
             if let Err(error) = guard.ended().await {
-                tracing::error!(node = %id, %error, "cannot hear of the end of its guard");
+                tracing::error!(node = %id, %error, "cannot wait for the node's guard to exit");
             }
             this.go_on(id);
         });
@@ -125,7 +125,7 @@ impl Daemon {
         if self.is_slowed(id)
             && let Some(Err(error)) = process.map(|process| process.send(Signal::Continue))
         {
-            tracing::error!(node = %id, %error, "cannot let it go on");
+            tracing::error!(node = %id, %error, "cannot resume the node");
         }
     }
 }
@@ -139,6 +139,6 @@ pub(super) async fn end_guard(guard: &Identity) {
     };
     let ended: io::Result<()> = end.await;
     if let Err(error) = ended {
-        tracing::warn!(pid = guard.pid, %error, "cannot end the guard of a node");
+        tracing::warn!(pid = guard.pid, %error, "cannot stop a node's guard");
     }
 }

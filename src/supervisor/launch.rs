@@ -47,24 +47,24 @@ const START_PATIENCE: Duration = Duration::from_secs(20);
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
     /// The cluster exists with other settings than requested. Nothing was changed.
-    #[error("cluster `{name}` exists with {what} {existing}, and {asked} was asked for: {advice}")]
+    #[error("cluster `{name}` exists with {what} {existing}, but you asked for {asked}: {advice}")]
     Differs { name: String, what: &'static str, existing: String, asked: String, advice: String },
     /// Another process holds a port that was chosen for the cluster. Nothing was started.
     #[error(
-        "port {port} is chosen for {what}, and {who} has it: stop that process, or choose another \
-         port with --{key}-port"
+        "port {port} was chosen for {what}, but {who} is using it: stop that process, or choose \
+         another port with --{key}-port"
     )]
     PortTaken { port: u16, what: String, who: String, key: &'static str },
     /// The cluster is a copy, and its nodes would connect to those of the original.
     #[error(
-        "this is a copy of the cluster in {}, whose log says at which ports its nodes reach each \
-         other: make the copy with `kvctl snapshot save` and `kvctl snapshot restore`, or remove \
-         the original", original.display()
+        "this is a copy of the cluster in {}, and its log contains the original's peer ports: make \
+         the copy with `kvctl snapshot save` and `kvctl snapshot restore`, or remove the original",
+        original.display()
     )]
     CopyOverTcp { original: PathBuf },
     /// The files are intact, but this program cannot read them.
     #[error(
-        "a newer kvraft{build} wrote {} (format version {version}), and this is kvraft {}: use the \
+        "a newer kvraft{build} wrote {} (format version {version}), but this is kvraft {}: use the \
          newer one", path.display(), crate::observe::VERSION
     )]
     Newer { path: PathBuf, build: String, version: u64 },
@@ -80,7 +80,7 @@ pub enum LaunchError {
     /// A node cannot run, so the client stops waiting.
     #[error("cluster `{name}`: {why}")]
     NodeFailed { name: String, why: String },
-    #[error("cluster `{name}` still runs: take it down first")]
+    #[error("cluster `{name}` is still running: take it down first")]
     StillRunning { name: String },
     #[error(transparent)]
     Layout(#[from] LayoutError),
@@ -253,7 +253,7 @@ pub async fn start(
             // need more time.
             Some(exit) if receipt_supervisor(directory)?.is_none() => {
                 let words = last_lines_from(&log, logged, 5);
-                Some(format!("it ended ({exit}): {words} (its log: {})", log.display()))
+                Some(format!("it exited ({exit}): {words} (its log: {})", log.display()))
             }
             _ if Instant::now() >= deadline => {
                 Some(format!("no answer within {START_PATIENCE:?} (its log: {})", log.display()))
@@ -306,7 +306,7 @@ pub async fn wait(
         let lost = status.nodes.iter().find(|node| node.state == State::CrashLooping);
         if let (Until::Ready, Some(lost)) = (until, lost) {
             let words = last_lines(&lost.log, 5);
-            let problem = lost.problem.as_deref().unwrap_or("it does not run");
+            let problem = lost.problem.as_deref().unwrap_or("it is not running");
             let log = lost.log.display();
             let why =
                 format!("node {} failed: {problem}\nlast lines of {log}:\n{words}", lost.node);

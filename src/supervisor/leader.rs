@@ -1,17 +1,17 @@
-//! Orders to the leader, and waiting for their effect.
+//! Admin requests to the leader, and waiting for their effect.
 //!
-//! An order may reach a node that is not the leader, or that loses leadership while it carries out
-//! the order. The response is then "refused", which means no effect, or "unknown": the change may
+//! A request may reach a node that is not the leader, or that loses leadership while it carries out
+//! the request. The response is then "refused", which means no effect, or "unknown": the change may
 //! take effect at once, later or never.
 //!
 //! So the supervisor does not rely on responses. It pursues a [`Goal`] and repeats these steps:
 //!
 //! 1. Read the leader's configuration.
 //! 2. If the goal is reached there and committed, stop. It does not matter who made the change.
-//! 3. If no other change is under way, send the order. Continue with step 1 whatever the response
+//! 3. If no other change is under way, send the request. Continue with step 1 whatever the response
 //!    is.
 //!
-//! Sending an order twice is harmless: the second one is refused or changes nothing. Ids are never
+//! Sending a request twice is harmless: the second one is refused or changes nothing. Ids are never
 //! reused, so the id of a removed node cannot refer to a new one.
 //!
 //! *Committed*: a configuration takes effect when it is appended, and can be lost if its leader is
@@ -42,7 +42,7 @@ const BRIEF: Duration = Duration::from_millis(2);
 /// Timeout of a status request.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Timeout of one order. An order may be sent several times.
+/// Timeout of one request. A request may be sent several times.
 const ORDER: Duration = Duration::from_secs(5);
 
 /// Delay after a refusal.
@@ -123,7 +123,7 @@ impl Daemon {
         }
     }
 
-    /// Sends an order to `node`.
+    /// Sends a request to `node`.
     async fn order(
         &self,
         node: NodeId,
@@ -153,7 +153,7 @@ impl Daemon {
         }
     }
 
-    /// Sends orders until `goal` is reached. Passes the reason for each delay to `told`.
+    /// Sends requests until `goal` is reached. Passes the reason for each delay to `told`.
     pub(super) async fn reach(
         self: &Rc<Self>,
         goal: &Goal,
@@ -176,11 +176,11 @@ impl Daemon {
                     self.seen_leading(&now);
                     return Ok(view);
                 }
-                missing = format!("the change is not committed by node {}, the leader", view.node);
+                missing = format!("node {}, the leader, has not committed the change", view.node);
                 continue;
             }
             if !view.outgoing.is_empty() {
-                missing = "another change of membership is under way".into();
+                missing = "another membership change is in progress".into();
                 told(&view, &missing);
                 tokio::time::sleep(GLANCE).await;
                 continue;
@@ -193,7 +193,10 @@ impl Daemon {
                     tokio::time::sleep(PAUSE.min(left(end))).await;
                 }
                 Ok(OrderResult::Unknown(why)) => {
-                    missing = format!("node {}, the leader, has not finished it: {why}", view.node);
+                    missing = format!(
+                        "node {}, the leader, has not finished the change: {why}",
+                        view.node
+                    );
                 }
                 Err(error) => missing = error.to_string(),
             }
@@ -240,7 +243,7 @@ impl Daemon {
             }
             if Moment::now() >= end {
                 let whom = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
-                let why = format!("node {} still leads, and not {whom}: {missing}", view.node);
+                let why = format!("node {} still leads instead of {whom}: {missing}", view.node);
                 return Err(Unmet::Unfinished(why));
             }
             view = self.some_leader(end).await?;
@@ -265,7 +268,7 @@ impl Daemon {
             return refuse(self.no_such_node(to));
         };
         match node.lifecycle.state() {
-            _ if to == leader.node => refuse(format!("node {to} leads already")),
+            _ if to == leader.node => refuse(format!("node {to} is already the leader")),
             _ if !leader.voters.contains(&to) => {
                 refuse(format!("node {to} has no vote: only a voter can lead"))
             }
@@ -332,7 +335,7 @@ impl Daemon {
             }
         };
         if ids.is_empty() {
-            return Err(Unmet::Refused("no node runs".into()));
+            return Err(Unmet::Refused("no node is running".into()));
         }
         let mut taken = Vec::new();
         for id in ids {

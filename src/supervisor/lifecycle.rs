@@ -274,7 +274,7 @@ impl Lifecycle {
         self.then = Then::StayDown;
         self.deadline = None;
         self.out_of_patience = None;
-        Ok(vec![Do::Send(Signal::Kill), tell("node-killed", "to stay dead")])
+        Ok(vec![Do::Send(Signal::Kill), tell("node-killed", "stays down")])
     }
 
     fn start(&mut self, reason: Reason) -> Vec<Do> {
@@ -358,7 +358,7 @@ impl Lifecycle {
         self.deadline = None;
         if was == State::Stopping {
             let how = match self.out_of_patience {
-                Some(grace) => format!("killed after {grace:?} without an end"),
+                Some(grace) => format!("killed because it did not exit within {grace:?}"),
                 None => exit.to_string(),
             };
             self.state = State::Stopped;
@@ -374,7 +374,7 @@ impl Lifecycle {
         } else if exit == Exit::Code(EXIT_REFUSED) {
             todo.extend(self.give_up(with_words("it refuses to run", last_words)));
         } else {
-            let why = with_words(&format!("it ended by itself ({exit})"), last_words);
+            let why = with_words(&format!("it exited unexpectedly ({exit})"), last_words);
             todo.extend(self.died(now, &why));
         }
         todo
@@ -386,7 +386,7 @@ impl Lifecycle {
         self.deaths.retain(|death| now.since(*death) <= window);
         let deaths = self.deaths.len() as u32;
         if deaths >= self.policy.crash_loop_deaths {
-            return self.give_up(format!("{deaths} deaths within {window:?}; the last: {why}"));
+            return self.give_up(format!("{deaths} crashes within {window:?}; the last: {why}"));
         }
         self.problem = Some(why.to_owned());
         match backoff(&self.policy, deaths) {
@@ -419,7 +419,7 @@ impl Lifecycle {
         let told = match before {
             State::Starting => tell("node-running", "it answers"),
             State::Unresponsive => tell("node-responsive", "it answers again"),
-            State::Paused => tell("node-resumed", "by somebody else"),
+            State::Paused => tell("node-resumed", "by another process"),
             _ => return Vec::new(),
         };
         if !self.process {
@@ -436,7 +436,7 @@ impl Lifecycle {
             return Vec::new();
         }
         self.state = State::Unresponsive;
-        self.problem = Some(format!("alive, but without an answer for over {silence:?}"));
+        self.problem = Some(format!("alive, but has not answered for over {silence:?}"));
         vec![tell("node-unresponsive", format!("no answer for over {silence:?}"))]
     }
 
@@ -445,7 +445,7 @@ impl Lifecycle {
         match self.state {
             State::Starting | State::Running | State::Unresponsive if self.process => {
                 self.state = State::Paused;
-                vec![tell("node-paused", "by somebody else")]
+                vec![tell("node-paused", "by another process")]
             }
             _ => Vec::new(),
         }

@@ -76,7 +76,7 @@ impl Daemon {
     /// Waits until no other membership change is under way.
     async fn turn(&self, end: Moment) -> Result<tokio::sync::MutexGuard<'_, ()>, Unmet> {
         let turn = tokio::time::timeout_at(end, self.membership.lock()).await;
-        turn.map_err(|_| Unmet::Refused("another change of membership is under way".into()))
+        turn.map_err(|_| Unmet::Refused("another membership change is in progress".into()))
     }
 
     /// Adds a new node, or finishes adding `node`. Returns its id.
@@ -97,7 +97,7 @@ impl Daemon {
         self.run_newcomer(id, end, &progress).await?;
         let address = self.inner.borrow().state.nodes.get(&id).map(|record| record.peer.clone());
         let address = address.ok_or_else(|| Unmet::Refused(self.no_such_node(id)))?;
-        progress.say("asks the leader to send it the log");
+        progress.say("is being added as a learner");
         let goal = Goal::Member { node: id, address };
         let view = self.reach(&goal, end, |_, missing| progress.say(missing)).await?;
         if !view.voters.contains(&id) {
@@ -125,10 +125,10 @@ impl Daemon {
         }
         let view = self.some_leader(end).await?;
         if view.voters.contains(&id) && view.outgoing.is_empty() {
-            return Err(Unmet::Refused(format!("node {id} has a vote already")));
+            return Err(Unmet::Refused(format!("node {id} is already a voter")));
         }
         if !view.is_member(id) {
-            return Err(Unmet::Refused(format!("node {id} is no member yet: finish to add it")));
+            return Err(Unmet::Refused(format!("node {id} is not a member yet: finish adding it")));
         }
         let progress = Progress { daemon: self, node: id };
         self.caught_up(&view, id, end, &progress).await?;
@@ -143,9 +143,9 @@ impl Daemon {
         end: Moment,
         progress: &Progress<'_>,
     ) -> Result<(), Unmet> {
-        progress.say("asks the leader to give it a vote");
+        progress.say("is being promoted to a voter");
         self.reach(&Goal::Voter { node: id }, end, |_, missing| progress.say(missing)).await?;
-        self.tell(Some(id), "member-promoted", "it votes");
+        self.tell(Some(id), "member-promoted", "now a voter");
         Ok(())
     }
 
@@ -167,15 +167,15 @@ impl Daemon {
         self.stand(id, Standing::Leaving).await;
         let progress = Progress { daemon: self, node: id };
         if view.node == id {
-            progress.say("hands over its leadership");
+            progress.say("is transferring its leadership");
             // If the transfer fails, the cluster is without a leader for one election timeout. That
             // is acceptable.
             let patience = HANDOVER.min(end.saturating_duration_since(Moment::now()));
             let _ = self.transfer(None, patience).await;
         }
-        progress.say("asks the leader to remove it");
+        progress.say("is being removed");
         self.reach(&Goal::Gone { node: id }, end, |_, missing| progress.say(missing)).await?;
-        progress.say("is stopped");
+        progress.say("is stopping");
         self.retire(id).await?;
         if purge {
             self.purge_data(id)?;
@@ -194,7 +194,7 @@ impl Daemon {
         Err(Unmet::Refused(match standing {
             Some(Standing::Joining) => return Ok(id),
             Some(Standing::Leaving) => format!("node {id} is being removed"),
-            Some(Standing::Member) => format!("node {id} was added already"),
+            Some(Standing::Member) => format!("node {id} has already been added"),
             None => self.no_such_node(id),
         }))
     }
@@ -211,7 +211,7 @@ impl Daemon {
             return Ok(id);
         }
         if self.inner.borrow().nodes.len() >= MAX_NODES as usize {
-            let why = format!("there are {MAX_NODES} nodes already, and no more are possible");
+            let why = format!("the cluster already has the maximum of {MAX_NODES} nodes");
             return Err(Unmet::Refused(why));
         }
         // Without a leader, the node could not join, so nothing is created.
@@ -245,7 +245,7 @@ impl Daemon {
         end: Moment,
         progress: &Progress<'_>,
     ) -> Result<(), Unmet> {
-        progress.say("starts");
+        progress.say("is starting");
         let refused = |error: &dyn std::fmt::Display| Unmet::Refused(error.to_string());
         self.directory.node(id).create().map_err(|error| refused(&error))?;
         let state = || self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
@@ -286,7 +286,7 @@ impl Daemon {
                     return Ok(());
                 }
                 let (has, of) = (peer.match_index, now.last_index);
-                progress.say(format!("catches up: {has} of {of} entries ({})", peer.state));
+                progress.say(format!("is catching up: {has} of {of} entries ({})", peer.state));
                 missing = format!("node {id} has caught up with {has} of {of} entries");
             }
             if Moment::now() >= end {
@@ -300,7 +300,8 @@ impl Daemon {
     fn can_spare(&self, id: NodeId, view: &NodeStatus) -> Result<(), Unmet> {
         let rest: Vec<NodeId> = view.voters.iter().copied().filter(|it| *it != id).collect();
         if rest.is_empty() {
-            let why = format!("node {id} is the last voter: `kvctl cluster down` ends the cluster");
+            let why =
+                format!("node {id} is the last voter: `kvctl cluster down` stops the cluster");
             return Err(Unmet::Refused(why));
         }
         let inner = self.inner.borrow();
@@ -316,8 +317,8 @@ impl Daemon {
             return Ok(());
         }
         Err(Unmet::Refused(format!(
-            "without node {id} there would be {} voters of which {} run, and no majority: start or \
-             remove node {} first",
+            "without node {id} there would be {} voters with only {} running, so no majority: \
+             start or remove node {} first",
             rest.len(),
             rest.len() - down.len(),
             down.join(", ")
@@ -381,7 +382,7 @@ impl Daemon {
         self.stand(id, Standing::Leaving).await;
         self.tell(Some(id), "member-removed", "by a client of etcd's API");
         if let Err(unmet) = self.retire(id).await {
-            tracing::warn!(node = %id, ?unmet, "a node that was removed does not stop");
+            tracing::warn!(node = %id, ?unmet, "cannot stop a removed node");
         }
     }
 
@@ -438,7 +439,7 @@ impl Daemon {
         let path = self.directory.node(id).path().to_owned();
         if let Err(error) = removal::remove(&path, None) {
             let path = path.display();
-            let why = format!("node {id} is removed, but not its data in {path}: {error}");
+            let why = format!("node {id} was removed, but its data remains in {path}: {error}");
             return Err(Unmet::Unfinished(why));
         }
         let mut inner = self.inner.borrow_mut();

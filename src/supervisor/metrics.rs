@@ -42,7 +42,7 @@ impl Metrics {
         let metrics = Metrics {
             restarts: registry.counters(
                 "kvraft_supervisor_restarts_total",
-                "Starts of a node after its first: asked for, killed through the supervisor, died.",
+                "Node restarts by reason: on request, after a requested kill, or after a crash.",
                 &["node", "reason"],
             )?,
             events: registry.counters(
@@ -52,7 +52,7 @@ impl Metrics {
             )?,
             leader_changes: registry.counter(
                 "kvraft_supervisor_leader_changes_total",
-                "How often the supervisor saw a node become leader.",
+                "Leader changes that the supervisor observed.",
             )?,
             node_state: registry.gauges(
                 "kvraft_supervisor_node_state",
@@ -62,21 +62,21 @@ impl Metrics {
             nodes: registry.gauge("kvraft_supervisor_nodes", "Nodes of the cluster.")?,
             ready: registry.gauge(
                 "kvraft_supervisor_cluster_ready",
-                "1: there is a leader, and every node that should run is ready.",
+                "1 if there is a leader and every node that should run is ready.",
             )?,
             injections: registry.counters(
                 "kvraft_chaos_injections_total",
-                "Faults injected on purpose, by kind; one that is of two kinds counts as both.",
+                "Injected faults, by kind. A fault of two kinds counts as both.",
                 &["kind"],
             )?,
             faults: registry.gauges(
                 "kvraft_chaos_faults",
-                "Faults injected on purpose that are in force, by kind.",
+                "Active injected faults, by kind.",
                 &["kind"],
             )?,
             fault_active: registry.gauges(
                 "kvraft_chaos_fault_active",
-                "1 while a fault of the kind is in force on the target: a node, or a link FROM:TO.",
+                "1 while a fault of this kind is active on the target: a node, or a link FROM:TO.",
                 &["kind", "target"],
             )?,
             trials: registry.counters(
@@ -86,7 +86,7 @@ impl Metrics {
             )?,
             violations: registry.counters(
                 "kvraft_verify_violations_total",
-                "What trials found violated, by property: so many keys, locks, expectations.",
+                "Keys, locks and expectations for which trials found a violation, by property.",
                 &["property"],
             )?,
         };

@@ -26,7 +26,7 @@ use crate::chaos::{Fault, FaultId, NodeFault};
 use crate::control::{Action, State, unix_millis};
 use crate::types::NodeId;
 
-/// Maximum wait for a process to end after SIGKILL.
+/// Maximum wait for a process to exit after SIGKILL.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
 
 impl Daemon {
@@ -71,13 +71,13 @@ impl Daemon {
         let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
         match kind {
             NodeFault::Pause if state == Some(State::Paused) && !paused => {
-                Err(format!("node {id} is paused already, by hand: its end would be yours"))
+                Err(format!("node {id} was already paused by hand: resume it first"))
             }
             NodeFault::Pause if is(|other| matches!(other, NodeFault::SlowCpu { .. })) => {
                 Err(format!("node {id} is slowed down: heal that first"))
             }
             NodeFault::SlowCpu { .. } if state == Some(State::Paused) => {
-                Err(format!("node {id} stands still: it cannot be slower"))
+                Err(format!("node {id} is paused, so it cannot be slowed down"))
             }
             NodeFault::Pause => {
                 self.act(Some(id), Action::Pause).await?;
@@ -105,7 +105,7 @@ impl Daemon {
                     && *number >= count
                 {
                     return Err(format!(
-                        "node {id} has no segment {number}; it has {count}, from 0 on"
+                        "node {id} has no segment {number}; it has {count}, numbered from 0"
                     ));
                 }
                 self.kill_and_keep(id).await?;
@@ -184,7 +184,7 @@ impl Daemon {
         };
         // The node may already run again, or be gone.
         if let Err(why) = done {
-            tracing::info!(node = %id, why, "needs nothing undone");
+            tracing::info!(node = %id, why, "nothing to undo on the node");
         }
         // If the node was crash-looping because of the fault, start it again.
         let gave_up = state == Some(State::CrashLooping);
@@ -192,7 +192,7 @@ impl Daemon {
             && others.is_empty()
             && let Err(why) = self.act(Some(id), Action::Start).await
         {
-            tracing::warn!(node = %id, why, "does not start again");
+            tracing::warn!(node = %id, why, "cannot restart the node");
         }
     }
 
@@ -220,7 +220,7 @@ impl Daemon {
                 _ => Ok(()),
             };
             if let Err(why) = done {
-                tracing::error!(node = %id, why, "fault {} is not in force", fault.id);
+                tracing::error!(node = %id, why, "cannot apply fault {}", fault.id);
             }
         }
     }
@@ -251,7 +251,7 @@ impl Daemon {
                     _ => Ok(()),
                 };
                 if let Err(why) = done {
-                    tracing::error!(node = %id, why, "fault {} is not in force", fault.id);
+                    tracing::error!(node = %id, why, "cannot apply fault {}", fault.id);
                 }
             }
         }
@@ -276,7 +276,7 @@ impl Daemon {
             }
             // A node that does not run yet is killed in the next round.
             if let Err(why) = self.act(Some(id), Action::Kill).await {
-                tracing::info!(node = %id, why, "is not there to be killed");
+                tracing::info!(node = %id, why, "the node has no process to kill");
             }
             tokio::time::sleep(every).await;
         }
@@ -323,7 +323,7 @@ impl Daemon {
         self.wait_until(KILL_PATIENCE, || self.process(id).is_none()).await;
         if let Some(process) = self.process(id) {
             // SIGKILL cannot be undone, so the fault is active although the process still exists.
-            tracing::warn!(node = %id, pid = process.pid(), "was sent SIGKILL and is still there");
+            tracing::warn!(node = %id, pid = process.pid(), "the node is alive after SIGKILL");
         }
         Ok(())
     }
@@ -337,7 +337,7 @@ impl Daemon {
         });
         process
             .limit_memory(limits.min())
-            .map_err(|error| format!("the memory of node {id} cannot be limited: {error}"))
+            .map_err(|error| format!("cannot limit the memory of node {id}: {error}"))
     }
 
     /// Starts a guard for the process of `id`. It ends a pause in time or slows the process down.
@@ -348,7 +348,7 @@ impl Daemon {
         let process = self.process(id).ok_or_else(|| self.has_no_process(id))?;
         let process = self
             .start_guard(id, &process.identity, fault.until_millis, share)
-            .map_err(|error| format!("node {id} gets no guard: {error}"))?;
+            .map_err(|error| format!("cannot start a guard for node {id}: {error}"))?;
         {
             let guards = &mut self.inner.borrow_mut().state.chaos.guards;
             guards.retain(|guard| guard.process.is_alive().unwrap_or(true));

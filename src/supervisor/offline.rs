@@ -65,7 +65,7 @@ impl Held {
         let hard_state = match recovered.hard_state.is_empty() {
             true => HardState::default(),
             false => HardState::from_bytes(&recovered.hard_state)
-                .ok_or_else(|| "its hard state is not Raft's".to_owned())?,
+                .ok_or_else(|| "cannot decode its Raft hard state".to_owned())?,
         };
         let newest = recovered.configurations.last().map(|(_, configuration)| configuration);
         let last_term = recovered.term_runs.last().map(|(_, term)| *term);
@@ -161,7 +161,7 @@ impl Open {
             self.events.extend(events);
             while let Some(event) = (!self.events.is_empty()).then(|| self.events.remove(0)) {
                 if let LogEvent::SnapshotFailed { why, .. } = &event {
-                    return Err(self.wrong(format!("the snapshot could not be written: {why}")));
+                    return Err(self.wrong(format!("cannot write the snapshot: {why}")));
                 }
                 if wanted(&event) {
                     return Ok(());
@@ -195,7 +195,7 @@ pub fn append_configuration(
     let (mut open, recovered) = Open::at(directory, identity, LogOptions::default())?;
     let held = Held::from(recovered).map_err(|why| open.wrong(why))?;
     if term <= held.hard_state.term || term <= held.last_term {
-        return Err(open.wrong(format!("term {term} is not above what the log knows")));
+        return Err(open.wrong(format!("term {term} is not above the log's latest term")));
     }
     let index = held.last_index.next();
     open.persist(&Persist {
@@ -253,7 +253,7 @@ fn read_back(
 ) -> Result<Machine, OfflineError> {
     let (mut open, recovered) = Open::at(directory, identity, LogOptions::default())?;
     if recovered.snapshot != *mark || recovered.last_index != mark.index {
-        return Err(open.wrong("the log does not begin where it should"));
+        return Err(open.wrong("the log does not begin with the restored snapshot"));
     }
     let mut restore = Machine::new().restore();
     let mut take = |part: &[u8]| restore.take(part).map_err(|error| error.to_string());
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_is_appended_in_a_higher_term_and_a_look_changes_nothing() {
+    fn a_configuration_is_appended_in_a_higher_term_and_inspection_changes_nothing() {
         let temporary = tempfile::tempdir().unwrap();
         let log = temporary.path().join("log");
         created(&log);

@@ -1,6 +1,6 @@
 //! Processes: identity, state, signals and exit.
 //!
-//! Pids are reused. Suppose that a supervisor records the pid of a node, and that the node ends.
+//! Pids are reused. Suppose that a supervisor records the pid of a node, and that the node exits.
 //! After a restart of the supervisor or the machine, the same pid may belong to another program. A
 //! SIGKILL to the recorded pid would kill that program.
 //!
@@ -11,15 +11,15 @@
 //! - Signals are sent through a pidfd, which refers to one process forever. It is opened first, and
 //!   the identity is compared afterwards. So the process that was compared is the one that gets the
 //!   signal.
-//! - A pidfd becomes readable when its process ends, even if the process is not a child. No polling
-//!   is needed.
+//! - A pidfd becomes readable when its process exits, even if the process is not a child. No
+//!   polling is needed.
 //! - A zombie counts as dead. It holds nothing but its pid, and a container's init process may
 //!   never reap it.
 //!
 //! # Limits
 //!
 //! Only a parent learns the exit status of a process. For an adopted process, the supervisor only
-//! learns that it ended: [`Exit::Unknown`].
+//! learns that it exited: [`Exit::Unknown`].
 
 use std::cell::RefCell;
 use std::ffi::OsStr;
@@ -68,7 +68,10 @@ impl Stat {
             Err(error) => return Err(error),
         };
         Stat::parse(&text).map(Some).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("/proc/{pid}/stat says {text:?}"))
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("invalid /proc/{pid}/stat: {text:?}"),
+            )
         })
     }
 
@@ -146,14 +149,14 @@ impl Process {
     pub fn of_child(child: Child) -> io::Result<Process> {
         let pid = child.id();
         // The child is not reaped yet. So the pid is certainly its own, and `stat` exists even if
-        // the child has ended.
+        // the child has exited.
         let start_time = Stat::of(pid)?.map_or(0, |stat| stat.start_time);
         let identity = Identity { boot: boot()?, pid, start_time };
         let pidfd = watch(open(pid)?)?;
         Ok(Process { identity, pidfd, child: RefCell::new(Some(child)) })
     }
 
-    /// Watches any other process. Returns `None` if it has ended. Must be called inside a tokio
+    /// Watches any other process. Returns `None` if it has exited. Must be called inside a tokio
     /// runtime.
     pub fn of_identity(identity: &Identity) -> io::Result<Option<Process>> {
         let pidfd = match open(identity.pid) {
@@ -173,7 +176,7 @@ impl Process {
         self.identity.pid
     }
 
-    /// Sends a signal. Succeeds if the process has ended: [`ended`](Process::ended) reports that.
+    /// Sends a signal. Succeeds if the process has exited: [`ended`](Process::ended) reports that.
     pub fn send(&self, signal: Signal) -> io::Result<()> {
         use rustix::process::Signal as Number;
         let number = match signal {
@@ -204,13 +207,13 @@ impl Process {
         matches!(Stat::of(self.identity.pid), Ok(Some(Stat { state: 'T' | 't', .. })))
     }
 
-    /// Waits for the process to end.
+    /// Waits for the process to exit.
     pub async fn ended(&self) -> io::Result<Exit> {
         drop(self.pidfd.readable().await?);
         match self.child.borrow_mut().take() {
             None => Ok(Exit::Unknown),
             Some(mut child) => {
-                // The process has ended, so this reaps it without waiting.
+                // The process has exited, so this reaps it without waiting.
                 let status = child.wait()?;
                 Ok(match (status.code(), status.signal()) {
                     (Some(code), _) => Exit::Code(code),
@@ -230,7 +233,7 @@ fn watch(pidfd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
 
 fn open(pid: u32) -> io::Result<OwnedFd> {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidInput, format!("{pid} is no number of a process"))
+        io::Error::new(io::ErrorKind::InvalidInput, format!("{pid} is not a valid pid"))
     })?;
     Ok(pidfd_open(pid, PidfdFlags::empty())?)
 }
@@ -245,7 +248,7 @@ pub fn running(program: &str, argument: &Path) -> io::Result<Vec<Identity>> {
     let user = nix::unistd::geteuid().as_raw();
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")? {
-        // Processes may end while they are listed. Skip those that cannot be read.
+        // Processes may exit while they are listed. Skip those that cannot be read.
         let Ok(entry) = entry else { continue };
         let pid = entry.file_name().to_str().and_then(|name| name.parse::<u32>().ok());
         let Some(pid) = pid.filter(|pid| *pid != std::process::id()) else { continue };
@@ -328,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_adopted_process_ends_in_a_way_unknown_and_its_zombie_counts_as_dead() {
+    async fn an_adopted_process_has_an_unknown_exit_status_and_its_zombie_counts_as_dead() {
         let mut child = sleeper();
         let identity = Identity::of(child.id()).unwrap().unwrap();
         let process = Process::of_identity(&identity).unwrap().unwrap();
@@ -342,7 +345,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_process_of_the_same_number_is_another() {
+    async fn a_reused_pid_is_a_different_process() {
         let mut child = sleeper();
         let mut identity = Identity::of(child.id()).unwrap().unwrap();
         identity.start_time -= 1;
@@ -396,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_known_by_its_directory_and_not_by_the_words_of_its_path() {
+    fn a_node_is_identified_by_inode_and_not_by_path() {
         let temporary = tempfile::tempdir().unwrap();
         let at = |name: &str| temporary.path().join(name);
         let mut node = node_in(&at("a/1"));
@@ -417,7 +420,7 @@ mod tests {
 
     /// The kernel keeps the first 15 bytes of a program's name, even if they are invalid UTF-8.
     #[test]
-    fn a_process_whose_name_is_no_text_is_one_like_others() {
+    fn a_process_name_may_be_invalid_utf8() {
         let temporary = tempfile::tempdir().unwrap();
         let program = temporary.path().join(OsStr::from_bytes(b"\xff\xfe) S"));
         fs::copy("/bin/sleep", &program).unwrap();

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_and_locks_that_are_left_are_found_and_a_directory_that_is_gone_is_clean() {
+    fn leaked_sockets_and_locks_are_found_and_a_missing_directory_is_clean() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::at(temporary.path().join("a")).unwrap();
         assert!(look(&directory).unwrap().is_clean());

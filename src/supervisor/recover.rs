@@ -55,9 +55,9 @@ use crate::types::{LogIndex, NodeId, Term};
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    #[error("the cluster's supervisor runs: take it down first")]
+    #[error("the cluster's supervisor is running: take it down first")]
     Running,
-    #[error("node {node} runs (pid {pid}): stop it first")]
+    #[error("node {node} is running (pid {pid}): stop it first")]
     NodeRuns { node: NodeId, pid: u32 },
     #[error("{0}")]
     Refused(String),
@@ -182,7 +182,7 @@ fn judge(
     };
     let before = &best.configuration;
     if before.members().is_empty() || best.last_index == LogIndex(0) {
-        return refused(format!("node {chosen} holds nothing: it never heard of a leader"));
+        return refused(format!("node {chosen} has an empty log: it never heard from a leader"));
     }
     let survive = |id: &NodeId| whole().any(|(it, _)| it == *id);
     let sets = [&before.voters, &before.outgoing].into_iter().filter(|set| !set.is_empty());
@@ -191,7 +191,7 @@ fn judge(
     if quorums.iter().all(|(here, all)| *here > all / 2) {
         return refused(
             "a majority of the voters is among the survivors: nothing is lost; `kvctl cluster up` \
-             starts them, and `kvctl member remove` the others",
+             starts them, and `kvctl member remove` removes the others",
         );
     }
     // An acknowledged entry is on a majority of each set of voters.
@@ -321,7 +321,7 @@ impl Recovery {
         // Sync the directories too, up to the cluster's directory, which contains the backup.
         for directory in log.ancestors().take_while(|it| it.starts_with(self.directory.path())) {
             let synced = File::open(directory).and_then(|directory| directory.sync_all());
-            synced.map_err(|error| io_error("make durable", directory, error))?;
+            synced.map_err(|error| io_error("sync", directory, error))?;
         }
         Ok(backup)
     }

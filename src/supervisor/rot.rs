@@ -27,17 +27,18 @@ pub(super) fn flip_bit(directory: &Path, segment: Option<u64>, lot: u64) -> Resu
     if let Some(number) = segment {
         let count = seen.segments.len();
         let chosen = usize::try_from(number).ok().and_then(|number| seen.segments.get(number));
-        let chosen = chosen
-            .ok_or_else(|| format!("there is no segment {number}; there are {count}, from 0 on"))?;
+        let chosen = chosen.ok_or_else(|| {
+            format!("there is no segment {number}; there are {count}, numbered from 0")
+        })?;
         entries.retain(|(file, ..)| *file == chosen.file);
     }
     if entries.is_empty() {
-        return Err("it holds no entry that could rot".to_owned());
+        return Err("there is no entry to corrupt".to_owned());
     }
     let (file, offset, index) = &entries[(lot % entries.len() as u64) as usize];
     flip(&directory.join(file), *offset, (lot >> 32) as u8 % 8)
         .map_err(|error| format!("{file}: {error}"))?;
-    Ok(format!("a bit of entry {index} has flipped, in {file} at offset {offset}"))
+    Ok(format!("flipped a bit of entry {index} in {file} at offset {offset}"))
 }
 
 fn flip(path: &Path, offset: u64, bit: u8) -> io::Result<()> {

@@ -57,14 +57,14 @@ pub struct Options {
     pub directory: ClusterDirectory,
     /// If true, SIGINT and SIGTERM take the nodes down.
     pub foreground: bool,
-    /// Process whose end takes the nodes down and ends the supervisor.
+    /// Process whose exit takes the nodes down and ends the supervisor.
     pub until_exit_of: Option<u32>,
 }
 
 /// Error that prevents a supervisor from running.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    #[error("another supervisor keeps {}", directory.display())]
+    #[error("another supervisor is running in {}", directory.display())]
     AlreadyRunning { directory: PathBuf },
     #[error("there is no cluster in {}: create one with `kvctl cluster up`", directory.display())]
     NoCluster { directory: PathBuf },
@@ -184,7 +184,7 @@ pub async fn run(options: Options) -> Result<Ended, DaemonError> {
     let owner_ended = async {
         match &owner {
             Some(Some(owner)) => drop(owner.ended().await),
-            // The process has already ended.
+            // The process has already exited.
             Some(None) => {}
             None => std::future::pending().await,
         }
@@ -219,7 +219,7 @@ async fn at_signal(daemon: &Rc<Daemon>, name: &str) -> Ended {
         daemon.down(None).await;
         return Ended::Down;
     }
-    daemon.tell(None, "supervisor-stopped", &format!("{name}; the nodes run on"));
+    daemon.tell(None, "supervisor-stopped", &format!("{name}; the nodes keep running"));
     daemon.is_saved().await;
     Ended::NodesRunOn
 }
@@ -233,7 +233,7 @@ async fn is_down(daemon: &Rc<Daemon>) {
     }
 }
 
-/// Returns `None` if the process has already ended.
+/// Returns `None` if the process has already exited.
 fn watch_owner(pid: u32) -> Result<Option<Process>, DaemonError> {
     let watched = Identity::of(pid).and_then(|identity| match identity {
         Some(identity) => Process::of_identity(&identity),
@@ -276,14 +276,17 @@ fn prepare(
     found: &Found,
 ) -> Result<Vec<(&'static str, String)>, DaemonError> {
     let mut told = Vec::new();
-    let boot = process::boot().map_err(failed("ask which boot this is"))?;
+    let boot = process::boot().map_err(failed("read the boot id"))?;
     let runs = |id| found.iter().any(|(found, _)| *found == id);
     if let Some(last) = &state.supervisor {
         if last.boot != boot {
-            told.push(("stale-state", "the machine was restarted: what ran is gone".to_owned()));
+            told.push((
+                "stale-state",
+                "the machine was restarted: all processes are gone".to_owned(),
+            ));
         } else if state.mode == Mode::Up {
             let nodes = found.len();
-            told.push(("supervisor-replaced", format!("{nodes} nodes are found running")));
+            told.push(("supervisor-replaced", format!("found {nodes} nodes running")));
         }
     }
     for port in state.replace_taken_ports(|id| !runs(id))? {
@@ -298,7 +301,7 @@ fn prepare(
         }
     }
     state.mode = Mode::Up;
-    state.supervisor = Some(Identity::of_self().map_err(failed("ask who this process is"))?);
+    state.supervisor = Some(Identity::of_self().map_err(failed("identify this process"))?);
     // Write the state before anything else: node directories without a state file would be an error
     // at the next start.
     state.write(&directory.supervisor_json())?;

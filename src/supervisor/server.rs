@@ -202,7 +202,7 @@ impl supervisor::Server for Control {
                     .await
                     .map_err(|error| capnp::Error::failed(error.to_string()))?
             }
-            Err(error) => Err(format!("this is no fault: {error}").into()),
+            Err(error) => Err(format!("invalid fault: {error}").into()),
         };
         let mut results = results.get();
         match begun {
@@ -249,7 +249,7 @@ impl supervisor::Server for Control {
         let text = params.get()?.get_verdict()?.to_str()?;
         let judged = serde_json::from_str::<Judged>(text).map_err(|error| error.to_string());
         if let Err(why) = judged.and_then(|judged| self.0.judged(&judged)) {
-            results.get().set_refused(format!("this is no verdict: {why}").as_str());
+            results.get().set_refused(format!("invalid verdict: {why}").as_str());
         }
         Ok(())
     }
@@ -262,7 +262,7 @@ impl supervisor::Server for Control {
         let order = serde_json::from_str::<OpsOrder>(params.get()?.get_order()?.to_str()?);
         let done = match order {
             Ok(order) => self.0.order_ops(order).await,
-            Err(error) => Err(format!("this is no order: {error}")),
+            Err(error) => Err(format!("invalid monitoring request: {error}")),
         };
         match done {
             Ok(status) => results.get().set_status(json(&status).as_str()),

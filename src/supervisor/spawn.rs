@@ -27,8 +27,8 @@ const LINE_CHARS: usize = 2_000;
 /// Error for a kvraft program that cannot be found.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "cannot find the program `{name}`: looked into {}; install it beside the others, or set \
-     KVRAFT_BIN_DIR to where it is", looked.iter().map(|path| path.display().to_string())
+    "cannot find the program `{name}`: searched {}; install it beside the others, or set \
+     KVRAFT_BIN_DIR to its directory", looked.iter().map(|path| path.display().to_string())
      .collect::<Vec<_>>().join(", ")
 )]
 pub struct NoProgram {
@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_lines_of_a_file_and_of_none() {
+    fn last_lines_are_read_and_a_missing_file_has_none() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("f");
         assert_eq!(last_lines(&path, 3), "");
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_detached_program_leads_a_session_and_its_words_are_kept() {
+    fn a_detached_program_leads_a_session_and_its_stderr_is_kept() {
         let temporary = tempfile::tempdir().unwrap();
         let words = temporary.path().join("words");
         let mut command = Command::new("sh");

@@ -126,7 +126,9 @@ impl Daemon {
             let output = tokio::time::timeout(INIT_PATIENCE, command.output()).await;
             let failed = |why: String| format!("cannot initialise its data directory: {why}");
             match output {
-                Err(_) => return Err((failed(format!("no end within {INIT_PATIENCE:?}")), false)),
+                Err(_) => {
+                    return Err((failed(format!("timed out after {INIT_PATIENCE:?}")), false));
+                }
                 Ok(Err(error)) => {
                     let program = self.kvnode.display();
                     return Err((failed(format!("cannot start {program}: {error}")), true));
@@ -180,7 +182,7 @@ impl Daemon {
         let this = self.clone();
         tokio::task::spawn_local(async move {
             let exit = process.ended().await.unwrap_or_else(|error| {
-                tracing::error!(node = %id, %error, "cannot hear of the end of its process");
+                tracing::error!(node = %id, %error, "cannot wait for the node's process to exit");
                 Exit::Unknown
             });
             this.exited(id, exit, said);
@@ -233,15 +235,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_has_a_nodes_port_is_named() {
+    fn the_process_that_holds_a_nodes_port_is_named() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let who = format!("process {} (", std::process::id());
-        for place in [format!("at tcp:{address}"), format!("on {address} for metrics")] {
+        for location in [format!("at tcp:{address}"), format!("on {address} for metrics")] {
             let words =
-                format!("error: cannot listen {place}: Address already in use (os error 98)");
-            let said = with_port_holder(words.clone());
-            assert!(said.starts_with(&words) && said.contains(&who), "{said}");
+                format!("error: cannot listen {location}: Address already in use (os error 98)");
+            let message = with_port_holder(words.clone());
+            assert!(message.starts_with(&words) && message.contains(&who), "{message}");
         }
         assert_eq!(with_port_holder("it fell over".to_owned()), "it fell over");
     }

@@ -52,7 +52,7 @@ pub struct StateFile {
     /// Injected faults.
     #[serde(default)]
     pub(super) chaos: Chaos,
-    /// Settings of the programs beside the cluster.
+    /// Settings of the sidecars.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ops: Option<Ops>,
 }
@@ -143,13 +143,13 @@ pub enum StateError {
     #[error("cannot {what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "{} is damaged ({why}): restore it, or take the cluster away with its directory",
+        "{} is damaged ({why}): restore it, or delete the cluster's directory",
         path.display()
     )]
     Damaged { path: PathBuf, why: String },
     #[error(
-        "{} is missing although {} is there: without it nobody knows which nodes were initialised; \
-         restore it, or take the cluster away with its directory",
+        "{} is missing although {} exists: it is the only record of which nodes were initialised; \
+         restore it, or delete the cluster's directory",
         missing.display(), there.display()
     )]
     Missing { missing: PathBuf, there: PathBuf },
@@ -226,7 +226,7 @@ impl StateFile {
         match state.version {
             VERSION => Ok(Some(state)),
             other => {
-                Err(damaged(format!("it is of version {other}, and this program's {VERSION}")))
+                Err(damaged(format!("it has version {other}, but this program reads {VERSION}")))
             }
         }
     }
@@ -258,14 +258,14 @@ impl StateFile {
     fn check(&self, config: &ClusterConfig, directory: &ClusterDirectory) -> Result<(), String> {
         if self.cluster != config.id {
             return Err(format!(
-                "`id` is {}, and this directory holds the data of cluster {}",
+                "`id` is {}, but this directory holds the data of cluster {}",
                 config.id, self.cluster
             ));
         }
         let founders = self.nodes.values().filter(|node| node.founder).count();
         if founders != config.nodes as usize {
             return Err(format!(
-                "`nodes` is {}, and the cluster was created with {founders}: its size is in its \
+                "`nodes` is {}, but the cluster was created with {founders}: its size is in its \
                  log, and editing this file does not change it (`kvctl member add` and `kvctl \
                  member remove` do)",
                 config.nodes,
@@ -273,7 +273,7 @@ impl StateFile {
         }
         if self.transport != config.transport {
             return Err(format!(
-                "`transport` is {}, and the cluster was created with {}: the addresses of its \
+                "`transport` is {}, but the cluster was created with {}: the addresses of its \
                  members are in its log",
                 config.transport, self.transport
             ));
@@ -312,7 +312,9 @@ impl StateFile {
         let mut replace = |address: &mut SocketAddr, what: String| -> Result<(), StateError> {
             if is_taken(*address) {
                 let new = ports.next()?;
-                told.push(format!("{what}: {address} is taken by somebody else, now {new}"));
+                told.push(format!(
+                    "{what}: {address} is taken by another process, now using {new}"
+                ));
                 *address = new;
             }
             Ok(())

@@ -77,7 +77,7 @@ impl Daemon {
             "valid" => "trial-valid",
             "violation" => "trial-violation",
             "unknown" => "trial-unknown",
-            other => return Err(format!("no trial ends with `{other}`")),
+            other => return Err(format!("`{other}` is not a known result of a trial")),
         };
         let mut detail = format!("seed {seed}, {operations} operations");
         for (what, count) in violations.iter().take(MAX_VIOLATIONS) {

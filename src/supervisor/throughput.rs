@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[test]
-    fn nodes_add_up_and_one_that_begins_anew_never_counts_backwards() {
+    fn rates_are_summed_and_a_restart_never_makes_them_negative() {
         let mut history = History::default();
         let mut take = |at, pid, writes: [u64; 2]| {
             let newest = [1, 2].map(|id| (NodeId(id), reading(at, pid, writes[id as usize - 1])));
             history.take(at, newest.into());
             history.after(at - 1).remove(0)
         };
-        assert_eq!(take(1_000, 7, [0, 0]).writes, None, "one report is no rate");
+        assert_eq!(take(1_000, 7, [0, 0]).writes, None, "a rate needs two reports");
         let moment = take(1_500, 7, [100, 50]);
         assert_eq!((moment.writes, moment.reads), (Some(300.0), Some(0.0)));
         assert_eq!(moment.commit_millis, Some(2.0));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn two_minutes_are_kept_and_silence_is_no_zero() {
+    fn two_minutes_are_kept_and_missing_reports_are_not_zero() {
         let mut history = History::default();
         for at in 1..=1_000 {
             history.take(at * 500, [(NodeId(1), reading(at * 500, 1, at))].into());

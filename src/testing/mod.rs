@@ -76,9 +76,9 @@ pub enum TestError {
     Client(#[from] ClientError),
     #[error("cannot {what}: {source}")]
     Io { what: &'static str, source: io::Error },
-    #[error("waited {PATIENCE:?} in vain for {what}: {status:#?}")]
+    #[error("timed out after {PATIENCE:?} waiting for {what}: {status:#?}")]
     InVain { what: String, status: Box<ClusterStatus> },
-    #[error("something is left of the cluster: {0:?}")]
+    #[error("the cluster leaked resources: {0:?}")]
     Left(receipt::Leftovers),
 }
 
@@ -126,13 +126,13 @@ impl Builder {
         let temporary = tempfile::Builder::new()
             .prefix("kvraft-")
             .tempdir()
-            .map_err(io("make a temporary directory"))?;
+            .map_err(io("create a temporary directory"))?;
         let home = Home::at(temporary.path()).map_err(LaunchError::from)?;
         launch::create(&home, &self.config, &Wanted::default())?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(io("make a runtime"))?;
+            .map_err(io("create a runtime"))?;
         let directory = home.cluster(&self.config.name);
         // From here on, an error drops the cluster, which takes it down.
         let cluster = Cluster {
@@ -382,7 +382,7 @@ impl Drop for Cluster {
         // On a thread of its own, because a panic may come from within this runtime or another one.
         let ended = std::thread::spawn(move || end(&directory)).join();
         if !std::thread::panicking() {
-            assert!(matches!(ended, Ok(Ok(()))), "the cluster could not be ended: {ended:?}");
+            assert!(matches!(ended, Ok(Ok(()))), "cannot take the cluster down: {ended:?}");
         }
     }
 }

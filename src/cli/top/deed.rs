@@ -37,9 +37,9 @@ impl std::fmt::Display for What {
             What::Isolate(node) => write!(f, "isolate node {node}"),
             What::Delay(node, delay) => write!(f, "delay node {node}'s links by {delay:?}"),
             What::Lose(node, share) => {
-                write!(f, "lose {:.0} % on node {node}'s links", share * 100.0)
+                write!(f, "drop {:.0} % of messages on node {node}'s links", share * 100.0)
             }
-            What::Transfer(node) => write!(f, "hand the leadership to node {node}"),
+            What::Transfer(node) => write!(f, "transfer leadership to node {node}"),
             What::HealAll => f.write_str("heal everything"),
         }
     }
@@ -92,7 +92,7 @@ async fn carry_out(supervisor: &SupervisorClient, deed: &Deed) -> Result<String,
             let resumed = receipt.resumed.iter().map(|node| format!("the pause of node {node}"));
             let words: Vec<_> = healed.chain(resumed).collect();
             return Ok(match words.is_empty() {
-                true => "no fault was in force".to_owned(),
+                true => "there were no active faults".to_owned(),
                 false => format!("healed {}", words.join("; ")),
             });
         }

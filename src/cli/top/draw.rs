@@ -33,16 +33,16 @@ const SHORT_KEYS: &str =
     "p pause  r resume  k kill  s stop  i isolate  d delay  h heal  ? keys  q quit";
 
 const KEYS: &str = "\
-arrows, 1-9   choose a node                 Tab           links, events, both
+arrows, 1-9   select a node                 Tab           links, events, both
 p  pause it (SIGSTOP)                       PgUp, PgDn    scroll the events
 r  resume it                                Esc           back to the newest
-k  kill it; it is started again             h             heal everything
-s  stop it, or start it                     y             despite the guard
-x  restart it                               ?             these keys
-i  isolate it                               q, Ctrl-C     end
+k  kill it; it restarts at once             h             heal everything
+s  stop it, or start it                     y             force refused action
+x  restart it                               ?             this help
+i  isolate it                               q, Ctrl-C     quit
 d  delay its links by 100 ms
-l  lose 30 % on its links
-t  hand the leadership to it                any key closes this";
+l  drop 30 % of its messages
+t  transfer leadership to it                any key closes this";
 
 fn style(color: Color) -> Style {
     match env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty()) {
@@ -89,7 +89,7 @@ pub fn screen(frame: &mut Frame<'_>, view: &View) {
 
 fn header(frame: &mut Frame<'_>, area: Rect, view: &View) {
     let Some(status) = &view.status else {
-        frame.render_widget(Paragraph::new("asking the supervisor …"), area);
+        frame.render_widget(Paragraph::new("waiting for the supervisor …"), area);
         return;
     };
     let leader = status.leader.map_or("nobody".to_owned(), |id| format!("node {id}"));
@@ -119,7 +119,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &View) {
 
 fn fault_line(faults: &[Fault]) -> Line<'static> {
     if faults.is_empty() {
-        return Line::styled("no fault is in force", DIM);
+        return Line::styled("no active faults", DIM);
     }
     let words: Vec<_> = faults.iter().map(|it| format!("{} {it}", it.id)).collect();
     let text = format!("FAULTS {}", words.join("; "));
@@ -176,7 +176,7 @@ fn node_line(view: &View, node: &NodeState, extent: Option<Extent>, window: u64)
     let lag = extent.as_ref().map(Extent::behind);
     let believes = match (report.and_then(|it| it.leader), &view.status) {
         (Some(leader), Some(status)) if Some(leader) == status.leader => format!("{leader}"),
-        (Some(leader), _) => format!("{leader} (not so)"),
+        (Some(leader), _) => format!("{leader} (stale)"),
         (None, _) => "nobody".to_owned(),
     };
     let bar = extent.map_or(String::new(), |Extent { committed, durable, last }| {

@@ -3,7 +3,7 @@
 //! ```text
 //!   keys (a thread) ──┐
 //!   ask (a task) ─────┼──► one loop: what is known (view) ──► one screen (draw)
-//!   deeds under way ──┘
+//!   running actions ──┘
 //! ```
 //!
 //! Actions take the same path as those of other commands. The screen is updated meanwhile.
@@ -39,12 +39,12 @@ use crate::control::SupervisorClient;
 #[command(after_help = "\
 Examples:
   kvctl top
-  kvctl top --ascii                         where the terminal has no other characters
+  kvctl top --ascii                         for terminals without Unicode
 
-Keys: arrows choose a node; p pause, r resume, k kill, s stop or start, x restart, i isolate,
-d delay its links by 100 ms, l lose 30 % on its links; t hand the leadership to it; h heal
-everything; Tab links or events; ? all keys; q or Ctrl-C ends. What is refused for the quorum of
-a protected cluster can be done all the same with y. Colours follow NO_COLOR.")]
+Keys: arrows select a node; p pause, r resume, k kill, s stop or start, x restart, i isolate,
+d delay its links by 100 ms, l drop 30 % of its messages; t transfer leadership to it; h heal
+everything; Tab links or events; ? all keys; q or Ctrl-C quits. Press y to force an action that
+would cost a protected cluster its quorum. Colours follow NO_COLOR.")]
 pub struct Top {
     /// Draw with ASCII characters only
     #[arg(long)]
@@ -53,7 +53,7 @@ pub struct Top {
 
 pub async fn run(global: &Global, command: Top) -> Outcome {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
-        return Err(Failure::usage("`kvctl top` wants a terminal").next("kvctl cluster status"));
+        return Err(Failure::usage("`kvctl top` needs a terminal").next("kvctl cluster status"));
     }
     let supervisor = cluster::supervisor(global).await?;
     let mut interrupt = Interrupt::new()?;
@@ -118,7 +118,7 @@ async fn watch(
     }
 }
 
-/// Starts an action beside the loop, because it may take seconds.
+/// Starts an action in its own task, because it may take seconds.
 fn begin(global: &Global, deed: Deed, done: &mpsc::Sender<deed::Said>, view: &mut View) {
     view.deed_begun(&deed);
     let (global, done) = (global.clone(), done.clone());

@@ -32,7 +32,7 @@ pub fn line(
 #[cfg(test)]
 mod tests {
     #[test]
-    fn each_cell_shows_its_highest_figure_and_ignorance_is_blank() {
+    fn each_cell_shows_its_maximum_and_is_blank_without_data() {
         let figures = [(100, 0.0), (110, 1.0), (125, 0.0), (155, 0.001), (175, 8.0), (200, 9.0)];
         let line = |ascii| super::line(figures.into_iter(), (100, 200), 4, ascii);
         assert_eq!((line(true).as_str(), line(false).as_str()), ("._.#", "▂▁▂█"));

@@ -133,7 +133,7 @@ impl View {
     /// Returns the problem with the supervisor, if there is one.
     pub fn trouble(&self) -> Option<&str> {
         self.unheard_for()?;
-        Some(self.silence.as_deref().unwrap_or("the supervisor runs, and does not answer"))
+        Some(self.silence.as_deref().unwrap_or("the supervisor is running but does not answer"))
     }
 
     pub fn nodes(&self) -> &[NodeState] {
@@ -214,7 +214,7 @@ impl View {
             Said::Done(words) => self.message = Some(words),
             Said::Refused(why) => self.message = Some(why),
             Said::Guarded(why, deed) => {
-                self.message = Some(format!("{why}  (y: all the same)"));
+                self.message = Some(format!("{why}  (y: do it anyway)"));
                 self.guarded = Some(deed);
             }
         }

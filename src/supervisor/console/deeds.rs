@@ -88,7 +88,7 @@ async fn read<T: DeserializeOwned>(request: Request<Incoming>) -> Result<T, Resp
         Err(error) => return Err(say(StatusCode::BAD_REQUEST, &error.to_string())),
     };
     serde_json::from_slice(&bytes)
-        .map_err(|error| say(StatusCode::BAD_REQUEST, &format!("not understood: {error}")))
+        .map_err(|error| say(StatusCode::BAD_REQUEST, &format!("invalid request: {error}")))
 }
 
 /// Returns the response for a result or a refusal.

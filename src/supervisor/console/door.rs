@@ -36,7 +36,7 @@ impl Token {
         let new: [u8; TOKEN_BYTES] = rand::random();
         match create_file(path, hex::encode(new).as_bytes()) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
-                Err(TokenError { what: "make", path: path.to_owned(), source })
+                Err(TokenError { what: "create", path: path.to_owned(), source })
             }
             _ => Token::read(path),
         }
@@ -75,7 +75,7 @@ fn text(headers: &HeaderMap, name: &HeaderName) -> Option<String> {
 pub(super) fn is_for_this_machine(headers: &HeaderMap) -> Result<(), &'static str> {
     match text(headers, &HOST) {
         Some(host) if is_this_machine(&host) => Ok(()),
-        _ => Err("the console answers to 127.0.0.1 and localhost alone"),
+        _ => Err("the console accepts requests only for 127.0.0.1 and localhost"),
     }
 }
 
@@ -83,11 +83,11 @@ pub(super) fn is_for_this_machine(headers: &HeaderMap) -> Result<(), &'static st
 pub(super) fn is_from_own_page(headers: &HeaderMap) -> Result<(), &'static str> {
     let own = text(headers, &HOST).map(|host| format!("http://{host}"));
     if text(headers, &ORIGIN).is_some_and(|origin| Some(origin) != own) {
-        return Err("a page of another origin may not use the console");
+        return Err("a page from another origin may not use the console");
     }
     match text(headers, &FETCH_SITE).as_deref() {
         None | Some("same-origin" | "none") => Ok(()),
-        Some(_) => Err("a page of another site may not use the console"),
+        Some(_) => Err("a page from another site may not use the console"),
     }
 }
 
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn only_this_machines_own_pages_are_let_in() {
+    fn only_local_same_origin_requests_are_accepted() {
         let host = |host| is_for_this_machine(&headers(&[(HOST, host)])).is_ok();
         for own in ["127.0.0.1:4000", "localhost:4000", "localhost", "[::1]:4000", "127.0.0.1"] {
             assert!(host(own), "{own}");
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_made_once_and_known_by_all_of_it() {
+    fn a_token_is_created_once_and_must_match_exactly() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("console.token");
         assert!(Token::read(&path).is_err());

@@ -90,7 +90,7 @@ impl Console {
             return say(StatusCode::FORBIDDEN, refusal);
         }
         if !token.is_shown_in(request.headers()) {
-            let how = "this wants the console's token: open the page with `kvctl console`";
+            let how = "the console's token is required: open the page with `kvctl console`";
             return say(StatusCode::UNAUTHORIZED, how);
         }
         match (path.as_str(), method) {
@@ -104,7 +104,7 @@ impl Console {
             ("/heal", Method::POST) => deeds::heal(daemon, request).await,
             ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
             ("/act" | "/fault" | "/heal", _) => not_allowed("POST"),
-            _ => say(StatusCode::NOT_FOUND, "there is no such thing in the console"),
+            _ => say(StatusCode::NOT_FOUND, "the console has no such path"),
         }
     }
 }
@@ -162,7 +162,7 @@ fn say(status: StatusCode, why: &str) -> Response<GuestBody> {
 }
 
 fn not_allowed(methods: &'static str) -> Response<GuestBody> {
-    let mut response = say(StatusCode::METHOD_NOT_ALLOWED, "use another method");
+    let mut response = say(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response
 }

@@ -121,7 +121,7 @@ pub fn history(daemon: &Daemon, query: Option<&str>) -> Response<GuestBody> {
         Some(before) => {
             json(StatusCode::OK, &daemon.inner.borrow().events.before(before, MAX_EVENTS))
         }
-        None => say(StatusCode::BAD_REQUEST, "say before=SEQUENCE"),
+        None => say(StatusCode::BAD_REQUEST, "the query must be before=SEQUENCE"),
     }
 }
 

@@ -73,24 +73,24 @@ fn check_wanted(
     let differs = |what, existing: String, asked: String, how: String| {
         let name = name.clone();
         let advice = format!(
-            "{how}, choose another --name, or begin anew after `kvctl cluster down --purge --name \
+            "{how}, choose another --name, or start over after `kvctl cluster down --purge --name \
              {name}`"
         );
         Err(LaunchError::Differs { name, what, existing, asked, advice })
     };
     if let Some(nodes) = wanted.nodes.filter(|nodes| *nodes != existing.nodes) {
-        let how = "leave -n out to use it as it is, add and remove nodes with `kvctl member add` \
+        let how = "omit -n to use it as it is, add and remove nodes with `kvctl member add` \
                    and `kvctl member remove`"
             .to_owned();
         return differs("-n", existing.nodes.to_string(), nodes.to_string(), how);
     }
     if let Some(transport) = wanted.transport.filter(|it| *it != existing.transport) {
-        let how = "leave --transport out to use it as it is".to_owned();
+        let how = "omit --transport to use it as it is".to_owned();
         return differs("--transport", existing.transport.to_string(), transport.to_string(), how);
     }
     if let Some(durability) = wanted.durability.filter(|it| *it != existing.durability) {
         let how = format!(
-            "leave --durability out to use it as it is, edit {} while it is down",
+            "omit --durability to use it as it is, edit {} while it is down",
             directory.cluster_toml().display()
         );
         let (existing, asked) = (existing.durability.to_string(), durability.to_string());

@@ -166,11 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_was_moved_is_found_where_it_is_and_keeps_its_ports() {
+    fn a_moved_cluster_uses_its_new_path_and_keeps_its_ports() {
         let (temporary, directory) = written(Transport::Unix);
         let before = read(&directory);
         settle(&directory).unwrap();
-        assert_eq!(read(&directory), before, "it is where it was");
+        assert_eq!(read(&directory), before, "the cluster has not moved");
         let moved = ClusterDirectory::at(temporary.path().join("b")).unwrap();
         fs::rename(directory.path(), moved.path()).unwrap();
         settle(&moved).unwrap();
@@ -204,7 +204,7 @@ mod tests {
         assert!(ports(&state).is_disjoint(&ports(&original)), "{state:?}");
         assert!(state.nodes.values().all(|node| node.process.is_none()));
         settle(&copy).unwrap();
-        assert_eq!(read(&copy), state, "from now on it is in its own place");
+        assert_eq!(read(&copy), state, "the copy is updated only once");
     }
 
     #[test]

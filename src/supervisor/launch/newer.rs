@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_newer_form_is_refused_and_its_writer_is_named() {
+    fn only_a_newer_format_is_refused_and_its_writer_is_named() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::at(temporary.path()).unwrap();
         assert!(check(&directory).is_ok(), "a new cluster has none");

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_the_kernel_is_read() {
+    fn the_kernel_socket_table_is_parsed() {
         let table = "\
   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
    0: 0100007F:094B 00000000:0000 0A 00000000:00000000 00:00000000 00000000  1000        0 77 1 0

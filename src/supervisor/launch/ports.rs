@@ -49,7 +49,9 @@ impl FromStr for PortList {
 
     fn from_str(text: &str) -> Result<PortList, String> {
         let port = |text: &str| match text.trim().parse() {
-            Ok(0) | Err(_) => Err(format!("`{text}` is no port: ports go from 1 to 65535")),
+            Ok(0) | Err(_) => {
+                Err(format!("`{text}` is not a valid port: ports range from 1 to 65535"))
+            }
             Ok(port) => Ok(port),
         };
         match text.contains(',') {
@@ -102,7 +104,7 @@ impl<'de> Deserialize<'de> for PortList {
 
             fn visit_u64<E: Error>(self, port: u64) -> Result<PortList, E> {
                 match u16::try_from(port) {
-                    Ok(0) | Err(_) => Err(E::custom("ports go from 1 to 65535")),
+                    Ok(0) | Err(_) => Err(E::custom("ports range from 1 to 65535")),
                     Ok(port) => Ok(PortList::From(port)),
                 }
             }
@@ -112,7 +114,7 @@ impl<'de> Deserialize<'de> for PortList {
                 while let Some(port) = list.next_element::<u16>()? {
                     ports.push(port);
                     if port == 0 || ports.len() > MAX_NODES as usize {
-                        return Err(A::Error::custom("a list has a port above 0 for each node"));
+                        return Err(A::Error::custom("a list must have one nonzero port per node"));
                     }
                 }
                 Ok(PortList::Each(ports))
@@ -249,28 +251,28 @@ impl Ports {
             let key = what.key();
             if matches!(what, PortUse::Peer | PortUse::Native) && transport == Transport::Unix {
                 return Err(format!(
-                    "ports: `{key}` is {list}, but with `transport = \"unix\"` there are sockets \
-                     and no ports for that: leave it out, or create a cluster with --transport tcp"
+                    "ports: `{key}` is {list}, but `transport = \"unix\"` uses sockets instead of \
+                     these ports: omit it, or create a cluster with --transport tcp"
                 ));
             }
             if let PortList::Each(ports) = list
                 && ports.len() < nodes as usize
             {
                 return Err(format!(
-                    "ports: `{key}` names {} ports for {nodes} nodes: name one for each, or only \
-                     the first, and each further node gets the next",
+                    "ports: `{key}` names {} ports for {nodes} nodes: give one port per node, or \
+                     only the first of a consecutive range",
                     ports.len()
                 ));
             }
             if (1..=u64::from(nodes)).any(|node| list.of(NodeId(node)).is_none()) {
-                return Err(format!("ports: `{key}` from {list} on goes beyond port 65535"));
+                return Err(format!("ports: `{key}` starts at {list} and goes beyond port 65535"));
             }
         }
         for Chosen { address, what, .. } in self.all((1..=u64::from(nodes)).map(NodeId)) {
             if let Some(other) = taken.insert(address, what.clone()) {
                 return Err(format!(
-                    "ports: port {} would be for {other} and for {what}: leave room between the \
-                     first ports, or list them",
+                    "ports: port {} would be used for both {other} and {what}: leave room between \
+                     the first ports, or list them",
                     address.port()
                 ));
             }
@@ -355,9 +357,7 @@ pub fn choose(
         })
     };
     if ports.peer != existing.peer && directory.nodes().exists() {
-        return differs(
-            "its log says where its nodes reach each other, and that cannot be changed",
-        );
+        return differs("the peer addresses are stored in its log and cannot be changed");
     }
     let down = format!("`kvctl cluster down --name {}`", name_of(directory));
     // Hold the lock until the file is written, so that the cluster cannot start with the old ports
@@ -366,7 +366,7 @@ pub fn choose(
         return differs(&format!("take it down first ({down}), and repeat this command"));
     };
     if has_nodes(directory)? {
-        return differs(&format!("its nodes run: take it down first ({down})"));
+        return differs(&format!("its nodes are running: take it down first ({down})"));
     }
     write(directory, config, &ports)
 }
@@ -457,7 +457,7 @@ impl fmt::Display for Ports {
         let options: Vec<String> =
             keys.map(|(key, value)| format!("--{key}-port {value}")).collect();
         match options.is_empty() {
-            true => f.write_str("of the system's choice"),
+            true => f.write_str("chosen by the system"),
             false => f.write_str(&options.join(" ").replace(['[', ']'], "")),
         }
     }

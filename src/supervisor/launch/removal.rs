@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_data_behind_a_link_goes_and_the_link_stays() {
+    fn the_data_behind_a_symlink_is_removed_and_the_link_stays() {
         let temporary = tempfile::tempdir().unwrap();
         let (volume, link) = (temporary.path().join("volume"), temporary.path().join("link"));
         fs::create_dir_all(volume.join("nodes/1")).unwrap();
@@ -100,7 +100,7 @@ mod tests {
 
     /// If a removal fails halfway, the directory is still a cluster and can be removed again.
     #[test]
-    fn what_is_named_goes_last() {
+    fn the_named_file_is_removed_last() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path().join("a");
         fs::create_dir_all(directory.join("nodes")).unwrap();

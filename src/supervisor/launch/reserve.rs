@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn space_is_kept_once_and_really_taken() {
+    fn the_reserve_is_created_once_and_allocates_its_space() {
         use std::os::unix::fs::MetadataExt;
         let temporary = tempfile::tempdir().unwrap();
         let directory = ClusterDirectory::at(temporary.path()).unwrap();

@@ -60,7 +60,7 @@ pub async fn end_stopped_supervisor(
         let _ = timeout(END_PATIENCE, process.ended()).await;
         Ok(Some(identity.pid))
     };
-    end.await.map_err(failed("end the supervisor, which is stopped"))
+    end.await.map_err(failed("kill the suspended supervisor"))
 }
 
 /// True if the supervisor responds at once.
@@ -74,7 +74,7 @@ async fn answers(directory: &ClusterDirectory) -> bool {
 pub async fn look_until_clean(directory: &ClusterDirectory) -> Result<Leftovers, LaunchError> {
     let end = Instant::now() + END_PATIENCE;
     loop {
-        let left = receipt::look(directory).map_err(failed("look at what is left"))?;
+        let left = receipt::look(directory).map_err(failed("check for leftovers"))?;
         if left.is_clean() || Instant::now() >= end {
             return Ok(left);
         }

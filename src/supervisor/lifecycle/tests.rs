@@ -27,7 +27,7 @@ fn dies(node: &mut Lifecycle, now: u64) -> Vec<Do> {
 }
 
 #[test]
-fn the_first_restart_is_immediate_the_next_ones_wait_and_the_fifth_death_is_the_last() {
+fn restarts_back_off_after_the_first_and_stop_at_the_fifth_crash() {
     let mut node = running();
     assert_eq!(dies(&mut node, 1000), [Do::Spawn(Reason::Died)]);
     let mut now = 1000;
@@ -44,10 +44,10 @@ fn the_first_restart_is_immediate_the_next_ones_wait_and_the_fifth_death_is_the_
     assert_eq!(dies(&mut node, now), []);
     assert_eq!(node.state(), State::CrashLooping);
     assert_eq!(node.restarts(), 4);
-    assert_eq!(node.next_deadline(), None, "only a person helps now");
+    assert_eq!(node.next_deadline(), None, "only an operator can restart it now");
     assert_eq!(
         node.problem().unwrap(),
-        "5 deaths within 30s; the last: it ended by itself (exit code 1): oops"
+        "5 crashes within 30s; the last: it exited unexpectedly (exit code 1): oops"
     );
     // A start by an operator resets the count of crashes.
     assert_eq!(deeds(node.act(at(now), Action::Start, GRACE).unwrap()), [Do::Spawn(Reason::Asked)]);
@@ -56,7 +56,7 @@ fn the_first_restart_is_immediate_the_next_ones_wait_and_the_fifth_death_is_the_
 }
 
 #[test]
-fn deaths_long_ago_do_not_count() {
+fn old_crashes_do_not_count() {
     let mut node = running();
     for n in 0..20 {
         assert_eq!(dies(&mut node, n * 30_001), [Do::Spawn(Reason::Died)], "death {n}");
@@ -65,7 +65,7 @@ fn deaths_long_ago_do_not_count() {
 }
 
 #[test]
-fn the_wait_has_a_limit() {
+fn the_backoff_is_capped() {
     let policy = Supervision { crash_loop_deaths: 1000, ..Supervision::default() };
     assert_eq!(backoff(&policy, 6), Duration::from_millis(1600));
     assert_eq!(backoff(&policy, 9), Duration::from_secs(5));
@@ -73,7 +73,7 @@ fn the_wait_has_a_limit() {
 }
 
 #[test]
-fn kills_on_purpose_count_for_nothing() {
+fn requested_kills_do_not_count_as_crashes() {
     let mut node = running();
     for n in 0..20 {
         let todo = node.act(at(n), Action::Kill, GRACE).unwrap();
@@ -91,7 +91,7 @@ fn kills_on_purpose_count_for_nothing() {
 }
 
 #[test]
-fn a_stopped_node_stays_down_until_somebody_says_start() {
+fn a_stopped_node_stays_down_until_it_is_started() {
     let mut node = running();
     let todo = node.act(at(0), Action::Stop, GRACE).unwrap();
     assert_eq!(todo, [Do::Send(Signal::Terminate)]);
@@ -111,19 +111,22 @@ fn a_stopped_node_stays_down_until_somebody_says_start() {
 }
 
 #[test]
-fn who_does_not_stop_is_killed_after_the_grace_once() {
+fn a_node_that_does_not_stop_is_killed_once_after_the_grace_period() {
     let mut node = running();
     node.act(at(0), Action::Stop, GRACE).unwrap();
     assert_eq!(node.elapsed(at(5_000)), [Do::Send(Signal::Kill)]);
     assert_eq!(node.elapsed(at(6_000)), []);
     let todo = node.exited(at(6_000), Exit::Signal(9), "");
-    let told = Do::Tell { kind: "node-stopped", detail: "killed after 5s without an end".into() };
+    let told = Do::Tell {
+        kind: "node-stopped",
+        detail: "killed because it did not exit within 5s".into(),
+    };
     assert_eq!(todo, [told]);
     assert_eq!(node.out_of_patience(), Some(GRACE));
 }
 
 #[test]
-fn start_while_stopping_and_stop_while_restarting_do_what_was_said_last() {
+fn the_last_of_overlapping_starts_and_stops_wins() {
     let mut node = running();
     node.act(at(0), Action::Stop, GRACE).unwrap();
     node.act(at(1), Action::Start, GRACE).unwrap();
@@ -137,7 +140,7 @@ fn start_while_stopping_and_stop_while_restarting_do_what_was_said_last() {
 }
 
 #[test]
-fn a_stop_reaches_a_node_that_waits_for_its_start() {
+fn a_stop_cancels_a_pending_start() {
     let mut node = running();
     dies(&mut node, 0);
     node.spawned(8, Reason::Died);
@@ -158,7 +161,7 @@ fn a_stop_reaches_a_node_that_waits_for_its_start() {
 }
 
 #[test]
-fn a_refusal_to_run_is_final_at_once_with_the_reason() {
+fn a_node_that_refuses_to_run_is_not_restarted() {
     let mut node = running();
     let todo = node.exited(at(0), Exit::Code(EXIT_REFUSED), "log/1.seg is corrupt\n");
     assert_eq!(deeds(todo), []);
@@ -167,7 +170,7 @@ fn a_refusal_to_run_is_final_at_once_with_the_reason() {
 }
 
 #[test]
-fn what_cannot_be_spawned_is_given_up_if_hopeless_and_else_tried_again() {
+fn a_failed_spawn_is_retried_unless_the_error_is_permanent() {
     let mut node = Lifecycle::new(Supervision::default(), 0, None);
     node.up();
     assert_eq!(deeds(node.spawn_failed(at(0), "no memory", false)), [Do::Spawn(Reason::Died)]);
@@ -196,7 +199,7 @@ fn a_paused_node_is_not_unresponsive_and_stopping_wakes_it() {
 }
 
 #[test]
-fn silence_is_reported_and_never_punished() {
+fn an_unresponsive_node_is_reported_but_not_killed() {
     let mut node = running();
     assert_eq!(deeds(node.silent(Duration::from_secs(2))), []);
     assert_eq!(node.state(), State::Unresponsive);
@@ -207,7 +210,7 @@ fn silence_is_reported_and_never_punished() {
 }
 
 #[test]
-fn a_pause_by_somebody_else_is_seen_and_so_is_its_end() {
+fn external_pauses_and_resumes_are_detected() {
     let mut node = running();
     node.seen_paused();
     assert_eq!(node.state(), State::Paused);

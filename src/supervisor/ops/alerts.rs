@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fires_is_told_apart_by_its_labels() {
+    fn firing_alerts_are_distinguished_by_their_labels() {
         let answer = br#"{"status": "success", "data": {"alerts": [
             {"labels": {"alertname": "Down", "node": "2"}, "state": "firing",
              "annotations": {"summary": "node 2 is down"}, "value": "1e+00",
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_read_with_their_zone_or_not_at_all() {
+    fn timestamps_are_parsed_only_if_valid_and_with_a_zone() {
         assert_eq!(unix_millis_of("2026-11-23T23:31:08.123456789Z"), Some(1_795_476_668_123));
         assert_eq!(unix_millis_of("2026-11-24T00:31:08.123+01:00"), Some(1_795_476_668_123));
         assert_eq!(unix_millis_of("2026-11-23T20:01:08.123-03:30"), Some(1_795_476_668_123));

@@ -1,4 +1,4 @@
-//! Configuration files of the programs beside the cluster.
+//! Configuration files of the sidecars.
 //!
 //! ```text
 //!   ops/
@@ -12,9 +12,10 @@
 //! special meaning. So they are relative, and Prometheus is started in their directory. In
 //! Grafana's files, paths are quoted.
 //!
-//! Each order rewrites everything except `data`, because a newer version of this program may write
-//! other files. The files with targets always exist, because other Prometheus servers may read them
-//! too. They are rewritten when the members change, and are empty while the cluster is down.
+//! Each request rewrites everything except `data`, because a newer version of this program may
+//! write other files. The files with targets always exist, because other Prometheus servers may
+//! read them too. They are rewritten when the members change, and are empty while the cluster is
+//! down.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -204,7 +205,7 @@ fn yaml_text(path: &Path) -> io::Result<String> {
 fn ini_text(path: &Path) -> io::Result<String> {
     let path = path.display().to_string();
     let mark = ["`", "\"\"\""].into_iter().find(|mark| !path.contains(mark));
-    let mark = mark.ok_or_else(|| io::Error::other("Grafana cannot be told such a path"))?;
+    let mark = mark.ok_or_else(|| io::Error::other("cannot quote the path for Grafana"))?;
     Ok(format!("{mark}{path}{mark}"))
 }
 

@@ -1,4 +1,4 @@
-//! Tasks that start, watch and stop the programs beside the cluster, one task per program.
+//! Tasks that start, watch and stop the sidecars, one task per program.
 //!
 //! ```text
 //!             wanted                     responds
@@ -61,7 +61,7 @@ enum Over {
 }
 
 impl Daemon {
-    /// Carries out an order. The error contains the reason for a refusal.
+    /// Carries out a request. The error contains the reason for a refusal.
     pub(in crate::supervisor) async fn order_ops(
         self: &Rc<Self>,
         order: OpsOrder,
@@ -201,7 +201,7 @@ impl Daemon {
 
     fn write_targets(&self, targets: &Targets) {
         if let Err(error) = Places::of(&self.directory).write_targets(targets) {
-            tracing::warn!(%error, "cannot write whom Prometheus is to ask");
+            tracing::warn!(%error, "cannot write the Prometheus targets");
         }
     }
 
@@ -340,7 +340,7 @@ impl Daemon {
         let record = {
             let mut inner = self.inner.borrow_mut();
             let ops = inner.state.ops.as_mut().and_then(|ops| ops.record_mut(which));
-            let record = ops.ok_or_else(|| io::Error::other("it is not wanted any more"))?;
+            let record = ops.ok_or_else(|| io::Error::other("it is no longer enabled"))?;
             if is_taken(record.at) {
                 record.at = free_port().map_err(io::Error::other)?;
             }
@@ -411,7 +411,7 @@ impl Daemon {
                 let how = ended.map_or_else(|error| error.to_string(), |exit| exit.to_string());
                 let words = last_lines_from(&log, logged, 3);
                 let words = if words.is_empty() { words } else { format!(": {words}") };
-                return Over::Ended(format!("ended, {how}{words}"));
+                return Over::Ended(format!("exited, {how}{words}"));
             }
             () = self.is_unwanted(which, version) => {}
             () = ready => {}

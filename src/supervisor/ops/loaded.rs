@@ -71,7 +71,7 @@ pub async fn problems(at: SocketAddr, targets: &Targets) -> Vec<String> {
             problems.extend(missing_targets(&active, targets));
             problems
         }
-        _ => vec!["does not say which targets and rules it has".to_owned()],
+        _ => vec!["does not report its targets and rules".to_owned()],
     }
 }
 
@@ -111,7 +111,7 @@ mod tests {
     use crate::supervisor::ops::files::{Labels, Target};
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_rules_and_targets_are_reported() {
         let rules = r#"{"groups": [{"name": "a", "rules": [
             {"name": "Down", "type": "alerting", "health": "ok"},
             {"name": "Slow", "type": "alerting", "health": "err", "lastError": "no"}]}]}"#;

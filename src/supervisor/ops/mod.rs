@@ -1,7 +1,7 @@
-//! Prometheus and Grafana beside the cluster.
+//! Prometheus and Grafana as sidecars of the cluster.
 //!
-//! Current metrics do not show the past. One command adds history, alerts and dashboards to a local
-//! cluster, with the same programs that are used in production.
+//! Current metrics do not show earlier values. One command adds history, alerts and dashboards to a
+//! local cluster, with the same programs that are used in production.
 //!
 //! # Design
 //!

@@ -1,4 +1,4 @@
-//! HTTP requests to the programs beside the cluster.
+//! HTTP requests to the sidecars.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Persistent data about the programs beside the cluster.
+//! Persistent data about the sidecars.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -48,7 +48,7 @@ impl SideCar {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ops {
     pub windows: Windows,
-    /// Version of the settings. It grows with every order, and programs with an older version are
+    /// Version of the settings. It grows with every request, and programs with an older version are
     /// restarted.
     pub version: u64,
     pub prometheus: Record,

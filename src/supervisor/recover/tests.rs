@@ -48,7 +48,7 @@ fn judged(nodes: u32, logs: Vec<(u64, Held)>, keep: bool) -> Result<Plan, String
 }
 
 #[test]
-fn the_later_term_wins_over_the_longer_log_and_what_goes_is_named() {
+fn the_later_term_wins_over_the_longer_log_and_lost_entries_are_reported() {
     let all = [1, 2, 3, 4, 5];
     let long = held(&[(1, 10), (2, 20)], &all, &[]);
     let later = held(&[(1, 10), (3, 5)], &all, &[]);
@@ -65,7 +65,7 @@ fn the_later_term_wins_over_the_longer_log_and_what_goes_is_named() {
 }
 
 #[test]
-fn a_shorter_log_of_the_same_term_has_nothing_of_its_own() {
+fn a_shorter_log_of_the_same_term_loses_no_entries() {
     let all = [1, 2, 3, 4, 5];
     let logs =
         vec![(1, held(&[(1, 9), (2, 5)], &all, &[])), (2, held(&[(1, 9), (2, 4)], &all, &[]))];
@@ -75,7 +75,7 @@ fn a_shorter_log_of_the_same_term_has_nothing_of_its_own() {
 }
 
 #[test]
-fn it_is_said_whether_acknowledged_writes_may_be_lost() {
+fn the_plan_reports_whether_acknowledged_writes_may_be_lost() {
     let one = |voters: &[u64], outgoing: &[u64]| held(&[(1, 5)], voters, outgoing);
     let plan = |nodes, logs| judged(nodes, logs, false);
     // Any three of four voters include one of the two survivors.
@@ -90,7 +90,7 @@ fn it_is_said_whether_acknowledged_writes_may_be_lost() {
     let majority = plan(3, vec![(1, one(&[1, 2, 3], &[])), (2, one(&[1, 2, 3], &[]))]);
     assert!(majority.unwrap_err().contains("a majority of the voters is among the survivors"));
     let nothing = plan(3, vec![(3, held(&[], &[], &[]))]).unwrap_err();
-    assert!(nothing.contains("holds nothing"), "{nothing}");
+    assert!(nothing.contains("has an empty log"), "{nothing}");
 }
 
 /// Returns every file below `path` with its contents.
@@ -108,7 +108,7 @@ fn contents(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_plan_changes_nothing_and_what_is_changed_was_copied_before() {
+fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     let (_temporary, directory, config, mut state) = cluster(3);
     for id in config.node_ids() {
         let place = directory.node(id);
@@ -131,7 +131,7 @@ fn a_plan_changes_nothing_and_what_is_changed_was_copied_before() {
     assert_eq!(recovery.plan.chosen, NodeId(2));
     assert!(recovery.plan.survivors[1].problem.as_ref().unwrap().contains("there is no log here"));
     let twice = plan(&directory, &from(&[2]), false).unwrap_err();
-    assert!(matches!(twice, RecoverError::Running), "nobody else may begin meanwhile: {twice}");
+    assert!(matches!(twice, RecoverError::Running), "the plan must hold the lock: {twice}");
     assert_eq!(contents(directory.path()), before);
 
     let Recovered { backup, index } = recovery.carry_out().unwrap();

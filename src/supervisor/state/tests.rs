@@ -27,7 +27,7 @@ fn ports_are_handed_out_once_and_are_all_different() {
 }
 
 #[test]
-fn a_port_that_somebody_took_is_replaced_only_where_nothing_runs() {
+fn a_taken_port_is_replaced_only_for_nodes_that_are_down() {
     let (_temporary, directory, config) = cluster(Transport::Tcp);
     let before = StateFile::new(&config, &directory).unwrap();
     let thieves = [1, 2].map(|id| TcpListener::bind(before.nodes[&NodeId(id)].http).unwrap());
@@ -71,7 +71,7 @@ fn a_lost_or_damaged_file_is_not_taken_for_a_new_cluster() {
 }
 
 #[test]
-fn a_number_is_given_once_and_the_others_are_told_where_everybody_is() {
+fn ids_are_not_reused_and_nodes_get_the_addresses_of_their_peers() {
     let (_temporary, directory, config) = cluster(Transport::Tcp);
     let mut state = StateFile::new(&config, &directory).unwrap();
     let toml = |state: &StateFile, id| state.node_config(&config, &directory, id).unwrap();
@@ -93,7 +93,7 @@ fn a_number_is_given_once_and_the_others_are_told_where_everybody_is() {
 }
 
 #[test]
-fn a_file_from_before_there_were_changes_of_membership_is_read() {
+fn a_file_without_membership_fields_is_read() {
     let (_temporary, directory, config) = cluster(Transport::Unix);
     let state = StateFile::new(&config, &directory).unwrap();
     let mut json = serde_json::to_value(&state).unwrap();

@@ -1,14 +1,14 @@
-// What an event means, and what lasts, in a sentence each, with the chapter of the course that
-// explains it. The chapters are modules: `cargo doc` has their text.
+// One-sentence captions for events and ongoing conditions, each with the chapter of the Raft course
+// that explains it. The chapters are modules: `cargo doc` has their text.
 
 import { count, make, setAttributes, setHidden, setText } from "./dom.js";
 
 const COURSE = "kvraft::consensus::raft";
 
-// Who lacks more entries than this is catching up; less is the usual way of replication.
+// A node that lags by more entries than this is catching up. A smaller lag is normal.
 const FAR_BEHIND = 200;
 
-// A chapter's name, as something to look up.
+// Returns an element for the name of a chapter.
 export function chapterLabel() {
   return make("span", { class: "chapter" });
 }
@@ -20,74 +20,74 @@ export function setChapter(label, chapter) {
   setAttributes(label, { title: `${COURSE}::${chapter.toLowerCase()}, in cargo doc` });
 }
 
-// Each kind of event: its chapter, or `null`, and its words.
+// Chapter (or `null`) and caption for each kind of event.
 export const EVENTS = {
   "leader-changed": ["Election", (event, view) =>
     `Node ${event.node} got the votes of a majority in term ${view.cluster.term}, ` +
     "and no one else can have them in that term."],
   "leader-lost": ["Election", (event) =>
-    `Node ${event.node} leads no more. Who hears no leader for long enough asks for votes.`],
+    `Node ${event.node} no longer leads. A node asks for votes when its election timeout expires.`],
   "node-killed": ["Durability", (event) =>
-    `Node ${event.node} was killed. What it had acknowledged is on its disk, and on those of a ` +
+    `Node ${event.node} was killed. Entries it acknowledged are on its disk and on those of a ` +
     "majority."],
   "node-paused": ["Safety", (event) =>
-    `Node ${event.node} stands still with its sockets open. A majority does not wait for it.`],
+    `Node ${event.node} is paused with its sockets open. A majority does not wait for it.`],
   "node-resumed": ["State", (event) =>
-    `Node ${event.node} goes on as if nothing had been. A higher term tells it what it missed.`],
+    `Node ${event.node} resumes, unaware of the pause. A higher term reveals a missed election.`],
   "node-stopped": ["Safety", (event) =>
-    `Node ${event.node} is stopped. The others go on as long as they are a majority.`],
+    `Node ${event.node} is stopped. The others continue as long as they are a majority.`],
   "node-running": ["Replication", (event) =>
     `Node ${event.node} is back, with its term, its vote and its log from disk; the leader sends ` +
-    "it what it lacks."],
+    "it the missing entries."],
   "node-crash-looping": [null, (event) =>
-    `Node ${event.node} ends as often as it is started. The supervisor waits longer each time.`],
+    `Node ${event.node} crashes after every start. The supervisor waits longer each time.`],
   "fault-ended": ["Replication", () =>
-    "A fault is over. Logs that went apart become equal again, the leader’s wins."],
+    "A fault has ended. Logs that diverged now converge on the leader’s log."],
   "member-joining": ["Membership", (event) =>
-    `Node ${event.node} joins as a learner: it gets the log, and has no vote yet.`],
+    `Node ${event.node} joins as a learner: it receives the log but has no vote yet.`],
   "member-promoted": ["Membership", (event) =>
-    `Node ${event.node} has a vote now, by joint consensus.`],
+    `Node ${event.node} became a voter through joint consensus.`],
   "member-removed": ["Membership", (event) =>
-    `Node ${event.node} is no member any more, and majorities are counted without it.`],
+    `Node ${event.node} is no longer a member, and majorities are counted without it.`],
   "snapshot-taken": ["Snapshot", (event) =>
-    `Node ${event.node} put its state into a snapshot, so that its log stays short.`],
+    `Node ${event.node} saved its state in a snapshot, so that its log stays short.`],
   "leadership-transferred": ["Transfer", () =>
-    "The leader handed over: it told another one to stand for election at once."],
+    "The leader transferred leadership: it told another node to start an election at once."],
 };
 
-// What lasts, the most telling first; each says `null` when it is not so.
+// Ongoing conditions, most important first. Each returns `null` if it does not apply.
 const LASTING = [
   ["Election", ({ leader, nodes }) => {
     if (leader !== null) return null;
     const majority = Math.floor(nodes.length / 2) + 1;
-    return `Nobody leads, and no write is acknowledged: ${majority} of ${nodes.length} nodes ` +
+    return `Without a leader, no write is acknowledged: ${majority} of ${nodes.length} nodes ` +
       "must reach each other to elect one.";
   }],
   ["Election", ({ nodes }) => {
     const former = nodes.find((node) => node.role === "leader" && !node.leads);
     return former
       ? `Node ${former.id} still believes that it leads, in term ${former.term}. It can commit ` +
-        "nothing, and steps down when it hears no majority."
+        "nothing, and steps down when it does not hear from a majority."
       : null;
   }],
   ["Election", ({ nodes }) => {
     const stands = nodes.find((node) => node.role.endsWith("candidate"));
     return stands
-      ? `Node ${stands.id} hears no leader and asks who would vote for it. It does not raise its ` +
-        "term before a majority would."
+      ? `Node ${stands.id} has lost its leader and asks for pre-votes. It raises its ` +
+        "term only if a majority would vote for it."
       : null;
   }],
   ["Progress", ({ nodes, scale }) => {
     const late = nodes.find((node) => !node.unknown && scale.high - node.log.last > FAR_BEHIND);
     return late
       ? `Node ${late.id} lacks ${count(scale.high - late.log.last)} entries; the leader sends ` +
-        "them, as fast as they are acknowledged."
+        "them as fast as they are acknowledged."
       : null;
   }],
   ["Safety", ({ faults, leader }) => {
     const cut = faults.some((fault) => fault.policy?.cut && fault.links?.length > 0);
     return cut
-      ? `Some nodes do not hear each other. Node ${leader} goes on, because it reaches a majority.`
+      ? `Some nodes are cut off from each other. Node ${leader} still reaches a majority.`
       : null;
   }],
   ["Safety", ({ faults }) =>
@@ -96,20 +96,20 @@ const LASTING = [
       : null],
   ["Progress", ({ faults }) =>
     faults.some((fault) => fault.policy?.loss > 0)
-      ? "Messages get lost. What is not acknowledged is sent again."
+      ? "Messages are being lost. The leader resends unacknowledged entries."
       : null],
   ["Safety", ({ nodes }) => {
     const away = nodes.filter((node) => node.unknown).map((node) => node.id);
     if (away.length === 0) return null;
-    const who = away.length === 1 ? `Node ${away[0]} says` : `Nodes ${away.join(", ")} say`;
-    return `${who} nothing. The others are a majority, and go on.`;
+    const who = away.length === 1 ? `Node ${away[0]} is` : `Nodes ${away.join(", ")} are`;
+    return `${who} not responding. The others form a majority and continue.`;
   }],
   ["Replication", ({ leader }) =>
     `Node ${leader} sends every entry to all others, and commits it when a majority has it on ` +
     "disk."],
 ];
 
-// The first that is so: its words, and its chapter.
+// Returns the caption and chapter of the first condition that applies.
 export function lasting(view) {
   const said = LASTING.map(([chapter, words]) => ({ chapter, words: words(view) }));
   return said.find(({ words }) => words !== null);

@@ -1,4 +1,4 @@
-// The last two minutes in four lines, with faults and elections as marks on the same time axis.
+// Four line charts of the last two minutes, with faults and elections marked on the time axis.
 
 import { byId, draw, make, millis, rate, setAttribute, setAttributes, setText } from "./dom.js";
 
@@ -6,10 +6,10 @@ const LASTS = 120_000;
 const EVERY = 500;
 const HEIGHT = 40;
 
-// Between samples that are further apart nothing was known: the line has a gap.
+// The line has a gap between samples that are further apart than this.
 const GAP = 3000;
 
-// A page that has just been opened has no rates yet, and that says nothing about the nodes.
+// A newly opened page has no rates for this long, which says nothing about the nodes.
 const WARM_UP = 1500;
 
 const LINES = [
@@ -31,7 +31,7 @@ export class Charts {
     this.samples = [];
     this.events = [];
     this.charts = LINES.map((line) => chart(line));
-    const key = [["election", "election"], ["fault", "fault begins"], ["fault over", "and ends"]];
+    const key = [["election", "election"], ["fault", "fault begins"], ["fault over", "fault ends"]];
     byId("charts").append(
       make("h2", {}, "The last two minutes"),
       make("div", { class: "charts" }, ...this.charts.map((one) => one.element)),
@@ -45,7 +45,7 @@ export class Charts {
     if (MARKS[event.kind]) this.events.push(event);
   }
 
-  // Takes what the supervisor has kept of the time before this page.
+  // Adds the samples that the supervisor kept from before this page connected.
   remember(moments) {
     const kept = moments.map(({ at_millis: at, reads, writes, failed, commit_millis: latency }) => (
       { at, reads, writes, failed, latency }
@@ -56,7 +56,7 @@ export class Charts {
     this.samples = [...own((at) => at < first), ...kept, ...own((at) => at > last)];
   }
 
-  // Takes what the nodes did lately.
+  // Adds a sample of the nodes' current rates.
   sample(view, rates) {
     this.since ??= view.now;
     const newest = this.samples.at(-1);
@@ -130,7 +130,7 @@ function path(samples, of, first, top) {
   return words;
 }
 
-// Lines that are there already are used again.
+// Draws the event marks, reusing existing elements.
 function marks(group, events, first) {
   while (group.childElementCount > events.length) group.lastElementChild.remove();
   while (group.childElementCount < events.length) group.append(draw("line"));

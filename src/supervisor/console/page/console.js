@@ -1,6 +1,6 @@
-// The live console: takes what the supervisor says, and draws it at most once a frame.
+// The live console: receives the supervisor's updates and draws them at most once per frame.
 
-import { Acting } from "./acting.js";
+import { Actions } from "./actions.js";
 import { Charts } from "./charts.js";
 import { byId, clock, setAttribute, setHidden, setText } from "./dom.js";
 import { Rates, isSlow, phaseOf, viewOf } from "./model.js";
@@ -10,7 +10,7 @@ import { Ring } from "./ring.js";
 import { Steps } from "./steps.js";
 import { Timeline } from "./timeline.js";
 
-// Ages grow while nobody says anything.
+// Redraw interval. The displayed ages advance even without updates.
 const TICK = 1000;
 
 const THEME = "kvraft-console-theme";
@@ -18,9 +18,9 @@ const THEME = "kvraft-console-theme";
 class Page {
   constructor() {
     this.rates = new Rates();
-    this.acting = new Acting();
-    this.ring = new Ring((about, at) => this.acting.open(about, at));
-    this.panels = new Panels((ids) => this.acting.heal(ids));
+    this.actions = new Actions();
+    this.ring = new Ring((about, at) => this.actions.open(about, at));
+    this.panels = new Panels((ids) => this.actions.heal(ids));
     this.charts = new Charts();
     this.timeline = new Timeline();
     this.steps = new Steps();
@@ -49,7 +49,7 @@ class Page {
     this.arrived = performance.now();
     this.rates.observe(state.cluster.nodes);
     this.steps.take(state);
-    this.acting.take(state);
+    this.actions.take(state);
     if (before && isSlow(state.cluster)) {
       this.ring.sent(before.cluster, state.cluster, this.rates);
     }
@@ -62,7 +62,7 @@ class Page {
       this.charts.remember(await throughput());
       this.draw();
     } catch {
-      // The charts begin with this page.
+      // Without earlier samples, the charts start when the page opened.
     }
   }
 
@@ -75,12 +75,12 @@ class Page {
   down() {
     this.offline = true;
     const since = clock(this.heard);
-    setText(byId("banner"), `the supervisor does not answer since ${since}`);
+    setText(byId("banner"), `the supervisor has not answered since ${since}`);
     setHidden(byId("banner"), false);
     this.draw();
   }
 
-  // Draws in the next frame, once, however much happens until then.
+  // Schedules one redraw for the next frame, however many updates arrive before it.
   draw() {
     if (this.due || !this.state) return;
     this.due = true;
@@ -91,19 +91,19 @@ class Page {
   }
 
   frame() {
-    // The supervisor's clock, not this machine's: the page may be looked at from elsewhere.
+    // Use the supervisor's clock, because the browser may run on another machine.
     const now = this.state.now + (performance.now() - this.arrived);
     const view = viewOf(this.state, now, this.offline);
     if (this.fresh && !this.offline) this.charts.sample(view, this.rates);
     this.fresh = false;
-    this.acting.update(view);
+    this.actions.update(view);
     this.ring.update(view, this.rates);
     this.panels.update(view);
     this.charts.update(view);
     this.again(view);
   }
 
-  // A fault that comes and goes does so without news.
+  // Schedules a redraw for the next phase of a flapping fault, which no update announces.
   again(view) {
     clearTimeout(this.flip);
     const next = Math.min(...view.faults.map((fault) => phaseOf(fault, view.now).until));
@@ -123,7 +123,7 @@ function showTheme(theme) {
   setAttribute(byId("theme"), "aria-label", `${other} colours`);
 }
 
-// Without a choice the page follows the system, also when that changes.
+// Until the user picks a theme, the page follows the system's, even when it changes.
 function followSystem() {
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => showTheme(null));
 }

@@ -1,7 +1,7 @@
-// Small helpers that every part of the page uses: elements, and numbers in words.
+// Shared helpers that create elements and format numbers.
 //
-// Whatever comes from the server goes into the page as text or as an attribute's value, never as
-// markup. What has not changed is not written again: a write costs layout, a comparison does not.
+// Data from the server enters the page as text or as an attribute value, never as markup. Unchanged
+// values are not written again, because a write triggers a layout and a comparison does not.
 
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -43,7 +43,7 @@ export function setHidden(element, hidden) {
   if (element.hidden !== hidden) element.hidden = hidden;
 }
 
-// Keeps one element a key, in the keys' order, and makes or removes only what has to be.
+// Keeps one element per key, in key order. Creates and removes elements only when necessary.
 export class Keyed {
   constructor(parent, create) {
     this.parent = parent;
@@ -85,14 +85,14 @@ export const rate = (perSecond) => (perSecond < 10 ? TENTHS : WHOLE).format(perS
 
 export const clock = (millis) => CLOCK.format(millis);
 
-// A time in milliseconds, with the digits that matter.
+// Formats a time in milliseconds with its significant digits.
 export function millis(value) {
   if (value >= 10_000) return `${TENTHS.format(value / 1000)} s`;
   if (value >= 10) return `${WHOLE.format(value)} ms`;
   return `${value < 1 ? value.toFixed(2) : TENTHS.format(value)} ms`;
 }
 
-// How long something lasted or lasts.
+// Formats a duration.
 export function span(value) {
   if (value < 1000) return `${WHOLE.format(Math.max(0, value))} ms`;
   if (value < 10_000) return `${TENTHS.format(value / 1000)} s`;

@@ -1,12 +1,12 @@
-// The links between the nodes: a line for each pair, what moves along it, what is wrong with it.
+// Links between the nodes: one line per pair, with its traffic and its faults.
 
 import { Keyed, draw, millis, percent, rate, setAttribute, setAttributes, setText } from "./dom.js";
 import { linkKey, together } from "./model.js";
 
-// With so few nodes, all figures can be shown at once.
+// Up to this number of nodes, all links show their figures at once.
 const FEW = 3;
 
-// A label's letters are all as wide, so that its box is known without asking for a layout.
+// Labels use a monospace font, so their size is known without a layout.
 const LETTER = 7.9;
 const LINE = 15;
 
@@ -46,8 +46,8 @@ export class Links {
     return (share) => `${between(from.x, to.x, share)} ${between(from.y, to.y, share)}`;
   }
 
-  // Where on its line a label stands. Lines through the middle of the ring would all have theirs
-  // at the same place.
+  // Returns the position of a label along its line. Labels of lines through the centre of the ring
+  // are shifted, because they would overlap.
   share(a, b) {
     const ids = [...new Set([...this.ends.values()].flat())].sort((one, other) => one - other);
     const apart = Math.abs(ids.indexOf(a) - ids.indexOf(b));
@@ -100,7 +100,7 @@ export class Links {
     return this.seen.link === key || this.ends.get(key).includes(this.seen.node);
   }
 
-  // Somebody looks at a node, a link or, with `null`, at neither.
+  // Records the node or link that is hovered or focused, or `null` for neither.
   look(about) {
     this.seen = about;
   }
@@ -149,7 +149,7 @@ function label() {
   return group;
 }
 
-// What is wrong with a link: its worst kind, in words, and whether in one direction only.
+// Summarises a link's faults: the worst kind, a label, and whether only one direction is affected.
 function damage([a, b], faults) {
   const [there, back] = [together(faults.there), together(faults.back)];
   const [onward, backward] = [words(there, faults.there), words(back, faults.back)];
@@ -183,7 +183,7 @@ function words(sum, faults) {
   const parts = [];
   if (sum.delay > 0) parts.push(`+${millis(sum.delay)}${sum.jitter > 0 ? " ±" : ""}`);
   if (sum.loss > 0) parts.push(percent(sum.loss));
-  if (sum.duplicate > 0) parts.push("twice");
+  if (sum.duplicate > 0) parts.push("duplicated");
   if (sum.reorder > 0) parts.push("out of order");
   return parts.join(" ") || "fault";
 }
@@ -201,7 +201,7 @@ function flowWords(from, to, flow) {
   return `${from}→${to} ${rate(flow.perSecond)}/s${time}`;
 }
 
-// A few steps, because a speed that changes all the time makes the dots jump.
+// Returns one of a few speeds, because a continuously changing speed makes the dots jump.
 function pace(flow) {
   if (!flow || flow.perSecond < 0.5) return 0;
   return Math.min(6, 1 + Math.round(Math.log10(Math.max(1, flow.perSecond)) * 1.5));

@@ -1,8 +1,8 @@
-// In slow motion: a dot for what a node sends another, on its way for as long as that takes.
+// In slow motion, draws each message as a dot that travels for as long as the delivery takes.
 
 import { draw } from "./dom.js";
 
-// What leaves together is one dot, and what follows at once is not drawn: so many at most.
+// Maximum number of dots. Messages that are sent together share one, and any excess is not drawn.
 const MOST = 200;
 
 export class Messages {
@@ -11,7 +11,7 @@ export class Messages {
     this.still = matchMedia("(prefers-reduced-motion: reduce)");
   }
 
-  // Draws what left between two states. `places`: where the nodes are.
+  // Draws the messages sent between two states. `places` holds the positions of the nodes.
   take(before, after, rates, places) {
     if (this.still.matches) return;
     for (const { node: from, report } of after.nodes) {
@@ -36,7 +36,7 @@ export class Messages {
   }
 }
 
-// Messages that have left so far: those that came out of the link, and those that are in it.
+// Number of messages sent so far, including those still in flight.
 const left = (link) => link.sent_messages + link.under_way;
 
 const mean = (link) =>

@@ -1,25 +1,27 @@
-// What a state means: who is known and who is not, which faults concern which link, and how fast
-// things go. Nothing here draws.
+// View model of the page: which nodes have a current report, which faults affect each link, and the
+// rates. This module draws nothing.
 
-// A report that is older says nothing about now.
+// Age above which a report is out of date.
 const STALE = 2000;
 
-// States in which a node says nothing, whatever it said last.
+// States in which a node does not report, so that its last report does not count.
 const SILENT = new Set(["paused", "unresponsive", "stopped", "backing-off", "crash-looping"]);
 
-// Rates are means over so long: short enough to be "now", long enough to be calm.
+// Period over which rates are averaged: short enough to be current, long enough to be smooth.
 const RATE_WINDOW = 1500;
 
-// The newest entries that the logs are drawn in; in slow motion each is to be seen.
+// Minimum number of recent entries that the log bars cover. In slow motion, each entry must be
+// visible.
 const LEAST_WINDOW = 64;
 const LEAST_SLOW_WINDOW = 12;
 
 export const linkKey = (a, b) => (a < b ? `${a}-${b}` : `${b}-${a}`);
 
-// Whether the cluster runs in slow motion, so that each of its steps can be told.
+// True if the cluster runs in slow motion, so that each step can be described.
 export const isSlow = (cluster) => cluster.slow > 1;
 
-// A state as the page draws it. `offline`: the supervisor does not answer, nothing is known.
+// Returns the view of a state. If `offline`, the supervisor does not respond and everything is
+// unknown.
 export function viewOf(state, now, offline) {
   const { cluster } = state;
   const nodes = cluster.nodes.map((node) => nodeView(node, cluster, now, offline));
@@ -37,12 +39,12 @@ export function viewOf(state, now, offline) {
   };
 }
 
-// A fault that comes and goes faster than this is drawn as one that is there and flaps: blinking
-// would tell less, and harms some who look.
+// A fault that flaps faster than this is drawn as always active and marked as flapping. Blinking
+// would be less informative, and harms some viewers.
 const FASTEST_FLAP = 500;
 
-// Where a fault is that comes and goes: `steady` (it does not), `on`, `off` or `fast`; and when
-// that changes.
+// Returns the phase of a fault, `steady` (it does not flap), `on`, `off` or `fast`, and the time of
+// the next change.
 export function phaseOf({ flap, since_millis: since }, now) {
   if (!flap) return { phase: "steady", until: Infinity };
   const { on_millis: on, off_millis: off } = flap;
@@ -82,9 +84,9 @@ function nodeView(node, cluster, now, offline) {
   };
 }
 
-// Reports are of different moments, and under load a node would seem ahead or behind by what came
-// in between. So what the leader knows of a follower's log says where that log is beside its own.
-// In slow motion it is the other way round: then what the leader does not know yet is to be seen.
+// Positions each follower's log by the leader's match index. Nodes report at different times, so
+// under load, entries written between two reports would appear as a lead or a lag. Slow motion
+// skips this, because it must show what the leader does not know yet.
 function align(nodes, cluster) {
   const leader = cluster.nodes.find((node) => node.node === cluster.leader);
   const own = nodes.find((node) => node.id === cluster.leader);
@@ -103,8 +105,8 @@ function align(nodes, cluster) {
   }
 }
 
-// One scale for all logs: their newest entries. Who is not known does not stretch it, or a node
-// that was down for an hour would hide what the others do.
+// Returns one scale for all logs, covering their newest entries. It ignores unknown nodes:
+// otherwise a node that was down for an hour would hide the progress of the others.
 function scaleOf(nodes, least) {
   const logs = nodes.filter((node) => !node.unknown && node.log).map((node) => node.log);
   const all = logs.length > 0 ? logs : nodes.filter((node) => node.log).map((node) => node.log);
@@ -115,8 +117,8 @@ function scaleOf(nodes, least) {
   return { low: high - Math.max(least, Math.ceil(lag * 1.2)), high, committed };
 }
 
-// For each link with faults: those in force from its lower node to its higher one, and those back;
-// and whether any of them, in force or not, comes and goes.
+// Returns each link's active faults, from its lower node to its higher one and back, and whether
+// any of its faults flaps, active or not.
 function faultsByLink(faults, now) {
   const links = new Map();
   for (const fault of faults) {
@@ -131,7 +133,7 @@ function faultsByLink(faults, now) {
   return links;
 }
 
-// What several faults together do to one direction of a link.
+// Returns the combined effect of several faults on one direction of a link.
 export function together(faults) {
   const policies = faults.map((fault) => fault.policy ?? {});
   const passes = policies.reduce((share, policy) => share * (1 - (policy.loss ?? 0)), 1);
@@ -146,7 +148,7 @@ export function together(faults) {
   };
 }
 
-// How fast things go, from the differences of what the nodes report.
+// Rates, computed from the differences between a node's reports.
 export class Rates {
   constructor() {
     this.windows = new Map();
@@ -170,7 +172,7 @@ export class Rates {
     while (seen.length > 2 && at - seen[1].at >= RATE_WINDOW) seen.shift();
   }
 
-  // What a node served a second, lately; `null`: it has not said enough.
+  // Returns a node's recent requests per second, or `null` if there are too few reports.
   served(id) {
     const ends = this.ends(id);
     if (!ends) return null;
@@ -185,7 +187,8 @@ export class Rates {
     };
   }
 
-  // What one node sends another: messages a second, and how long they take (`null`: none came).
+  // Returns the messages per second from one node to another and their mean delivery time, which is
+  // `null` if none arrived.
   link(from, to) {
     const ends = this.ends(from);
     const before = ends?.first.links.get(to);
@@ -207,7 +210,7 @@ export class Rates {
   }
 }
 
-// Whether a node began anew between two readings: its totals count from its start.
+// True if a node restarted between two readings, which resets its totals.
 function began(before, after) {
   const fell = (name) => (after.served[name] ?? 0) < (before.served[name] ?? 0);
   return (

@@ -1,15 +1,15 @@
-// The way to the supervisor: the token, the stream of what happens, and orders.
+// Connection to the supervisor: the token, the stream of updates, and requests.
 
 const KEPT_AS = "kvraft-console-token";
 const FIRST_PAUSE = 500;
 const LONGEST_PAUSE = 5000;
 
-// The supervisor sends something every two seconds; who is silent for longer is not there.
+// Timeout of the stream. The supervisor sends an update every two seconds.
 const SILENCE = 6000;
 
 let token = null;
 
-// Takes the token out of the address, so that neither a bookmark nor a shared screen shows it.
+// Takes the token out of the URL, so that neither a bookmark nor a shared screen shows it.
 export function takeToken() {
   const given = new URLSearchParams(location.hash.slice(1)).get("token");
   if (given) {
@@ -24,7 +24,7 @@ function authorised(more = {}) {
   return { Authorization: `Bearer ${token}`, ...more };
 }
 
-// What the supervisor answers to an order. `status` 0: nothing came back.
+// Sends a request and returns the response. `status` is 0 if there was none.
 export async function post(path, body) {
   try {
     const response = await fetch(path, {
@@ -40,12 +40,12 @@ export async function post(path, body) {
 
 export const olderEvents = (before) => get(`/console/history?before=${before}`);
 
-// What clients got in the last two minutes.
+// Returns the throughput of the last two minutes.
 export const throughput = () => get("/console/throughput");
 
 async function get(path) {
   const response = await fetch(path, { headers: authorised() });
-  if (!response.ok) throw new Error(`the supervisor answers ${response.status}`);
+  if (!response.ok) throw new Error(`the supervisor returned ${response.status}`);
   return response.json();
 }
 
@@ -58,9 +58,9 @@ async function json(response) {
   }
 }
 
-// Follows the stream for as long as the page is open. `on.history`, `on.state`: what it says;
-// `on.connected`: a stream begins; `on.up`, `on.down`: whether the supervisor is there;
-// `on.locked`: the token is not the right one.
+// Follows the stream while the page is open. `on.history` and `on.state` receive its data, and
+// `on.connected` marks the start of a stream. `on.up` and `on.down` report whether the supervisor
+// is reachable, and `on.locked` that the token is wrong.
 export async function follow(on) {
   let pause = FIRST_PAUSE;
   for (;;) {
@@ -68,7 +68,7 @@ export async function follow(on) {
       const response = await listen(on, () => (pause = FIRST_PAUSE));
       if (response === 401) return on.locked();
     } catch {
-      // A stream that breaks is as good as one that ends.
+      // A broken stream is treated like one that ended.
     }
     on.down();
     await new Promise((done) => setTimeout(done, pause));
@@ -105,7 +105,7 @@ async function pump(reader, frames, watch) {
   }
 }
 
-// Gives up a stream that says nothing for too long.
+// Aborts a stream that stays silent for too long.
 class Watchdog {
   constructor() {
     this.controller = new AbortController();
@@ -124,7 +124,7 @@ class Watchdog {
   }
 }
 
-// Takes a stream of server-sent events apart. EventSource would, but sends no headers.
+// Parser of server-sent events. EventSource is not an option, because it cannot send headers.
 class Frames {
   constructor(deliver) {
     this.deliver = deliver;

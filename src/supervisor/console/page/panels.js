@@ -1,16 +1,16 @@
-// The words around the picture: who leads, what each node believes, what is broken on purpose, and
-// one sentence that explains what is happening.
+// Text panels around the ring: the leader, each node's view, the injected faults, and a caption
+// that explains what is happening.
 
 import { EVENTS, chapterLabel, lasting, setChapter } from "./captions.js";
 import { Keyed, byId, clock, count, make, setAttribute, setClass, setHidden, setText, span }
   from "./dom.js";
 import { phaseOf } from "./model.js";
 
-// An event is explained for so long; then what lasts is.
+// Time for which the caption explains an event. Then it returns to the ongoing condition.
 const NEWS = 8000;
 
 export class Panels {
-  // `heal(ids)`: somebody wants faults to end.
+  // `heal(ids)` is called when the user wants to end faults.
   constructor(heal) {
     this.rows = new Keyed(byId("beliefs").tBodies[0], beliefRow);
     this.chips = new Keyed(byId("faults"), (id) => faultChip(id, heal));
@@ -49,8 +49,8 @@ export class Panels {
   beliefs(view) {
     this.rows.keep(["truth", ...view.nodes.map((node) => node.id)]);
     const truth = view.offline
-      ? ["the truth", "unknown", "–", ""]
-      : ["the truth", leaderName(view.leader), view.cluster.term, ""];
+      ? ["cluster", "unknown", "–", ""]
+      : ["cluster", leaderName(view.leader), view.cluster.term, ""];
     fill(this.rows.get("truth"), truth);
     for (const node of view.nodes) {
       const row = this.rows.get(node.id);
@@ -65,7 +65,7 @@ export class Panels {
 
   faults(view) {
     setHidden(byId("no-faults"), view.faults.length > 0);
-    // It also resumes the nodes that were paused without a fault.
+    // The button also resumes nodes that were paused without a fault.
     const isPaused = view.nodes.some((node) => node.state === "paused");
     byId("heal-all").disabled = view.offline || (view.faults.length === 0 && !isPaused);
     this.chips.keep(view.faults.map((fault) => fault.id));
@@ -77,10 +77,11 @@ export class Panels {
     }
   }
 
-  // In slow motion an event stands among the steps, and here is what lasts.
+  // Returns the caption. In slow motion, events appear among the steps, so the caption always
+  // explains the ongoing condition.
   explained(view) {
     if (view.offline) {
-      return { words: "Nothing is known: the supervisor does not answer.", chapter: null };
+      return { words: "The state is unknown: the supervisor does not answer.", chapter: null };
     }
     const news = this.news && view.now - this.news.time_millis < NEWS ? this.news : null;
     if (!news || view.slow) return lasting(view);
@@ -90,7 +91,7 @@ export class Panels {
 }
 
 export function faultText(fault) {
-  if (fault.wish.kind === "hidden") return "a drill: find out";
+  if (fault.wish.kind === "hidden") return "a drill: find the fault";
   return fault.text ?? `fault ${fault.id}`;
 }
 
@@ -106,12 +107,13 @@ function timeWords(fault, now) {
 }
 
 function statusWords({ offline, cluster, nodes }) {
-  if (offline) return "nothing is known";
+  if (offline) return "state unknown";
   const running = nodes.filter((node) => node.state === "running").length;
-  return `${running} of ${nodes.length} nodes run · ${health(cluster)} · ${cluster.transport}`;
+  return `${running} of ${nodes.length} nodes running · ${health(cluster)} · ${cluster.transport}`;
 }
 
-// As `kvctl cluster status` has it: a cluster that has lost a minority is degraded, and serves.
+// Returns the same health as `kvctl cluster status`: a cluster that has lost a minority is degraded
+// but still serves requests.
 function health({ leader, nodes }) {
   const isReady = (node) => node?.state === "running" && node.report?.ready === true;
   const find = (id) => nodes.find((node) => node.node === id);

@@ -1,7 +1,7 @@
-// The nodes, in a ring: each a card with its role, its term and its log.
+// Ring of nodes. Each node is a card with its role, term and log.
 //
-// Cards are made once and then only changed. They are placed at equal distances along an ellipse
-// that fills what room there is, and shrink until none covers another.
+// Cards are created once and then updated. They are spaced evenly along an ellipse that fills the
+// available space, and shrink until none overlaps another.
 
 import { Keyed, brief, byId, clock, count, draw, setAttribute, setAttributes, setClass, setText,
   span } from "./dom.js";
@@ -14,12 +14,12 @@ const BAR = { x: 12, width: 182, height: 7, top: 62, step: 10 };
 const BARS = ["applied", "committed", "durable"];
 const NARROW = 560;
 
-// Letters are never smaller than this on the screen, however small the cards are; and so wide, as a
-// share of their height.
+// Minimum font size on the screen, however small the cards are, and the width of a letter relative
+// to its height.
 const LEAST_LETTER = 12;
 const LETTER_WIDTH = 0.6;
 
-// A badge for each role, around its middle: what a role is must not hang on its colour.
+// Badge shapes, centred on the origin. A role must be recognisable without its colour.
 const CIRCLE = "M-21,0a21,21 0 1,0 42,0a21,21 0 1,0 -42,0z";
 const DIAMOND = "M0,-25L25,0L0,25L-25,0z";
 const SQUARE = "M-19,-19h38v38h-38z";
@@ -27,7 +27,7 @@ const SHAPES = { candidate: DIAMOND, "pre-candidate": DIAMOND, learner: SQUARE }
 const CROWN = "M-13,6L-16,-8L-7,-1L0,-11L7,-1L16,-8L13,6z";
 
 export class Ring {
-  // `open(what, anchor)`: somebody wants to act on `{node}` or `{link}`.
+  // `open(what, anchor)` is called when the user wants to act on `{node}` or `{link}`.
   constructor(open) {
     this.svg = byId("ring");
     this.box = byId("ring-box");
@@ -59,7 +59,7 @@ export class Ring {
     this.links.update(view, rates);
   }
 
-  // Slow motion: what left between two states goes its way.
+  // In slow motion, animates the messages sent between two states.
   sent(before, after, rates) {
     this.messages.take(before, after, rates, this.places);
   }
@@ -72,7 +72,7 @@ export class Ring {
     this.place();
   }
 
-  // Gives everybody a place in the room that there is.
+  // Lays out the nodes in the available space.
   place() {
     const unit = parseFloat(getComputedStyle(document.documentElement).fontSize) / 16;
     const ids = [...this.places.keys()];
@@ -83,7 +83,7 @@ export class Ring {
     const height = narrow ? tall : Math.max(300, this.box.clientHeight / unit);
     setAttribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
     const { scale, places } = fitting(ids.length, width, height, narrow);
-    // The style sheet sizes letters by it.
+    // The style sheet derives font sizes from the scale.
     this.svg.style.setProperty("--scale", scale);
     this.letters = Math.floor((BAR.width * scale) / (LEAST_LETTER * LETTER_WIDTH));
     ids.forEach((id, index) => {
@@ -115,7 +115,7 @@ export class Ring {
     setAttribute(parts.fault, "visibility", faults.length > 0 ? "visible" : "hidden");
   }
 
-  // What a click or Enter is about.
+  // Returns the node or link that a click or key press refers to.
   target(event) {
     const element = event.target.closest?.(".node, .link");
     if (!element) return null;
@@ -157,14 +157,14 @@ export class Ring {
     element.focus();
   }
 
-  // Of the whole ring, Tab reaches one node; the arrow keys reach the others.
+  // Makes `id` the only node that Tab reaches. The arrow keys reach the others.
   rove(id) {
     for (const [other, element] of this.cards.elements) {
       setAttribute(element, "tabindex", other === id ? 0 : -1);
     }
   }
 
-  // Shows the figures of those links that somebody looks at.
+  // Shows the figures of the links that are hovered or focused.
   look(event) {
     const gone = event.type === "focusout" || event.type === "pointerout";
     this.links.look(gone ? null : this.target(event));
@@ -176,7 +176,7 @@ function middleOf(element) {
   return { x: box.x + box.width / 2, y: box.y + box.height / 2 };
 }
 
-// Stripes over what is not known.
+// Returns the stripes that cover nodes in an unknown state.
 function hatching() {
   const stripe = draw("path", { d: "M0,8L8,0", class: "stripe" });
   const size = { width: 8, height: 8, patternUnits: "userSpaceOnUse" };
@@ -216,7 +216,7 @@ function bar(parts, name, index) {
   return [draw("rect", { class: "track", ...at, width: BAR.width }), parts[name]];
 }
 
-// `letters`: for so many there is room in a line.
+// `letters` is the number of characters that fit on a line.
 function updateLog(parts, node, { low, high, committed }, letters) {
   const share = (index) => Math.min(1, Math.max(0, (index - low) / (high - low)));
   const wide = (index) => (share(index) * BAR.width).toFixed(1);
@@ -229,7 +229,7 @@ function updateLog(parts, node, { low, high, committed }, letters) {
   setClass(parts.lag, "behind", !node.unknown);
 }
 
-// How far it is behind the one that knows of most commits; or how old all this is.
+// Describes the node's lag behind the highest commit index, or the age of an outdated report.
 function lagWords(node, committed, letters) {
   if (!node.log) return "";
   const fitting = (long, short) => (long.length > letters ? short : long);
@@ -265,19 +265,19 @@ function described(node) {
 }
 
 const FAULTS = {
-  pause: "paused", kill: "killed", terminate: "ended", "crash-loop": "crash loop",
-  "slow-cpu": "slow processor", memory: "little memory", clock: "wrong clock",
+  pause: "paused", kill: "killed", terminate: "terminated", "crash-loop": "crash loop",
+  "slow-cpu": "slow CPU", memory: "low memory", clock: "wrong clock",
   disk: "bad disk", corrupt: "corrupted log",
 };
 
-// What is wrong with a node, in few words.
+// Returns a short label for a node's fault.
 function faultWords(fault) {
   const what = fault.wish.fault ?? fault.wish.kind;
   const name = (typeof what === "string" ? what : Object.keys(what)[0] ?? "").replaceAll("_", "-");
   return FAULTS[name] ?? fault.text ?? name;
 }
 
-// The places of so many cards, and the largest scale at which they do not cover each other.
+// Returns the positions of `many` cards, and the largest scale at which they do not overlap.
 function fitting(many, width, height, narrow) {
   const gap = narrow ? 10 : 36;
   for (let scale = 1.2; ; scale -= 0.04) {
@@ -300,17 +300,18 @@ function along(many, width, height, scale, narrow) {
   return places.map(({ x, y }) => ({ x: middle.x + toX(x), y: middle.y + toY(y) }));
 }
 
-// Where there is little width, all of it is used: what is not in the middle is at a side.
+// Pushes off-centre cards to the sides, to use the full width of a narrow screen.
 const aside = (x, reach) => (Math.abs(x) < reach * 0.3 ? x : Math.sign(x) * reach);
 
-// Odd numbers of nodes leave room at one end of the ellipse: stretches them into it.
+// Stretches the positions into the space that an odd number of nodes leaves at one end of the
+// ellipse.
 function stretch(values, reach) {
   const [least, most] = [Math.min(...values), Math.max(...values)];
   if (most - least < 1) return (value) => value;
   return (value) => ((value - least) / (most - least)) * 2 * reach - reach;
 }
 
-// Points of an ellipse from its top on, each with how far it is along it.
+// Returns points of an ellipse, starting at the top, each with its distance along the curve.
 function ellipse(rx, ry) {
   const points = [{ x: 0, y: -ry, walked: 0 }];
   for (let step = 1; step <= 720; step += 1) {

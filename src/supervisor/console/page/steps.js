@@ -1,18 +1,18 @@
-// In slow motion: the last steps of the cluster as a list, the newest first, for whoever explains.
+// In slow motion, lists the cluster's latest steps, newest first, as a teaching aid.
 
 import { EVENTS, chapterLabel, setChapter } from "./captions.js";
 import { byId, make, setHidden } from "./dom.js";
 import { isSlow } from "./model.js";
-import { stepsBetween } from "./story.js";
+import { stepsBetween } from "./state_diff.js";
 
-// A few are seen at once; so many can be gone through.
+// Maximum number of steps in the list. Only a few are visible at once.
 const MOST = 60;
 
 const TIME = new Intl.DateTimeFormat("en-GB", {
   hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 1,
 });
 
-// Events that the steps around them tell, and better.
+// Events that are omitted, because the steps describe them better.
 const TOLD = new Set([
   "leader-changed", "leader-lost", "leadership-transferred", "snapshot-taken", "member-promoted",
 ]);
@@ -23,7 +23,7 @@ export class Steps {
     this.state = null;
   }
 
-  // Takes each state as it comes: one that was left out would be a step that nobody saw.
+  // Handles every state, because skipping one would lose a step.
   take(state) {
     const before = this.state;
     this.state = state;
@@ -33,7 +33,7 @@ export class Steps {
     this.tell(stepsBetween(before.cluster, state.cluster), state.now);
   }
 
-  // What the supervisor or a person did: only while one looks, not what was long ago.
+  // Adds an action of the supervisor or an operator, unless it happened before the page opened.
   happened(event) {
     if (!this.state || !isSlow(this.state.cluster)) return;
     if (!EVENTS[event.kind] || TOLD.has(event.kind)) return;

@@ -1,47 +1,47 @@
-// What happened, in words, the newest at the bottom. Who reads further up is not moved.
+// List of events, newest at the bottom. A user who has scrolled up keeps their position.
 
 import { byId, clock, make, setAttribute, setHidden, setText } from "./dom.js";
 import { olderEvents } from "./net.js";
 
 const MOST = 2000;
 
-// So near to the end one follows it.
+// Distance from the end within which the list follows new events.
 const NEAR = 24;
 
 const FILTERS = ["all", "elections", "nodes", "faults", "members", "alerts"];
 
-// For each kind: the filter that it belongs to, its sign, and its words. The words stand before
-// what the supervisor adds; without any, what it adds says it all.
+// Filter, icon and label for each kind of event. The label precedes the supervisor's detail, and is
+// empty if the detail is sufficient.
 const KINDS = {
   "leader-changed": ["elections", "♛", ""],
   "leader-lost": ["elections", "♕", ""],
   "leadership-transferred": ["elections", "⇄", "handed over"],
   "node-started": ["nodes", "▶", "started"],
-  "node-running": ["nodes", "●", "runs"],
+  "node-running": ["nodes", "●", "running"],
   "node-adopted": ["nodes", "●", "found running"],
   "node-responsive": ["nodes", "●", "answers again"],
   "node-resumed": ["nodes", "▶", "resumed"],
   "node-paused": ["nodes", "❚❚", "paused"],
   "node-stopped": ["nodes", "■", "stopped"],
   "node-killed": ["nodes", "✕", "killed"],
-  "node-exited": ["nodes", "✕", "ended"],
+  "node-exited": ["nodes", "✕", "exited"],
   "node-not-started": ["nodes", "✕", "could not be started"],
   "node-unresponsive": ["nodes", "…", "does not answer"],
-  "node-crash-looping": ["nodes", "↻", "crashes again and again"],
+  "node-crash-looping": ["nodes", "↻", "keeps crashing"],
   "log-corrupted": ["nodes", "✕", "corrupted log"],
   "snapshot-taken": ["nodes", "▣", "took a snapshot"],
-  "port-changed": ["nodes", "·", "has another port"],
+  "port-changed": ["nodes", "·", "port changed"],
   "fault-began": ["faults", "⚡", "began"],
   "fault-ended": ["faults", "✚", "ended"],
-  "trial-valid": ["faults", "✔", "a trial held"],
+  "trial-valid": ["faults", "✔", "a trial passed"],
   "trial-violation": ["faults", "✕", "a trial found a violation"],
-  "trial-unknown": ["faults", "?", "a trial could not tell"],
-  "member-joining": ["members", "+", "joins"],
+  "trial-unknown": ["faults", "?", "a trial was inconclusive"],
+  "member-joining": ["members", "+", "joining"],
   "member-added": ["members", "+", "added"],
-  "member-promoted": ["members", "↑", "has a vote"],
+  "member-promoted": ["members", "↑", "promoted"],
   "member-removed": ["members", "−", "removed"],
   "alert-fires": ["alerts", "▲", ""],
-  "alert-over": ["alerts", "△", "over"],
+  "alert-over": ["alerts", "△", "resolved"],
 };
 
 export class Timeline {
@@ -74,8 +74,8 @@ export class Timeline {
     return button;
   }
 
-  // Takes events, oldest first, and answers those that are new to it. After a break some may be
-  // missing in between, or the sequence may have begun anew: then what is shown begins anew too.
+  // Adds events, oldest first, and returns the new ones. After a reconnect, the sequence may have a
+  // gap or may have restarted; the list is then cleared first.
   take(events) {
     const broken = events.length > 0 && this.last > 0 &&
       (events[0].sequence > this.last + 1 || events.at(-1).sequence < this.last);
@@ -108,7 +108,7 @@ export class Timeline {
     setHidden(this.newer, this.unread === 0);
   }
 
-  // Forgets the oldest, without moving what is read.
+  // Drops the oldest events and keeps the scroll position.
   bound() {
     const excess = this.list.childElementCount - MOST;
     if (excess <= 0) return;
@@ -119,7 +119,7 @@ export class Timeline {
     setHidden(this.older, false);
   }
 
-  // Changes what is above without moving what is read.
+  // Changes the content above the visible part and keeps the scroll position.
   steady(change) {
     const before = this.box.scrollHeight - this.box.scrollTop;
     change();
@@ -143,7 +143,7 @@ export class Timeline {
       if (events.length > 0) this.first = events.slice(-room)[0].sequence;
       setHidden(this.older, events.length === 0);
     } catch {
-      // The button is still there to try again, and the banner tells what is wrong.
+      // The user can retry with the button, and the banner shows the problem.
     } finally {
       this.loading = false;
     }
@@ -163,10 +163,11 @@ function line(event) {
 
 const plain = (kind) => kind.replaceAll("-", " ");
 
-// The supervisor's detail often says all; a fault is then told without its number.
+// Returns the text of an event. The supervisor's detail is often sufficient; that of a drill is
+// hidden.
 function said(words, event) {
   const detail = event.detail ?? "";
-  if (event.fault?.wish?.kind === "hidden") return `a drill ${words}: find out`;
+  if (event.fault?.wish?.kind === "hidden") return `a drill ${words}: find the fault`;
   if (words === "") return detail || plain(event.kind);
   return detail ? `${words}: ${detail}` : words;
 }

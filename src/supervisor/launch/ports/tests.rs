@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_is_chosen_is_put_into_the_state_and_others_make_way() {
+fn chosen_ports_enter_the_state_and_displace_assigned_ones() {
     let temporary = tempfile::tempdir().unwrap();
     let directory = ClusterDirectory::at(temporary.path().join("a")).unwrap();
     let mut config = ClusterConfig::new("a".parse().unwrap(), 3);
@@ -20,7 +20,7 @@ fn what_is_chosen_is_put_into_the_state_and_others_make_way() {
     ports.put_into(&mut state).unwrap();
     assert_eq!(state.nodes[&NodeId(1)].grpc, Some(local(taken)));
     assert_ne!(state.http.port(), taken);
-    assert_eq!(state.nodes[&NodeId(1)].peer, peer, "its log names it");
+    assert_eq!(state.nodes[&NodeId(1)].peer, peer, "the address is in its log");
     assert_eq!(state.nodes[&NodeId(3)].peer, Address::Tcp(local(6)));
 }
 
@@ -29,7 +29,7 @@ fn ports(text: &str) -> Result<Ports, String> {
 }
 
 #[test]
-fn a_first_port_or_a_list_says_what_each_node_gets() {
+fn a_first_port_or_a_list_determines_the_port_of_each_node() {
     let read = ports("client = 2379\nhttp = [81, 91, 101]\nconsole = 8080").unwrap();
     assert_eq!(read.of(PortUse::Client, NodeId(3)), Some(local(2381)));
     assert_eq!(read.of(PortUse::Http, NodeId(3)), Some(local(101)));
@@ -46,7 +46,7 @@ fn a_first_port_or_a_list_says_what_each_node_gets() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_the_reason() {
+fn invalid_ports_are_refused_with_the_reason() {
     let wrong = |text: &str, transport| match ports(text) {
         Ok(ports) => ports.validate(transport, 3).unwrap_err(),
         Err(error) => error,
@@ -57,7 +57,7 @@ fn what_cannot_be_is_refused_with_the_reason() {
         ("client = \"a\"", "a port such as 2379"),
         ("client = [1, 2]", "names 2 ports for 3 nodes"),
         ("client = 65534", "beyond port 65535"),
-        ("client = 2379\nhttp = 2380", "port 2380 would be for"),
+        ("client = 2379\nhttp = 2380", "port 2380 would be used for"),
         ("console = 2381\nclient = 2379", "the console"),
         ("peer = 2380", "--transport tcp"),
         ("clint = 5", "unknown field"),

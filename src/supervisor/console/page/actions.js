@@ -1,5 +1,5 @@
-// What one can do from the picture: a menu for a node and one for a link, the server's refusals and
-// warnings, and the receipt of what was healed.
+// User actions: the menus for nodes and links, the server's refusals and warnings, and the summary
+// of healed faults.
 
 import { byId, make, setAttribute, setHidden, span } from "./dom.js";
 import { post } from "./net.js";
@@ -11,12 +11,12 @@ const MOST_NOTICES = 4;
 
 const UP = new Set(["running", "unresponsive", "starting"]);
 
-// What can be done to a node: when, in words, and what comes of it.
+// Actions on a node: name, condition, label and effect.
 const ACTS = [
-  ["pause", (node) => node.state === "running", "Pause", "it stands still"],
-  ["resume", (node) => node.state === "paused", "Resume", "it goes on"],
+  ["pause", (node) => node.state === "running", "Pause", "suspends the process"],
+  ["resume", (node) => node.state === "paused", "Resume", "continues the process"],
   ["kill", (node) => UP.has(node.state) || node.state === "paused", "Kill",
-    "and the supervisor starts it again"],
+    "the supervisor restarts it"],
   ["stop", (node) => node.state !== "stopped", "Stop", "until it is started"],
   ["start", (node) => !UP.has(node.state) && node.state !== "paused", "Start", ""],
   ["restart", (node) => UP.has(node.state), "Restart", "stop, then start"],
@@ -26,7 +26,7 @@ const both = (a, b) => ({ these: [{ from: String(a), to: String(b), both: true }
 const oneWay = (a, b) => ({ these: [{ from: String(a), to: String(b), both: false }] });
 const onLink = (links, policy) => ({ kind: "link", links, policy });
 
-export class Acting {
+export class Actions {
   constructor() {
     this.menu = byId("menu");
     this.duration = null;
@@ -42,8 +42,8 @@ export class Acting {
     this.view = view;
   }
 
-  // Takes each state as it comes: who healed a fault, or that its time was over, makes no
-  // difference to what there is to say of it.
+  // Reports the faults that ended since the previous state, whether they expired or any client
+  // healed them.
   take({ ended }) {
     const known = this.ended;
     this.ended = new Set(ended.map(({ id }) => id));
@@ -82,10 +82,10 @@ export class Acting {
     const isolate = { kind: "isolate", nodes: [String(id)] };
     const faults = this.view.faults.filter((fault) => concernsNode(fault, id));
     return [
-      title(`node ${id}`, node.leads ? "It leads: without it the others elect another." : ""),
+      title(`node ${id}`, node.leads ? "Without this leader, the others elect a new one." : ""),
       ...acts,
-      title("Break it"),
-      this.item("Isolate", "it reaches nobody", { "data-fault": "isolate" }, () =>
+      title("Inject a fault"),
+      this.item("Isolate", "cuts all its links", { "data-fault": "isolate" }, () =>
         this.inject(isolate)),
       this.durations(),
       ...this.healers(faults),
@@ -104,7 +104,7 @@ export class Acting {
       breaks(`Cut ${a} → ${b}`, "one way", "one-way", onLink(oneWay(a, b), { cut: true }), a),
       breaks(`Cut ${b} → ${a}`, "one way", "one-way", onLink(oneWay(b, a), { cut: true }), b),
       breaks("Delay 100 ms", "each way", "delay", onLink(both(a, b), { delay_millis: 100 })),
-      breaks("Lose 30 %", "of the messages", "loss", onLink(both(a, b), { loss: 0.3 })),
+      breaks("Drop 30 %", "of the messages", "loss", onLink(both(a, b), { loss: 0.3 })),
       this.durations(),
       ...this.healers(faults),
     ];
@@ -126,7 +126,7 @@ export class Acting {
     return button;
   }
 
-  // How long a fault is to last: kept from one to the next.
+  // Returns the buttons for a fault's duration. The choice is kept for the next fault.
   durations() {
     const buttons = DURATIONS.map(([time, words]) => {
       const role = { type: "button", role: "menuitemradio", tabindex: -1, "data-duration": time };
@@ -137,7 +137,7 @@ export class Acting {
       });
       return button;
     });
-    return make("div", { role: "group", "aria-label": "how long", class: "durations" }, ...buttons);
+    return make("div", { role: "group", "aria-label": "duration", class: "durations" }, ...buttons);
   }
 
   key(event) {
@@ -173,11 +173,11 @@ export class Acting {
     if (!answer) return;
     const { healed, resumed } = answer;
     if (healed.length + resumed.length === 0) notice("there was nothing to heal", "done");
-    for (const node of resumed) notice(`node ${node} was paused, and goes on`, "done");
+    for (const node of resumed) notice(`node ${node} was resumed`, "done");
     unheard(answer.unheard);
   }
 
-  // Sends an order. Whoever is refused can insist, where the supervisor says that it would help.
+  // Sends a request. The user can override a refusal if the supervisor allows that.
   async ask(path, order) {
     const { status, body } = await post(path, order);
     if (status === 200) return body;
@@ -189,7 +189,7 @@ export class Acting {
 }
 
 function failure(status) {
-  return status === 0 ? "the supervisor does not answer" : `the supervisor answers ${status}`;
+  return status === 0 ? "the supervisor does not answer" : `the supervisor returned ${status}`;
 }
 
 function concernsNode(fault, id) {
@@ -208,7 +208,7 @@ function title(words, more = "") {
   return element;
 }
 
-// Shows a refusal in the server's words, and answers whether to do it all the same.
+// Shows the server's refusal. Resolves to true if the user wants to proceed anyway.
 function insists(words) {
   const dialog = byId("refused");
   byId("refused-words").textContent = words;
@@ -228,10 +228,10 @@ function insists(words) {
 function unheard(nodes = []) {
   if (nodes.length === 0) return;
   const who = nodes.length === 1 ? `node ${nodes[0]} does` : `nodes ${nodes.join(", ")} do`;
-  notice(`${who} not answer, and will hear of this later`, "warning");
+  notice(`${who} not answer and will be notified later`, "warning");
 }
 
-// Says something in the corner. What went well goes away by itself; what did not waits.
+// Shows a notice in the corner. A success disappears by itself; other notices stay until dismissed.
 export function notice(words, kind) {
   const notices = byId("notices");
   for (const old of [...notices.children]) {
@@ -246,7 +246,7 @@ export function notice(words, kind) {
   if (kind === "done") setTimeout(() => element.remove(), NOTICE_LASTS);
 }
 
-// What ended, how long it was in force, and what the cluster did meanwhile.
+// Shows the faults that ended, their duration, and what the cluster did meanwhile.
 function receipt(ended) {
   const card = byId("receipt");
   const button = make("button", { type: "button", "aria-label": "dismiss the receipt" }, "✕");
@@ -255,7 +255,7 @@ function receipt(ended) {
     make("b", {}, one.what),
     make("span", {}, ` for ${span(one.lasted_millis)}: ${one.why ?? "healed"}`),
     make("p", {}, one.text)));
-  const title = ended.every((one) => one.why) ? "Over by itself" : "Healed";
+  const title = ended.every((one) => one.why) ? "Ended by itself" : "Healed";
   card.replaceChildren(make("header", {}, make("h2", {}, title), button),
     make("ul", {}, ...items));
   setHidden(card, false);

@@ -1,11 +1,12 @@
-// What happened between two states, step by step, each with the chapter that explains it.
+// Derives the Raft steps between two states, each with the chapter that explains it.
 //
-// In slow motion, from 20x on, a message is on its way for longer than a state lasts: two states are
-// about one step apart. What comes in one state all the same is told in the order in which Raft does it. A
-// node's step is only told from two reports of the same process; after a start there is nothing to
-// compare. What is pure bookkeeping (a vote that was refused, a round of heartbeats) is not told.
+// In slow motion of 20x or more, a message takes longer than the interval between states, so two
+// states are about one step apart. Several steps in one state are listed in the order in which Raft
+// performs them. A node's step is derived only from two reports of the same process; after a
+// restart there is nothing to compare. Bookkeeping, such as a refused vote or a round of
+// heartbeats, is omitted.
 
-// The steps from one `cluster` to the next, oldest first: each `{kind, chapter, words}`.
+// Returns the steps from one `cluster` to the next, oldest first, as `{kind, chapter, words}`.
 export function stepsBetween(before, after) {
   const nodes = after.nodes.flatMap((node) => {
     const was = before.nodes.find((one) => one.node === node.node)?.report;
@@ -15,7 +16,7 @@ export function stepsBetween(before, after) {
   return SCENES.flatMap((scene) => scene(nodes, leadership(nodes)));
 }
 
-// Who leads by its own words, in the newest term; and how many of its voters are a majority.
+// Returns the node that claims to lead the newest term, and the size of a majority of its voters.
 function leadership(nodes) {
   const leads = nodes.filter(({ is }) => is.role === "leader");
   const leader = leads.sort((a, b) => b.is.term - a.is.term)[0];
@@ -30,7 +31,7 @@ const grew = (node, name) => (node.is[name] ?? 0) > (node.was[name] ?? 0);
 
 const others = (nodes, leader) => nodes.filter(({ id }) => id !== leader.id);
 
-// Which of several nodes: "node 1", "nodes 1, 2 and 4".
+// Formats a list of nodes: "node 1", "nodes 1, 2 and 4".
 function who(ids) {
   if (ids.length === 1) return `node ${ids[0]}`;
   return `nodes ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
@@ -44,7 +45,8 @@ const Entries = (first, last) => `E${entries(first, last).slice(1)}`;
 
 const are = (first, last) => (first >= last ? "is" : "are");
 
-// One step for all nodes of which `about` says the same, `null` for those that did nothing.
+// Groups the nodes by the result of `about` and returns one step per group. Skips nodes for which
+// it returns `null`.
 function together(nodes, about, tell) {
   const groups = new Map();
   for (const node of nodes) {
@@ -59,15 +61,15 @@ function elections(nodes) {
     const began = is.role !== was.role || is.term > was.term;
     if (is.role === "pre-candidate" && began) {
       return [step("asks-would", "Election",
-        `Node ${id} has not heard a leader for its time-out. It asks whether others would vote ` +
+        `Node ${id} timed out waiting for a leader. It asks whether others would vote ` +
         `for it in term ${is.term + 1}; its own term stays ${is.term}.`)];
     }
     if (is.role !== "candidate" || !began) return [];
     const told = nodes.find((node) => node.was.transfer_target === id);
     return told
       ? [step("asks-votes", "Transfer",
-        `Node ${told.id} told node ${id} to stand: it begins term ${is.term} without asking ` +
-        "first, votes for itself, and asks for votes.")]
+        `Node ${told.id} told node ${id} to campaign: it begins term ${is.term} without a ` +
+        "pre-vote, votes for itself, and asks for votes.")]
       : [step("asks-votes", "Election",
         `A majority would vote for node ${id}: it begins term ${is.term}, votes for itself, and ` +
         "asks for votes.")];
@@ -78,9 +80,9 @@ function falls(nodes) {
   return nodes.filter(({ was, is }) => was.role === "leader" && is.role !== "leader")
     .map(({ id, was, is }) => (is.term > was.term
       ? step("steps-down", "State",
-        `Node ${id} hears of term ${is.term}, newer than its own ${was.term}: it leads no more.`)
+        `Node ${id} sees term ${is.term}, newer than its own ${was.term}, and steps down.`)
       : step("steps-down", "Election",
-        `Node ${id} has not heard a majority for a time-out: it leads no more.`)));
+        `Node ${id} has not heard from a majority for an election timeout and steps down.`)));
 }
 
 function votes(nodes) {
@@ -90,7 +92,7 @@ function votes(nodes) {
   };
   return together(nodes, votedFor, (members, candidate) => step("votes", "Election",
     `${Who(members.map(({ id }) => id))} ${members.length === 1 ? "votes" : "vote"} for node ` +
-    `${candidate} in term ${members[0].is.term}, on disk before the answer leaves: there is no ` +
+    `${candidate} in term ${members[0].is.term}. Votes are saved before replying, to prevent a ` +
     "second vote in a term."));
 }
 
@@ -105,7 +107,7 @@ function followers(nodes) {
     is.leader !== null && is.leader !== id && is.leader !== was.leader ? is.leader : null;
   return together(nodes, heard, (members, leader) => step("follows", "Election",
     `${Who(members.map(({ id }) => id))} ${members.length === 1 ? "hears" : "hear"} from node ` +
-    `${leader} that it leads term ${members[0].is.term}. Each heartbeat puts off the time-out.`));
+    `${leader} that it leads term ${members[0].is.term}. Each heartbeat resets the timeout.`));
 }
 
 function appends(nodes, leader) {
@@ -115,7 +117,7 @@ function appends(nodes, leader) {
   return [isNew
     ? step("appends", "Safety",
       `${Entries(first, last)} in the log of node ${leader.id}: an empty one, of its own term. ` +
-      "With it, all before it will be committed.")
+      "Committing it also commits all earlier entries.")
     : step("appends", "Replication",
       `${Entries(first, last)} ${are(first, last)} in the log of node ${leader.id}, the leader, ` +
       "and on the way to all others.")];
@@ -129,7 +131,8 @@ function leaderStores(nodes, leader) {
     needed(leader, last))];
 }
 
-// How many disks are known to the leader to have an entry, and what that means.
+// Describes how many voters have an entry on disk, as far as the leader knows, and whether that is
+// a majority.
 function needed(leader, index) {
   if (leader.is.commit_index >= index) return "";
   const peers = leader.is.peers ?? [];
@@ -137,7 +140,7 @@ function needed(leader, index) {
     ? leader.is.durable_index
     : (peers.find((peer) => peer.node === id)?.match_index ?? 0)) >= index).length;
   const missing = leader.majority - stored;
-  const known = `It knows of ${stored} of ${leader.voters.length}`;
+  const known = `It counts ${stored} of ${leader.voters.length} copies`;
   return missing > 0 ? `${known}, and needs ${missing} more.` : `${known}, a majority.`;
 }
 
@@ -146,7 +149,7 @@ function removes(nodes) {
     node.is.last_index < node.was.last_index && !grew(node, "snapshots_installed"));
   return removed.map(({ id, was, is }) => step("removes", "Replication",
     `Node ${id} removes ${entries(is.last_index + 1, was.last_index)}: its leader’s log is ` +
-    "another one. They were never committed."));
+    "different. They were never committed."));
 }
 
 function stores(nodes, leader) {
@@ -192,7 +195,7 @@ function commits(nodes, leader) {
   if (applied) {
     const [from, to] = [leader.was.applied_index + 1, leader.is.applied_index];
     steps.push(step("applies", "Applying",
-      `Node ${leader.id} applies ${entries(from, to)}, and answers whoever asked for it.`));
+      `Node ${leader.id} applies ${entries(from, to)}, and answers the waiting clients.`));
   }
   return steps;
 }
@@ -213,8 +216,8 @@ function learns(nodes, leader) {
 function reads(nodes) {
   const read = nodes.filter(({ was, is }) => is.served.reads > was.served.reads);
   return read.map(({ id }) => step("reads", "Reads",
-    `Node ${id} answers a read from its own state: once it is known to be new enough, unless the ` +
-    "reader takes what may be old."));
+    `Node ${id} answers a read from its own state once that is known to be current, unless the ` +
+    "client accepts stale data."));
 }
 
 function progress(nodes, leader) {
@@ -227,12 +230,12 @@ function progress(nodes, leader) {
   return together(others(nodes, leader), changed, (members, state) => {
     const ids = who(members.map(({ id }) => id));
     const [chapter, words] = {
-      probe: ["Progress", `The leader does not know how far ${ids} got, and asks one by one.`],
+      probe: ["Progress", `The leader does not know how far ${ids} got, and sends probes.`],
       replicate: ["Progress",
         `The leader knows where its log and that of ${ids} agree: from there on entries go out ` +
         "without waiting for answers."],
       snapshot: ["Snapshot",
-        `What ${ids} lacks is no longer in the leader’s log: it sends its snapshot.`],
+        `The leader no longer has the entries needed by ${ids}, so it sends its snapshot.`],
     }[state];
     return step(`progress-${state}`, chapter, words);
   });
@@ -243,10 +246,10 @@ function snapshots(nodes) {
     const { id, is } = node;
     return grew(node, "snapshots_installed")
       ? step("installs", "Snapshot",
-        `Node ${id} takes over the leader’s snapshot: its state as of entry ${is.snapshot_index}.`)
+        `Node ${id} installs the leader’s snapshot: its state as of entry ${is.snapshot_index}.`)
       : step("snapshot", "Snapshot",
-        `Node ${id} has its state as of entry ${is.snapshot_index} in a snapshot; the log before ` +
-        "it may go.");
+        `Node ${id} saved its state as of entry ${is.snapshot_index} in a snapshot; the log ` +
+        "before it can be deleted.");
   });
 }
 
@@ -256,11 +259,11 @@ function members(nodes, leader) {
   const list = (ids) => ids.join(", ");
   if (is.outgoing.length > 0 && was.outgoing.length === 0) {
     return [step("joint", "Membership",
-      `The voters are to be ${list(is.voters)} instead of ${list(is.outgoing)}: until that is ` +
+      `The voters change from ${list(is.outgoing)} to ${list(is.voters)}: until that is ` +
       "committed, a majority of each is needed.")];
   }
   if (is.outgoing.length === 0 && was.outgoing.length > 0) {
-    return [step("new-members", "Membership", `From now on ${list(is.voters)} decide alone.`)];
+    return [step("new-members", "Membership", `The voters are now ${list(is.voters)}.`)];
   }
   const learners = is.learners.filter((id) => !was.learners.includes(id));
   return learners.length === 0 ? [] : [step("learner", "Membership",
@@ -272,8 +275,8 @@ function transfers(nodes, leader) {
   const target = leader.is.transfer_target;
   if (target === null || target === leader.was.transfer_target) return [];
   return [step("transfers", "Transfer",
-    `Node ${leader.id} hands over to node ${target}: it takes no writes until that one has all ` +
-    "of its log.")];
+    `Node ${leader.id} hands over to node ${target}: it accepts no writes until that node has ` +
+    "all of its log.")];
 }
 
 const SCENES = [
