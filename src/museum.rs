@@ -120,7 +120,7 @@ impl FromStr for Bug {
     fn from_str(text: &str) -> Result<Bug, String> {
         Bug::ALL.iter().copied().find(|bug| bug.slug() == text).ok_or_else(|| {
             let known: Vec<_> = Bug::ALL.iter().map(|bug| bug.slug()).collect();
-            format!("the museum has no `{text}`; it has {}", known.join(", "))
+            format!("`{text}` is not a known bug; choose one of {}", known.join(", "))
         })
     }
 }

@@ -1,11 +1,11 @@
-//! Clock of a node: it has its own origin and its own rate, may jump ahead, and may stand still.
+//! Clock of a node: it has its own origin and its own rate, may jump ahead, and may pause.
 //!
 //! # Monotonic time
 //!
 //! A node measures monotonic time, which has no calendar. It can run fast or slow, and it can jump
 //! ahead (`CLOCK_BOOTTIME` does so after a suspend), but the kernel never moves it back. A clock
-//! that is *set back* therefore stands still until real time has caught up with it. For Raft, this
-//! is the dangerous part of a clock that goes back: a leader whose clock stands still believes that
+//! that is *set back* therefore pauses until real time has caught up with it. For Raft, this
+//! is the dangerous part of a clock that goes back: a leader whose clock pauses believes that
 //! its lease is still valid.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ const NEVER: Duration = Duration::from_secs(365 * 24 * 3600);
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     /// Corresponding times since which the clock has run at this rate. If `world` is in the future,
-    /// the clock stands still until then.
+    /// the clock pauses until then.
     world: Instant,
     local: Instant,
     rate: f64,
@@ -52,7 +52,7 @@ impl Clock {
         self.world + left.div_f64(self.rate) + Duration::from_nanos(1)
     }
 
-    /// Sets the rate. With a rate of 0, the clock stands still.
+    /// Sets the rate. With a rate of 0, the clock pauses.
     pub fn set_rate(&mut self, world: Instant, rate: f64) {
         let local = self.local(world);
         *self = Clock { world: self.world.max(world), local, rate };
@@ -64,13 +64,13 @@ impl Clock {
         *self = Clock { world: self.world.max(world), local, rate: self.rate };
     }
 
-    /// Sets the clock back, which means that it stands still for this time.
+    /// Sets the clock back, which means that it pauses for this time.
     pub fn set_back(&mut self, world: Instant, by: Duration) {
         let local = self.local(world);
         *self = Clock { world: self.world.max(world) + by, local, rate: self.rate };
     }
 
-    /// Resumes a clock that stands still because it was set back.
+    /// Resumes a clock that pauses because it was set back.
     pub fn go_on(&mut self, world: Instant) {
         *self = Clock { world, local: self.local(world), rate: self.rate };
     }
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_on_a_clock_comes_when_the_clock_shows_it() {
+    fn deadlines_follow_the_local_clock() {
         let mut clock = Clock::new(Instant::from_millis(10), Instant::from_millis(500));
         for (at, rate) in [(10, 1.0), (20, 0.37), (90, 3.1), (100, 1.0)] {
             let now = Instant::from_millis(at);
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_stands_still_and_never_goes_back() {
+    fn a_clock_that_is_set_back_pauses_and_stays_monotonic() {
         let at = Instant::from_millis;
         let mut clock = Clock::new(at(0), at(1000));
         clock.set_back(at(10), Duration::from_millis(50));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_stands_still_never_shows_later_moments() {
+    fn a_stopped_clock_never_reaches_later_times() {
         let mut clock = Clock::new(Instant::from_millis(0), Instant::from_millis(0));
         clock.set_rate(Instant::from_millis(5), 0.0);
         assert_eq!(clock.local(Instant::from_millis(5000)), Instant::from_millis(5));

@@ -15,11 +15,11 @@ const MAX_DRIFT: f64 = 100.0;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ClockFault {
-    /// Jumps once: ahead, or back if negative. A clock that is set back stands still for that time.
+    /// Jumps once: ahead, or back if negative. A clock that is set back pauses for that time.
     Jump { millis: i64 },
     /// Runs this many times as fast as other clocks.
     Drift { rate: f64 },
-    /// Stands still.
+    /// Stops.
     Stop,
     /// Jumps ahead and back by the same distance in turn, at this interval.
     Strobe { millis: u64, every_millis: u64 },
@@ -31,19 +31,19 @@ impl ClockFault {
         let far = |millis: u64| Duration::from_millis(millis) > MAX_JUMP;
         match self {
             ClockFault::Jump { millis: 0 } | ClockFault::Strobe { millis: 0, .. } => {
-                Err("a clock that jumps by 0 ms does not jump".to_owned())
+                Err("a clock must jump by more than 0 ms".to_owned())
             }
             ClockFault::Jump { millis } if far(millis.unsigned_abs()) => {
-                Err("a clock jumps by a day at most".to_owned())
+                Err("a clock can jump by a day at most".to_owned())
             }
             ClockFault::Strobe { millis, every_millis } if far(millis) || far(every_millis) => {
-                Err("a clock jumps by a day, and once a day, at most".to_owned())
+                Err("a strobe's jump and interval can each be a day at most".to_owned())
             }
             ClockFault::Strobe { every_millis: 0, .. } => {
-                Err("a clock does not jump every 0 ms".to_owned())
+                Err("the interval between jumps must be more than 0 ms".to_owned())
             }
             ClockFault::Drift { rate } if !(1.0 / MAX_DRIFT..=MAX_DRIFT).contains(&rate) => {
-                Err(format!("a clock runs {} to {MAX_DRIFT} times as fast", 1.0 / MAX_DRIFT))
+                Err(format!("a clock can run {} to {MAX_DRIFT} times as fast", 1.0 / MAX_DRIFT))
             }
             _ => Ok(()),
         }

@@ -105,7 +105,7 @@ impl std::str::FromStr for Flap {
 
     /// Parses `ON/OFF`.
     fn from_str(text: &str) -> Result<Flap, String> {
-        let (on, off) = text.split_once('/').ok_or("write two times, as in `2s/500ms`")?;
+        let (on, off) = text.split_once('/').ok_or("write two durations, as in `2s/500ms`")?;
         let millis = |text| parse_positive_duration(text).map(|time| time.as_millis() as u64);
         Ok(Flap { on_millis: millis(on)?, off_millis: millis(off)? })
     }
@@ -194,7 +194,7 @@ impl fmt::Display for Healed {
             write!(f, ", leader {} to {}", who(before.leader), who(after.leader))?;
         }
         let starts = after.starts.saturating_sub(before.starts);
-        write!(f, ", {}", many(starts, "start of a node", "starts of nodes"))
+        write!(f, ", {}", many(starts, "node start", "node starts"))
     }
 }
 
@@ -214,7 +214,7 @@ const MAX_BY: usize = 200;
 impl View {
     /// Returns the selected nodes.
     fn resolve(&self, who: Who) -> Result<BTreeSet<NodeId>, String> {
-        let leader = || self.leader.ok_or_else(|| format!("no leader is known: who is `{who}`?"));
+        let leader = || self.leader.ok_or_else(|| format!("`{who}`: no leader is known"));
         let majority = || -> Result<BTreeSet<NodeId>, String> {
             let leader = leader()?;
             let others = self.voters.iter().copied().filter(|id| *id != leader);
@@ -245,7 +245,7 @@ impl View {
             nodes.extend(self.resolve(*who)?);
         }
         match nodes.is_empty() {
-            true => Err("nobody is meant".to_owned()),
+            true => Err("no nodes are selected".to_owned()),
             false => Ok(nodes),
         }
     }
@@ -298,7 +298,7 @@ impl Wish {
                 let mut seen = BTreeSet::new();
                 let twice = sets.iter().flatten().find(|id| !seen.insert(**id));
                 if let Some(id) = twice {
-                    return Err(format!("node {id} would stand in two groups"));
+                    return Err(format!("node {id} would be in two groups"));
                 }
                 cut(shape::partition(&sets, &view.all))
             }
@@ -312,26 +312,26 @@ impl Wish {
                 let mut nodes = nodes.into_iter();
                 match (nodes.next(), nodes.next()) {
                     (Some(node), None) => cut(shape::bridge(node, &view.all)?),
-                    _ => Err(format!("a bridge is one node; `{node}` are several")),
+                    _ => Err(format!("a bridge must be one node, but `{node}` is not")),
                 }
             }
             Wish::Link { links, policy } => {
                 policy.validate().map_err(|error| error.to_string())?;
                 match policy.is_empty() {
-                    true => Err("nothing is wrong with links of this policy".to_owned()),
+                    true => Err("this link policy contains no fault".to_owned()),
                     false => {
                         let (links, policy) = (view.resolve_links(links)?, policy.clone());
                         Ok(Meant { links, policy, ..Meant::default() })
                     }
                 }
             }
-            Wish::Hidden => Err("nothing is asked for".to_owned()),
+            Wish::Hidden => Err("a hidden fault cannot be requested".to_owned()),
             Wish::Node { nodes, fault } => {
                 fault.validate()?;
                 let nodes = view.resolve_all(nodes)?;
                 match (fault, nodes.len()) {
                     (NodeFault::Corrupt { .. }, 2..) => {
-                        Err("the log of one node at a time: what is damaged on several may be lost"
+                        Err("corrupt one node at a time: data damaged on several may be lost"
                             .to_owned())
                     }
                     _ => Ok(Meant { nodes, ..Meant::default() }),
@@ -346,30 +346,30 @@ impl Injection {
     pub fn begin(self, id: FaultId, view: &View, now_millis: u64) -> Result<Fault, String> {
         let Injection { wish, flap, duration_millis, by, blind } = self;
         if by.len() > MAX_BY {
-            return Err(format!("who wants it is said in at most {MAX_BY} bytes"));
+            return Err(format!("the owner's name can have at most {MAX_BY} bytes"));
         }
         if let Some(Flap { on_millis, off_millis }) = flap {
             let longest = MAX_DELAY.as_millis() as u64;
             if ![on_millis, off_millis].iter().all(|millis| (1..=longest).contains(millis)) {
-                return Err("a flapping fault is on and off for 1 ms to 1 h at a time".to_owned());
+                return Err("each phase of a flapping fault must last 1 ms to 1 h".to_owned());
             }
         }
         match duration_millis {
-            Some(0) => return Err("a fault that lasts 0 ms is none".to_owned()),
+            Some(0) => return Err("a fault must last longer than 0 ms".to_owned()),
             Some(millis) if Duration::from_millis(millis) > MAX_DURATION => {
-                return Err("a fault lasts a year at most; without a duration, until heal".into());
+                return Err("a fault lasts a year at most; omit the duration for no limit".into());
             }
             _ => {}
         }
         let Meant { links, policy, nodes } = wish.resolve(view)?;
         if links.is_empty() && nodes.is_empty() {
-            return Err("no link is concerned: nothing would happen".to_owned());
+            return Err("the fault would affect no link or node".to_owned());
         }
         if let Wish::Node { fault, .. } = &wish
             && flap.is_some()
             && !matches!(fault, NodeFault::Disk(_))
         {
-            return Err(format!("a {fault} does not flap"));
+            return Err(format!("a {fault} fault cannot flap"));
         }
         let duration_millis = duration_millis.or(wish.natural_millis());
         let until_millis = duration_millis.map(|millis| now_millis.saturating_add(millis));

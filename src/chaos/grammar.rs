@@ -127,7 +127,7 @@ impl<'t> Parser<'t> {
                 Ok(who) => Ok(Named { who, at }),
                 Err(why) => self.fail(at, why),
             },
-            (at, _) => self.fail(at, "a node is missing here: its number, or a role"),
+            (at, _) => self.fail(at, "expected a node's number or a role"),
         }
     }
 }
@@ -144,7 +144,7 @@ pub fn groups(text: &str) -> Result<Vec<Vec<Named>>, Pointed> {
     let mut seen = BTreeSet::new();
     for named in groups.iter().flatten() {
         if !seen.insert(named.who) {
-            return parser.fail(named.at, format!("{} stands here a second time", named.who));
+            return parser.fail(named.at, format!("{} is listed twice", named.who));
         }
     }
     Ok(groups)
@@ -217,19 +217,23 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_pointed_at() {
-        assert_eq!(mistake("1,2|2,3"), "2 stands here a second time\n  1,2|2,3\n      ^");
-        assert_eq!(mistake("1,,2"), "a node is missing here: its number, or a role\n  1,,2\n    ^");
+    fn errors_show_their_position() {
+        assert_eq!(mistake("1,2|2,3"), "2 is listed twice\n  1,2|2,3\n      ^");
+        assert_eq!(mistake("1,,2"), "expected a node's number or a role\n  1,,2\n    ^");
         assert!(mistake("1,2|").ends_with("  1,2|\n      ^"));
         assert!(mistake("").ends_with("\n  \n  ^"));
         assert!(mistake("1,0").starts_with("nodes are numbered from 1"));
-        assert!(mistake("1|chief").starts_with("`chief` is no node: write its number, or leader"));
+        assert!(
+            mistake("1|chief").starts_with("`chief` is not a node: write its number, or leader")
+        );
         assert!(mistake("1-2").starts_with("this is a link"));
-        assert!(mistake("99999999999999999999").starts_with("`99999999999999999999` is no node"));
+        assert!(
+            mistake("99999999999999999999").starts_with("`99999999999999999999` is not a node")
+        );
     }
 
     #[test]
-    fn links_have_a_direction_or_two() {
+    fn links_are_one_way_or_two_way() {
         let links = links("1:2, 2-3,leader:followers").unwrap();
         let plain: Vec<_> = links.iter().map(|(link, _)| link.to_string()).collect();
         assert_eq!(plain, ["1:2", "2-3", "leader:followers"]);
@@ -240,14 +244,14 @@ mod tests {
         assert_eq!(
             mistake("1>2").lines().next(),
             Some(
-                "`1>2` is no node: write its number, or \
-            leader, followers, majority, minority, all"
+                "`1>2` is not a node: write its number, or leader, followers, majority, minority, \
+                 all"
             )
         );
     }
 
     #[test]
-    fn unknown_nodes_are_pointed_at() {
+    fn unknown_nodes_are_reported_with_their_position() {
         let members = [1, 2, 3].map(NodeId).into();
         let text = "1,2|7";
         let groups = groups(text).unwrap();

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_that_a_fault_can_be_told_by_is_listed() {
+    fn every_fault_label_is_listed() {
         let policy = Policy {
             cut: true,
             stall: true,

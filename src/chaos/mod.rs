@@ -1,9 +1,9 @@
 //! Faults that are injected on purpose: requests, effects and end.
 //!
 //! ```text
-//!   kvctl ──► Wish ──► supervisor: resolve (who is the leader now?) ──► Fault, in force until…
+//!   kvctl ──► spec ──► supervisor: resolve (who is the leader now?) ──► Fault, active until…
 //!  (grammar)            │                                                 │
-//!                       └── chaos status, heal, receipts      for each node its Table
+//!                       └── chaos status, heal, receipts      for each node its table
 //!                                                                         │
 //!                               node: policy of each of its links, now ◄──┘
 //! ```

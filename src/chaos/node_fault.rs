@@ -41,16 +41,14 @@ impl NodeFault {
                 let range = 10..=MAX_DELAY.as_millis() as u64;
                 match range.contains(every_millis) {
                     true => Ok(()),
-                    false => {
-                        Err("a node is killed every 10 ms at most, every hour at least".into())
-                    }
+                    false => Err("the interval between kills must be from 10 ms to 1 h".into()),
                 }
             }
             NodeFault::SlowCpu { share } if !(0.01..1.0).contains(share) => {
-                Err("a slow node gets 1 % to 99 % of the time".to_owned())
+                Err("a slow node must get 1 % to 99 % of the CPU time".to_owned())
             }
             NodeFault::Memory { bytes: 0 } => {
-                Err("no process runs without memory: kill it instead".to_owned())
+                Err("the memory limit must be above zero: kill the node instead".to_owned())
             }
             NodeFault::Clock(clock) => clock.validate(),
             NodeFault::Disk(trouble) => trouble.validate().map_err(|error| error.to_string()),

@@ -42,8 +42,8 @@ pub fn rings(all: &Nodes) -> Result<Cut, String> {
     let count = ring.len();
     if count < 4 {
         return Err(format!(
-            "rings want at least four nodes: among {count}, two majorities are the same or \
-             everybody sees everybody"
+            "rings need at least four nodes: with {count}, either two majorities are the same or \
+             all nodes reach each other"
         ));
     }
     // For a majority, a node needs `count / 2` others: half of them on each side.
@@ -64,7 +64,7 @@ pub fn rings(all: &Nodes) -> Result<Cut, String> {
 pub fn bridge(bridge: NodeId, all: &Nodes) -> Result<Cut, String> {
     let rest: Vec<NodeId> = all.iter().copied().filter(|id| *id != bridge).collect();
     if rest.len() < 2 {
-        return Err("a bridge wants two sides: at least three nodes".to_owned());
+        return Err("a bridge needs two sides, so at least three nodes".to_owned());
     }
     let (left, right) = rest.split_at(rest.len() / 2);
     let set = |half: &[NodeId]| half.iter().copied().collect::<Nodes>();
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_cuts_between_groups_and_whoever_is_left_is_one_more() {
+    fn a_partition_puts_unlisted_nodes_in_their_own_group() {
         let all = nodes(1..=5);
         let cut = partition(&[nodes([1, 2])], &all);
         assert_eq!(sees(&cut, 1, &all), nodes([1, 2]));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn one_direction_is_one_direction() {
+    fn one_way_cuts_one_direction_and_isolate_cuts_both() {
         let cut = one_way(&nodes([1]), &nodes([1, 2, 3]));
         assert_eq!(pairs(&cut), [(1, 2), (1, 3)]);
         let alone = isolate(&nodes([1, 2]), &nodes(1..=3));
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_ring_everybody_sees_a_majority_and_no_two_the_same() {
+    fn each_node_on_a_ring_reaches_a_different_majority() {
         for count in 4..=9 {
             let all = nodes(1..=count);
             let cut = rings(&all).unwrap();

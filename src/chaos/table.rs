@@ -5,7 +5,7 @@
 //! A link with several faults is cut if any of them cuts it, and stalled if any stalls it. Delays
 //! and jitters add up. Losses combine like independent probabilities, and so do duplicates and
 //! messages that are held back. Of two rates, the lower one applies. The rates of clocks are
-//! multiplied, a clock that any fault stops stands still, and all jumps are made. For disks, see
+//! multiplied, a clock that any fault stops is stopped, and all jumps are made. For disks, see
 //! [`Trouble::and`].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_survives_its_text_and_a_wrong_one_is_refused() {
+    fn tables_round_trip_and_invalid_ones_are_refused() {
         let table = Table { version: 1, faults: vec![fault(Policy::cut(), 1, None)] };
         assert_eq!(Table::from_json(&table.to_json()), Ok(table.clone()));
         let wrong = table.to_json().replace("\"loss\": 0.0", "\"loss\": 7.0");
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_clocks_are_slow_together_and_a_stopped_one_stands_still() {
+    fn clock_rates_multiply_and_a_stop_overrides_them() {
         let (half, stop) = (ClockFault::Drift { rate: 0.5 }, ClockFault::Stop);
         let mut table = Table {
             version: 1,

@@ -36,7 +36,7 @@ impl fmt::Display for Who {
             Some((word, _)) => f.write_str(word),
             None => match self {
                 Who::Node(id) => write!(f, "{id}"),
-                _ => unreachable!("every role has its word"),
+                _ => unreachable!("every role has a name"),
             },
         }
     }
@@ -54,7 +54,7 @@ impl FromStr for Who {
             Ok(id) => Ok(Who::Node(NodeId(id))),
             Err(_) => {
                 let roles: Vec<_> = ROLES.iter().map(|(word, _)| *word).collect();
-                Err(format!("`{text}` is no node: write its number, or {}", roles.join(", ")))
+                Err(format!("`{text}` is not a node: write its number, or {}", roles.join(", ")))
             }
         }
     }

@@ -5,7 +5,7 @@
 //!
 //! Receivers must recognize messages that must not take effect twice. Consensus messages carry
 //! terms and indexes, and are idempotent by design. Relayed requests must be recognized by their
-//! tickets.
+//! request ids.
 
 use super::Policy;
 use crate::types::Random;
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_arrive_twice_as_the_probability_says() {
+    fn the_duplicate_rate_matches_the_probability() {
         let doubled = |duplicate| {
             let mut fault = Duplicate::new(Random::from_seed(2));
             let policy = Policy { duplicate, ..Policy::default() };

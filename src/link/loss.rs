@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn bursts_lose_as_many_and_more_in_a_row() {
+    fn bursts_match_the_loss_rate_and_the_burst_length() {
         let mut fault = Loss::new(Random::from_seed(1));
         let policy = Policy { loss: 0.2, loss_burst: 10.0, ..Policy::default() };
         let lost: Vec<bool> = (0..100_000).map(|_| fault.loses(&policy)).collect();
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_are_lost_as_the_probability_says() {
+    fn the_loss_rate_matches_the_probability() {
         assert_eq!(lost(0.0), 0);
         assert_eq!(lost(1.0), 10_000);
         // Mean ± four standard deviations.

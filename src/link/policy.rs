@@ -78,7 +78,7 @@ pub enum InvalidPolicy {
     Probability { field: &'static str, value: f64 },
     #[error("{field} of {value:?} is too long: at most {MAX_DELAY:?}")]
     TooLong { field: &'static str, value: Duration },
-    #[error("a rate of 0 bytes per second lets nothing through: say cut instead")]
+    #[error("a rate of 0 bytes per second lets nothing through: use cut instead")]
     ZeroRate,
     #[error(
         "reorder needs reorder_hold: how long a message is held back for others to overtake it"
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_survives_its_text_and_may_leave_out_what_is_not_wrong() {
+    fn policies_round_trip_and_omitted_fields_have_defaults() {
         let policy: Policy = toml::from_str(
             "loss = 0.25\ndelay_millis = 100\njitter_millis = 0.5\ndistribution = 'long-tail'",
         )
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_text_says_what_is_wrong() {
+    fn parse_errors_name_the_problem() {
         let error = |text| toml::from_str::<Policy>(text).unwrap_err().to_string();
         assert!(error("los = 0.1").contains("unknown field `los`"));
         assert!(error("delay_millis = -1").contains("-1 is not a number of milliseconds"));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_makes_no_sense_is_refused_by_name() {
+    fn validation_errors_name_the_field() {
         let error = |change: fn(&mut Policy)| {
             let mut policy = Policy::default();
             change(&mut policy);
@@ -264,7 +264,7 @@ mod tests {
         assert!(error(|policy| policy.loss = 1.5).starts_with("loss is a probability"));
         assert!(error(|policy| policy.duplicate = f64::NAN).starts_with("duplicate is a prob"));
         assert!(error(|policy| policy.reorder = -0.1).starts_with("reorder is a probability"));
-        assert!(error(|policy| policy.rate = Some(0)).contains("say cut instead"));
+        assert!(error(|policy| policy.rate = Some(0)).contains("use cut instead"));
         assert!(error(|policy| policy.reorder = 0.1).contains("needs reorder_hold"));
         assert!(error(|policy| policy.loss_burst = -2.0).contains("cannot be -2"));
         let long = error(|policy| policy.jitter = MAX_DELAY + Duration::from_secs(1));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_is_told_in_few_words() {
+    fn a_policy_is_displayed_concisely() {
         let policy: Policy = toml::from_str(
             "loss = 0.05\nloss_burst = 4\ndelay_millis = 100\njitter_millis = 20\n\
              duplicate = 0.001\nrate_bytes_per_second = 5000",

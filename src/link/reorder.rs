@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_many_are_held_back_as_the_probability_says_and_for_that_long() {
+    fn reordering_matches_the_probability_and_the_hold_time() {
         let mut fault = Reorder::new(Random::from_seed(4));
         let hold = Duration::from_millis(20);
         let policy = Policy { reorder: 0.25, reorder_hold: hold, ..Policy::default() };

@@ -55,7 +55,7 @@ fn without_a_policy_everything_leaves_at_once_and_nothing_is_counted() {
 }
 
 #[test]
-fn a_delay_shifts_everything_by_the_same() {
+fn a_fixed_delay_shifts_all_messages_equally() {
     let mut link = link(Policy { delay: millis(30), ..Policy::default() });
     let delivered = deliveries(&mut link, 100);
     assert_eq!(delivered, (1..=100).map(|message| (message + 30, message)).collect::<Vec<_>>());
@@ -107,7 +107,7 @@ fn duplicates_follow_their_originals() {
 }
 
 #[test]
-fn loss_takes_its_share() {
+fn loss_drops_and_counts_the_configured_share() {
     let mut link = link(Policy { loss: 0.1, ..Policy::default() });
     let delivered = deliveries(&mut link, 2000);
     assert_eq!(delivered.len() as u64 + link.counters().lost, 2000);
@@ -115,7 +115,7 @@ fn loss_takes_its_share() {
 }
 
 #[test]
-fn a_cut_stops_what_is_on_its_way_too() {
+fn a_cut_also_drops_queued_messages() {
     let mut link = link(Policy { delay: millis(10), ..Policy::default() });
     assert_eq!(link.admit(1, Class::Bulk, 1, at(1)), None);
     link.set_policy(Policy::cut(), at(2)).unwrap();
@@ -128,7 +128,7 @@ fn a_cut_stops_what_is_on_its_way_too() {
 }
 
 #[test]
-fn healing_lets_what_waits_arrive_first() {
+fn healing_delivers_queued_messages_first() {
     let mut link = link(Policy { delay: millis(1000), ..Policy::default() });
     for message in [1, 2] {
         link.admit(message, Class::Bulk, 1, at(message));
@@ -143,7 +143,7 @@ fn healing_lets_what_waits_arrive_first() {
 }
 
 #[test]
-fn a_policy_that_makes_no_sense_changes_nothing() {
+fn an_invalid_policy_changes_nothing() {
     let mut link = link(Policy { delay: millis(10), ..Policy::default() });
     let before = link.policy().clone();
     assert!(link.set_policy(Policy { loss: 2.0, ..Policy::default() }, at(1)).is_err());
@@ -161,7 +161,7 @@ fn an_overloaded_link_carries_its_rate_and_no_less() {
     let within = delivered.iter().filter(|(when, _)| *when <= 10_000).count();
     assert!((995..=1000).contains(&within), "{within}");
     let longest = delivered.iter().map(|(when, message)| when - message).max();
-    assert!(longest <= Some(510), "the backlog must stay what the queue holds: {longest:?}");
+    assert!(longest <= Some(510), "the backlog must fit in the queue: {longest:?}");
     assert_eq!(delivered.len() as u64 + link.counters().overflowed, 10_000);
     assert!(messages(&delivered).is_sorted());
 }
@@ -289,7 +289,7 @@ proptest! {
     /// as dropped. None is early or late, and each class keeps its order unless reordering is
     /// enabled.
     #[test]
-    fn nothing_vanishes_unaccounted(
+    fn every_message_is_delivered_or_counted_as_dropped(
         phases in prop::collection::vec((any_policy(), 1..80u64), 1..6),
         seed in any::<u64>(),
     ) {
@@ -330,7 +330,7 @@ proptest! {
 }
 
 #[test]
-fn a_stall_holds_everything_and_lets_it_come_in_order_when_it_is_over() {
+fn a_stall_holds_all_messages_and_releases_them_in_order() {
     let mut link = Link::new(Random::from_seed(1));
     let stall = Policy { stall: true, ..Policy::default() };
     link.set_policy(stall, at(0)).unwrap();

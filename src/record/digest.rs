@@ -1,7 +1,7 @@
-//! Digests of values that must be equal in a record and in its replay.
+//! Digests of values that must be equal in a recording and in its replay.
 //!
 //! `std`'s `Hash` determines the parts of a value, but hashes a `usize` with the width and a number
-//! with the byte order of the machine. Here both are fixed, so that a record can be replayed on
+//! with the byte order of the machine. Here both are fixed, so that a recording can be replayed on
 //! another machine. Every step of a node computes a digest, so it must be cheap. Bytes are hashed
 //! in one go by XXH3, and a number is mixed in by a few multiplications, none of which loses
 //! information. Deliberate collisions are possible, but need not be prevented.
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_digest_is_the_same_for_ever_and_everywhere() {
+    fn digests_are_stable_and_portable() {
         assert_eq!(of(&(1_u64, "x", Some(2_usize))), 0xeea7_6752_c765_480d);
         assert_ne!(of(&(1_u64, 2_u64)), of(&(2_u64, 1_u64)));
     }

@@ -1,4 +1,4 @@
-//! Contents of a record's file; see the [module](super).
+//! Contents of a recording's file; see the [module](super).
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ pub(super) const MAGIC: [u8; 8] = *b"kvrafrec";
 /// Version of the format.
 pub const FORMAT: u32 = 1;
 
-/// Digest of the source of this program's core. Only the core that wrote a record can replay it.
+/// Digest of the source of this program's core. Only the core that wrote a recording can replay it.
 pub const CORE: &str = env!("KVRAFT_CORE");
 
 /// Maximum size of a file in bytes. A file of the ring ends a few megabytes after its checkpoint,
@@ -79,7 +79,7 @@ pub fn begin_file(header: &Header) -> Vec<u8> {
 
 /// Returns the header of a block of `bytes`, which must contain whole records.
 pub fn block(bytes: &[u8]) -> [u8; BLOCK_HEAD] {
-    let length = u32::try_from(bytes.len()).expect("a block is cut before it reaches 4 GiB");
+    let length = u32::try_from(bytes.len()).expect("a block ends before it reaches 4 GiB");
     let mut head = [0; BLOCK_HEAD];
     head[..4].copy_from_slice(&length.to_le_bytes());
     head[4..].copy_from_slice(&crc32c::crc32c(bytes).to_le_bytes());
@@ -92,5 +92,5 @@ pub fn write_record<I: Serialize, C: Serialize>(record: &Record<I, C>, to: &mut 
 }
 
 fn to_bytes<T: Serialize>(value: &T, to: Vec<u8>) -> Vec<u8> {
-    postcard::to_extend(value, to).expect("memory takes everything, and every length is known")
+    postcard::to_extend(value, to).expect("encoding known lengths into memory cannot fail")
 }

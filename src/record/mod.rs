@@ -1,4 +1,4 @@
-//! Record of a node's core: all its inputs, step by step, so that its run can be replayed.
+//! Recording of a node's core: all its inputs, step by step, so that its run can be replayed.
 //!
 //! # The problem
 //! After an incident, the log messages of the nodes show what each node reported, but not what its
@@ -8,21 +8,21 @@
 //! simulator and in tests.
 //!
 //! # What can go wrong
-//! - *The core is not as deterministic as it claims*, or the record is from another build's core.
-//!   The replay would then show a run that never happened. So the record also contains a [`digest`]
-//!   of each step's effects and, from time to time, of the whole state. The replay compares all of
-//!   them, and names the first step that differs. A file also names the exact source of its core,
-//!   and a file of another core is refused.
-//! - *A record grows without limit.* So it is a ring of files, and the oldest ones are deleted.
+//! - *The core is not as deterministic as it claims*, or the recording is from another build's
+//!   core. The replay would then show a run that never happened. So the recording also contains a
+//!   [`digest`] of each step's effects and, from time to time, of the whole state. The replay
+//!   compares all of them, and names the first step that differs. A file also names the exact
+//!   source of its core, and a file of another core is refused.
+//! - *A recording grows without limit.* So it is a ring of files, and the oldest ones are deleted.
 //!   Each file begins with a checkpoint, which is the whole core, and can be replayed without the
 //!   others.
 //! - *The node is killed.* The last steps may be missing, and the last block may be incomplete. The
 //!   replay reports that, and goes as far as possible.
 //! - *The core itself stops the node*, because of a broken invariant: the most interesting step of
 //!   all. Its input is recorded although no effects follow, and the replay stops in the same way.
-//! - *Steps are lost*, because a disk is full or slow and a record must never delay consensus. The
-//!   next file begins with a checkpoint and states how many steps came before it, so it is known
-//!   exactly what is missing.
+//! - *Steps are lost*, because a disk is full or slow and a recording must never delay consensus.
+//!   The next file begins with a checkpoint and states how many steps came before it, so it is
+//!   known exactly what is missing.
 //!
 //! # The format
 //!
@@ -40,7 +40,7 @@
 //! other change of the format must change [`FORMAT`].
 //!
 //! # The caveats
-//! A record contains client data, as the log does. Its times are those of the node's own clock.
+//! A recording contains client data, as the log does. Its times are those of the node's own clock.
 //! They are converted to times of day with the last recorded state. So if clock errors are
 //! injected, the times of day are wrong by the error since that state.
 //!

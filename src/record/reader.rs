@@ -1,5 +1,5 @@
-//! Reader of a record's file, which is untrusted input: it may be cut short, damaged, or no record
-//! at all.
+//! Reader of a recording's file, which is untrusted input: it may be cut short, damaged, or not a
+//! recording at all.
 
 use std::marker::PhantomData;
 
@@ -11,11 +11,11 @@ use crate::consensus::{Consensus, Input};
 /// Reason why a file cannot be replayed at all.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
-    #[error("it is no record of a node")]
+    #[error("it is not a recording of a node")]
     NoRecord,
     #[error("its format is version {0}, and this kvraft reads {FORMAT}: use the one that wrote it")]
     Version(u32),
-    #[error("its beginning is damaged, or was never written")]
+    #[error("its header is damaged or was never written")]
     Header,
     #[error(
         "it was recorded by another core: build {build}, core {core}; this program has {CORE}. \
@@ -28,11 +28,11 @@ pub enum Unreadable {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// Left by a node that was killed, or by one that is still writing.
-    #[error("the last block, at byte {offset}, is not all there")]
+    #[error("the last block, at byte {offset}, is incomplete")]
     Torn { offset: usize },
-    #[error("the block at byte {offset} is damaged: its checksum does not fit")]
+    #[error("the block at byte {offset} is damaged: its checksum does not match")]
     Checksum { offset: usize },
-    #[error("the block at byte {offset} holds what is no record")]
+    #[error("the block at byte {offset} contains an invalid record")]
     NoRecord { offset: usize },
 }
 

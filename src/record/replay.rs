@@ -1,4 +1,4 @@
-//! Replays a record step by step, and compares the results.
+//! Replays a recording step by step, and compares the results.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,32 +26,32 @@ pub struct Replayed {
 /// Reason why a replay has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// The record ended regularly.
+    /// The recording ended regularly.
     Whole,
-    /// The record has no regular end: it is still being written, or its node was killed.
+    /// The recording has no regular end: it is still being written, or its node was killed.
     Open,
     /// The core found a broken invariant, in the step in which the recorded node stopped, too.
     Died { why: String },
-    /// The rest of the record cannot be read.
+    /// The rest of the recording cannot be read.
     Damaged(Damage),
-    /// The step after the successfully replayed ones differs from the record.
+    /// The step after the successfully replayed ones differs from the recording.
     Diverged(Divergence),
 }
 
-/// First difference between a record and its replay.
+/// First difference between a recording and its replay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Divergence {
-    #[error("its effects have the digest {replayed:016x}, and {recorded:016x} was recorded")]
+    #[error("its effects have the digest {replayed:016x}, but {recorded:016x} was recorded")]
     Effects { recorded: u64, replayed: u64 },
-    #[error("the state before it has the digest {replayed:016x}, and {recorded:016x} was recorded")]
+    #[error("the state before it has the digest {replayed:016x}, but {recorded:016x} was recorded")]
     State { recorded: u64, replayed: u64 },
-    #[error("the core finds an invariant broken, and did not when it was recorded: {why}")]
+    #[error("the core finds a broken invariant in the replay, but not in the recording: {why}")]
     Panicked { why: String },
-    #[error("the core lives on, and ended its node when it was recorded")]
+    #[error("the core continues in the replay, but stopped its node in the recording")]
     Survived,
     /// The records have an impossible order, such as a step without a checkpoint before it, or
     /// effects without a step.
-    #[error("the record makes no sense there")]
+    #[error("the records are in an invalid order")]
     Nonsense,
 }
 
@@ -189,6 +189,6 @@ fn words(panic: &(dyn Any + Send)) -> String {
     match (panic.downcast_ref::<&str>(), panic.downcast_ref::<String>()) {
         (Some(words), _) => (*words).to_owned(),
         (_, Some(words)) => words.clone(),
-        _ => "without a word".to_owned(),
+        _ => "no panic message".to_owned(),
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of records and their replay: complete, cut short, damaged and falsified.
+//! Tests of recordings and their replay: complete, cut short, damaged and falsified.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ use crate::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term, Ticket};
 
 type Recorded = Record<Input<Raft>, Raft>;
 
-/// Core that receives inputs, and the record of them.
+/// Core that receives inputs, and the recording of them.
 struct Told {
     core: Raft,
     now: Instant,
@@ -119,7 +119,7 @@ fn replayed(file: &[u8]) -> Replayed {
 }
 
 #[test]
-fn a_life_is_lived_again_and_comes_to_the_same() {
+fn a_replay_reproduces_the_recorded_run() {
     let told = Told::leader();
     let steps = told.records.iter().filter(|it| matches!(it, Record::Step { .. })).count();
     let end = state(&told.core, told.now);
@@ -137,7 +137,7 @@ fn a_life_is_lived_again_and_comes_to_the_same() {
 }
 
 #[test]
-fn one_value_that_was_changed_is_found_where_it_was() {
+fn a_changed_input_is_detected_at_its_step() {
     let mut records = Told::leader().end();
     let forged = Bytes::from_static(b"forged");
     let mut steps = 0;
@@ -176,9 +176,9 @@ fn the_step_that_ended_the_node_ends_the_replay() {
     let step = Record::Step { now: told.now, input: nobody_asked };
     told.records.push(step);
     let Ending::Died { why } = replayed(&file(&told.records)).ending else { panic!() };
-    assert!(why.contains("a write nobody asked for"), "{why}");
-    // It is an error if the record claims that the node continued, or that a harmless step stopped
-    // it.
+    assert!(why.contains("a write that was never requested"), "{why}");
+    // It is an error if the recording claims that the node continued, or that a harmless step
+    // stopped it.
     told.records.push(Record::Effects { digest: 0 });
     let ending = replayed(&file(&told.records)).ending;
     assert!(matches!(ending, Ending::Diverged(Divergence::Panicked { .. })), "{ending:?}");
@@ -189,7 +189,7 @@ fn the_step_that_ended_the_node_ends_the_replay() {
 }
 
 #[test]
-fn records_in_an_order_that_makes_no_sense_are_a_finding() {
+fn records_in_an_invalid_order_are_reported() {
     let records = Told::leader().end();
     let [begin, step, effects, ..] = &records[..] else { panic!() };
     for wrong in [
@@ -206,7 +206,7 @@ fn records_in_an_order_that_makes_no_sense_are_a_finding() {
 }
 
 #[test]
-fn a_file_that_is_cut_anywhere_is_replayed_as_far_as_it_goes() {
+fn a_truncated_file_is_replayed_up_to_its_end() {
     let file = file(&Told::leader().end());
     let whole = replayed(&file);
     let (mut steps, begins) = (0, begin_file(&header()).len());
@@ -232,7 +232,7 @@ fn a_file_that_is_cut_anywhere_is_replayed_as_far_as_it_goes() {
 }
 
 #[test]
-fn a_bit_that_flips_is_noticed() {
+fn a_flipped_bit_is_detected() {
     let file = file(&Told::leader().end());
     for byte in 0..file.len() {
         let mut flipped = file.clone();
@@ -299,7 +299,7 @@ fn input() -> impl Strategy<Value = Input<Raft>> {
 
 proptest! {
     #[test]
-    fn what_is_written_reads_back_the_same_and_lives_again(
+    fn recordings_round_trip_and_replay(
         inputs in prop::collection::vec(input(), 1..40),
     ) {
         let mut told = Told::new(3);
@@ -317,7 +317,7 @@ proptest! {
     }
 
     #[test]
-    fn strangers_bytes_are_no_record_and_never_a_panic(
+    fn arbitrary_bytes_never_cause_a_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..300),
     ) {
         let mut file = begin_file(&header());

@@ -54,14 +54,14 @@ pub fn parse(verb: Word<'_>, mut line: Line<'_>, reader: &mut Reader) -> Result<
 
 fn clock(kind: &str, line: &mut Line<'_>) -> Result<ClockFault, Mistake> {
     Ok(match kind {
-        "jump" => ClockFault::Jump { millis: line.expect("how far")?.parse(parse_jump)? },
+        "jump" => ClockFault::Jump { millis: line.expect("the distance")?.parse(parse_jump)? },
         "drift" => {
-            let rate = line.expect("how many times as fast")?;
+            let rate = line.expect("the clock's rate")?;
             ClockFault::Drift { rate: rate.parse(parse_rate)? }
         }
         "stop" => ClockFault::Stop,
         _ => {
-            let far = line.expect("how far")?.parse(parse_positive_duration)?;
+            let far = line.expect("the distance")?.parse(parse_positive_duration)?;
             let every_millis = every(line, 100)?;
             ClockFault::Strobe { millis: far.as_millis() as u64, every_millis }
         }
@@ -76,7 +76,7 @@ fn disk(kind: &str, line: &mut Line<'_>) -> Result<Trouble, Mistake> {
     };
     Ok(match kind {
         "slow" => {
-            let delay = line.expect("how much longer")?.parse(parse_positive_duration)?;
+            let delay = line.expect("the added latency")?.parse(parse_positive_duration)?;
             let jitter = line.option("--jitter")?;
             let jitter = jitter.map(|word| word.parse(parse_duration)).transpose()?;
             let jitter_millis = jitter.unwrap_or_default().as_millis() as u64;
@@ -99,9 +99,9 @@ fn every(line: &mut Line<'_>, usual: u64) -> Result<u64, Mistake> {
 }
 
 fn parse_whole(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| format!("`{text}` is no whole number"))
+    text.parse().map_err(|_| format!("`{text}` is not a whole number"))
 }
 
 fn parse_rate(text: &str) -> Result<f64, String> {
-    text.parse().map_err(|_| format!("`{text}` is no rate: write `1.5` or `0.5`"))
+    text.parse().map_err(|_| format!("`{text}` is not a valid rate: write `1.5` or `0.5`"))
 }

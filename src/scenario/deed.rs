@@ -81,7 +81,7 @@ const VERBS: &[&str] = &[
 /// Parses the action of a step.
 pub fn parse(text: Word<'_>, reader: &mut Reader) -> Result<Deed, Mistake> {
     let mut line = Line::new(text);
-    let verb = line.expect("what the step does")?;
+    let verb = line.expect("the step's action")?;
     let order = |order| Ok(Deed::Order(order));
     match verb.text {
         "heal" => line.finish().map(|()| Deed::Heal),
@@ -102,15 +102,15 @@ fn fault(verb: Word<'_>, mut line: Line<'_>, reader: &mut Reader) -> Result<Wish
         "partition" => Wish::Partition { groups: reader.groups(line.rest("a group of nodes")?)? },
         "isolate" => Wish::Isolate { nodes: reader.nodes(line.rest("a node")?)? },
         "one-way" => {
-            let from = reader.nodes(line.expect("whose messages are lost")?)?;
-            let to = match line.expect("on their way to whom")? {
-                Word { text: "to", .. } => line.expect("on their way to whom")?,
+            let from = reader.nodes(line.expect("the sender")?)?;
+            let to = match line.expect("the receiver")? {
+                Word { text: "to", .. } => line.expect("the receiver")?,
                 word => word,
             };
             Wish::OneWay { from, to: reader.nodes(to)? }
         }
         "rings" => Wish::Rings,
-        "bridge" => Wish::Bridge { node: reader.who(line.expect("the node in between")?)? },
+        "bridge" => Wish::Bridge { node: reader.who(line.expect("the bridge node")?)? },
         "cut" => {
             let links = reader.links(line.rest("a link, as in `1-2` or `1:2`,")?)?;
             Wish::Link { links, policy: Policy::cut() }
@@ -119,10 +119,10 @@ fn fault(verb: Word<'_>, mut line: Line<'_>, reader: &mut Reader) -> Result<Wish
             return on_links(verb, line, reader, healthy);
         }
         unknown => {
-            let mistake = verb.wrong(format!("`{unknown}` is nothing that a step can do"));
+            let mistake = verb.wrong(format!("`{unknown}` is not a valid action"));
             let all = || VERBS.iter().chain(ailment::VERBS).copied();
             let guess = mistake.near(unknown, all());
-            let list = format!("it is one of {}", all().collect::<Vec<_>>().join(", "));
+            let list = format!("expected one of {}", all().collect::<Vec<_>>().join(", "));
             return Err(Mistake { help: guess.help.clone().or(Some(list)), ..guess });
         }
     };
@@ -140,8 +140,7 @@ fn on_links(
     match verb.text {
         "stall" => policy.stall = true,
         "delay" => {
-            policy.delay =
-                line.expect("how long a message is on its way")?.parse(parse_duration)?;
+            policy.delay = line.expect("the delay")?.parse(parse_duration)?;
             if let Some(word) = line.option("--jitter")? {
                 policy.jitter = word.parse(parse_duration)?;
             }
@@ -164,7 +163,8 @@ fn on_links(
             };
         }
         _ => {
-            let rate = line.expect("bytes a second, as in `64KiB`,")?.parse(parse_rate)?;
+            let rate =
+                line.expect("a rate in bytes per second, as in `64KiB`,")?.parse(parse_rate)?;
             policy.rate = Some(rate as u64);
         }
     }
@@ -177,7 +177,7 @@ fn on_links(
 }
 
 fn parse_number(text: &str) -> Result<f64, String> {
-    text.parse().map_err(|_| format!("`{text}` is no number"))
+    text.parse().map_err(|_| format!("`{text}` is not a number"))
 }
 
 fn node(mut line: Line<'_>, reader: &mut Reader) -> Result<Order, Mistake> {

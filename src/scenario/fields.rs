@@ -60,7 +60,7 @@ impl Text {
 }
 
 /// Description of a valid time.
-const TIME: &str = "a time, as in \"5s\"";
+const TIME: &str = "a duration, as in \"5s\"";
 
 /// Value with its position in the file.
 pub type Placed<T> = (T, Range<usize>);
@@ -85,7 +85,7 @@ impl<'a, 't> Fields<'a, 't> {
     /// Records an error for a value of the wrong type.
     fn wrong<T>(&mut self, key: &str, value: &Spanned<DeValue<'t>>, must: &str) -> Option<T> {
         let is = value.get_ref().type_str();
-        let what = format!("`{key}` must be {must}, and this is {}", with_article(is));
+        let what = format!("`{key}` must be {must}, not {}", with_article(is));
         self.mistakes.push(Mistake::new(value.span(), what));
         None
     }
@@ -99,7 +99,7 @@ impl<'a, 't> Fields<'a, 't> {
 
     /// Reads a string.
     pub fn text(&mut self, key: &'static str) -> Option<Text> {
-        self.text_like(key, "a text")
+        self.text_like(key, "a string")
     }
 
     fn text_like(&mut self, key: &'static str, must: &str) -> Option<Text> {
@@ -182,7 +182,7 @@ impl<'a, 't> Fields<'a, 't> {
         for value in list {
             match value.get_ref() {
                 DeValue::String(text) => texts.push(Text::new(self.file, text, value.span())),
-                _ => drop::<Option<()>>(self.wrong(key, value, "a text, or a list of texts")),
+                _ => drop::<Option<()>>(self.wrong(key, value, "a string or a list of strings")),
             }
         }
         texts
@@ -227,7 +227,7 @@ impl<'a, 't> Fields<'a, 't> {
             if self.known.contains(&word) {
                 continue;
             }
-            let what = format!("`{word}` is no key of {}", with_article(self.what));
+            let what = format!("`{word}` is not a key of {}", with_article(self.what));
             let mistake = Mistake::new(key.span(), what);
             let guess = mistake.near(word, self.known.iter().copied());
             let all = || format!("its keys are {}", self.known.join(", "));

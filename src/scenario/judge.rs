@@ -46,7 +46,7 @@ pub fn judge(scenario: &Scenario, timeline: &Timeline) -> Vec<Finding> {
     let one = |(of, expected): (Of, &Expected)| {
         let (held, measured) = match timeline.span(of) {
             Some(span) => of_span(&expected.what, span, timeline),
-            None => (Held::Unknown, "it did not come to that".to_owned()),
+            None => (Held::Unknown, "the run did not get that far".to_owned()),
         };
         Finding { text: expected.text.clone(), line: expected.line, held, measured }
     };
@@ -79,7 +79,7 @@ fn of_span(what: &Expectation, span: Range<Duration>, seen: &Timeline) -> (Held,
                 Some((_, true)) => Some(span.start),
                 _ => seen.ready.iter().find(|(at, is)| *is && *at > span.start).map(|(at, _)| *at),
             };
-            in_time(first, within, &span, seen, "everybody followed closely")
+            in_time(first, within, &span, seen, "all members had caught up")
         }
         Expectation::GoOn { calls, gap } => {
             let longest = longest_gap(calls, &span, seen);
@@ -121,14 +121,14 @@ fn of_span(what: &Expectation, span: Range<Duration>, seen: &Timeline) -> (Held,
         Expectation::Leads { node } => {
             match seen.leaders.iter().rev().find(|(at, _)| *at <= span.end) {
                 Some((_, Some(leader))) => (when(*leader == node), format!("node {leader} leads")),
-                Some((_, None)) => (Held::No, "nobody leads".to_owned()),
-                None => (Held::Unknown, "nobody looked".to_owned()),
+                Some((_, None)) => (Held::No, "no node leads".to_owned()),
+                None => (Held::Unknown, "the leader was not observed".to_owned()),
             }
         }
         Expectation::Voters { count } => {
             match seen.voters.iter().rev().find(|(at, _)| *at <= span.end) {
                 Some((_, voters)) => (when(*voters == count), format!("{voters} voters")),
-                None => (Held::Unknown, "nobody knows the voters".to_owned()),
+                None => (Held::Unknown, "the voters are unknown".to_owned()),
             }
         }
         Expectation::ReplicasEqual => told(seen.replicas_equal, "equal", "different"),
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_after_the_end_decides_nothing() {
+    fn events_after_the_run_are_ignored() {
         let late = Answered { calls: Calls::Reads, called: secs(5), answered: secs(11) };
         let mut seen = Timeline { answered: vec![late], ..seen() };
         let resume = Expectation::Resume { calls: Calls::Reads, within: secs(9) };
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn each_expectation_is_judged_of_its_span() {
+    fn each_expectation_is_checked_over_its_period() {
         let (whole, during, after) = (Of::Whole, Of::Step(0), Of::After(0));
         for (text, of, held, measured) in [
             (
@@ -253,7 +253,7 @@ mod tests {
             ("a new leader within 1s", during, Held::Yes, "after 1.0s"),
             ("node 2 leads", during, Held::Yes, "node 2 leads"),
             ("node 1 leads", during, Held::No, "node 2 leads"),
-            ("node 2 leads", whole, Held::No, "nobody leads"),
+            ("node 2 leads", whole, Held::No, "no node leads"),
             ("writes never stop for 4s", during, Held::Unknown, "acknowledged: 2.0s"),
             ("node 2 is not elected", whole, Held::No, "it was elected at 3.0s"),
             ("node 2 is not elected", after, Held::Yes, "it was not elected"),

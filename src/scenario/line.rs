@@ -71,7 +71,7 @@ impl<'t> Line<'t> {
         };
         match self.options.remove(place) {
             (_, Some(value)) => Ok(Some(value)),
-            (word, None) => Err(word.wrong(format!("`{name}` wants a value behind it"))),
+            (word, None) => Err(word.wrong(format!("`{name}` needs a value"))),
         }
     }
 
@@ -84,12 +84,12 @@ impl<'t> Line<'t> {
 
     /// Returns the verb that follows a noun.
     pub fn second(&mut self, noun: &str, verbs: &[&str]) -> Result<Word<'t>, Mistake> {
-        let verb = self.expect(&format!("what becomes of the {noun}"))?;
+        let verb = self.expect(&format!("the action after `{noun}`"))?;
         if verbs.contains(&verb.text) {
             return Ok(verb);
         }
-        let mistake = verb.wrong(format!("`{noun} {}` is nothing to do", verb.text));
-        let help = format!("it is one of: {noun} {}", verbs.join(&format!(", {noun} ")));
+        let mistake = verb.wrong(format!("`{noun} {}` is not a valid action", verb.text));
+        let help = format!("expected one of: {noun} {}", verbs.join(&format!(", {noun} ")));
         Err(mistake.help(help))
     }
 
@@ -107,14 +107,14 @@ impl<'t> Line<'t> {
     /// Checks that nothing is left to parse.
     pub fn finish(self) -> Result<(), Mistake> {
         if let Some((option, _)) = self.options.first() {
-            let mistake = option.wrong(format!("`{}` is no option of this", option.text));
+            let mistake = option.wrong(format!("unknown option `{}`", option.text));
             return Err(match option.text {
                 "--for" | "--flap" => {
                     let key = option.text.trim_start_matches('-');
                     mistake.help(format!("it is a key of the step: {key} = \"…\""))
                 }
-                "--by" | "--yes" => mistake.help("a scenario always says who it is; leave it out"),
-                _ if self.known.is_empty() => mistake.help("it has none"),
+                "--by" | "--yes" => mistake.help("a scenario sets this itself; leave it out"),
+                _ if self.known.is_empty() => mistake.help("this action has no options"),
                 text => {
                     let guess = mistake.near(text, self.known.iter().copied());
                     let all = format!("its options are {}", self.known.join(", "));
@@ -123,7 +123,7 @@ impl<'t> Line<'t> {
             });
         }
         match self.words.first() {
-            Some(word) => Err(word.wrong(format!("`{}` is too much", word.text))),
+            Some(word) => Err(word.wrong(format!("unexpected `{}`", word.text))),
             None => Ok(()),
         }
     }
@@ -175,7 +175,7 @@ impl Reader {
     pub fn who(&mut self, word: Word<'_>) -> Result<Who, Mistake> {
         match self.nodes(word)?.as_slice() {
             [who] => Ok(*who),
-            _ => Err(word.wrong("one node is meant here")),
+            _ => Err(word.wrong("expected a single node")),
         }
     }
 

@@ -30,7 +30,7 @@ pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Mista
     let (wanted, found) = (scenario.nodes, nodes.len());
     let mut mistakes = Vec::new();
     if wanted != found as u64 {
-        let what = format!("the scenario is for {wanted} nodes, and the cluster has {found}");
+        let what = format!("the scenario is for {wanted} nodes, but the cluster has {found}");
         mistakes.push(Mistake::new(scenario.nodes_at.clone(), what));
     }
     let is_there = |id: &NodeId| nodes.contains(id) || scenario.joins() > 0;
@@ -95,13 +95,13 @@ fn end(scenario: &Scenario, place: usize, step: &Step, mistakes: &mut Vec<Mistak
     let heals = |step: &Step| step.deed == Deed::Heal;
     let (what, help) = match &step.deed {
         Deed::Fault(_) if step.lasts.is_some() && step.is_momentary() => {
-            ("a jump is over once it was made", "leave out its `for`")
+            ("a jump has no duration", "leave out its `for`")
         }
         Deed::Fault(wish) if step.lasts.is_none() && !wish.is_momentary() && !later(&heals) => {
             ("this fault has no end", "give it `for = \"5s\"`, or a later step `do = \"heal\"`")
         }
         Deed::Order(Order::Stop { .. }) if !later(&starts) => {
-            ("what is stopped is never started", "a later step says `do = \"node start …\"`")
+            ("the stopped nodes never restart", "add a later step `do = \"node start …\"`")
         }
         _ => return,
     };
@@ -112,8 +112,8 @@ fn end(scenario: &Scenario, place: usize, step: &Step, mistakes: &mut Vec<Mistak
 fn after(step: &Step, mistakes: &mut Vec<Mistake>) {
     let lasts = matches!(step.deed, Deed::Fault(_)) && !step.is_momentary();
     if let (Some(first), false) = (step.then.first(), lasts) {
-        let what = "`then` is about what comes after a fault that lasts, and this step is none";
-        mistakes.push(Mistake::new(first.at.clone(), what).help("write it behind `expect`"));
+        let what = "`then` needs a fault with a duration, but this step is not one";
+        mistakes.push(Mistake::new(first.at.clone(), what).help("move it to `expect`"));
     }
 }
 
@@ -129,20 +129,21 @@ fn order(scenario: &Scenario, mistakes: &mut Vec<Mistake>) {
         };
         if earliest < before {
             let what = format!(
-                "this step is to begin {earliest:?} after the beginning, and the one before it \
-                 not sooner than {before:?}"
+                "this step begins at {earliest:?}, but the previous step cannot begin before \
+                 {before:?}"
             );
-            mistakes.push(Mistake::new(step.at.clone(), what).help("steps stand in their order"));
+            mistakes.push(Mistake::new(step.at.clone(), what).help("sort the steps by time"));
             earliest = before;
         }
         if earliest >= scenario.lasts {
             let (sooner, lasts) = (earliest, scenario.lasts);
-            let what =
-                format!("this step never begins: not before {sooner:?}, and all ends at {lasts:?}");
+            let what = format!(
+                "this step never begins: not due before {sooner:?}, but the run ends at {lasts:?}"
+            );
             mistakes.push(Mistake::new(step.at.clone(), what).help("let the scenario last longer"));
         }
         if step.moment.condition == Condition::FaultsOver && !faults {
-            let what = "no earlier step is a fault: there is nothing that could be over";
+            let what = "no earlier step is a fault, so there is nothing to wait for";
             mistakes.push(Mistake::new(step.at.clone(), what));
         }
         faults |= matches!(step.deed, Deed::Fault(_));
@@ -157,10 +158,10 @@ fn expectation(scenario: &Scenario, of: Of, expected: &Expected) -> Option<Mista
     let reads = scenario.workload.reads;
     match expected.what.calls() {
         Some(Calls::Reads) if reads == 0.0 => {
-            return wrong("nobody reads".into(), "see `reads` in the workload");
+            return wrong("no client reads".into(), "see `reads` in the workload");
         }
         Some(Calls::Writes) if reads == 1.0 => {
-            return wrong("nobody writes".into(), "see `reads` in the workload");
+            return wrong("no client writes".into(), "see `reads` in the workload");
         }
         _ => {}
     }
@@ -169,18 +170,18 @@ fn expectation(scenario: &Scenario, of: Of, expected: &Expected) -> Option<Mista
     {
         let what =
             format!("{within:?} is longer than the scenario, which lasts {:?}", scenario.lasts);
-        return wrong(what, "it could never be judged: make it shorter, or the scenario longer");
+        return wrong(what, "it can never be checked: make it shorter, or the scenario longer");
     }
     if let (Of::Step(step), Some(within)) = (of, expected.what.within())
         && let Some(lasts) = scenario.steps.get(step).and_then(|step| step.lasts)
         && within > lasts
     {
         let what = format!("{within:?} is longer than the fault, which lasts {lasts:?}");
-        return wrong(what, "make it shorter; what comes after the fault stands behind `then`");
+        return wrong(what, "make it shorter; use `then` for the time after the fault");
     }
     if expected.what.is_of_the_whole() && of != Of::Whole {
-        let help = "write it at the head of the file, behind its own `expect`";
-        return wrong("this can be said of the whole run only".into(), help);
+        let help = "move it to the `expect` at the top of the file";
+        return wrong("this expectation applies only to the whole run".into(), help);
     }
     let span = match of {
         Of::Whole => Some(scenario.lasts),
@@ -190,7 +191,7 @@ fn expectation(scenario: &Scenario, of: Of, expected: &Expected) -> Option<Mista
     match (expected.what, span) {
         (Expectation::GoOn { gap, .. }, Some(span)) if gap >= span => {
             let what = format!("in a span of {span:?} nothing can stop for {gap:?}");
-            wrong(what, "it could never be broken: make it shorter")
+            wrong(what, "it can never fail: make it shorter")
         }
         _ => None,
     }

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistake_is_shown_in_its_line() {
+    fn a_diagnostic_shows_its_source_line() {
         let source = Source { name: "a.toml", text: "nodes = 5\n\tdö = \"x\"\nend = 1" };
         let at = source.text.find("\"x").unwrap();
         let mistake = Mistake::new(at..at + 3, "`x` is nothing").help("write y");
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_word_is_one_that_is_near() {
+    fn only_similar_words_are_suggested() {
         let verbs = ["partition", "pause", "isolate"];
         assert_eq!(nearest("partion", verbs), Some("partition"));
         assert_eq!(nearest("paus", verbs), Some("pause"));

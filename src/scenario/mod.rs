@@ -11,12 +11,12 @@
 //! that of `kvctl`, and expectations in phrases. This module has no side effects: [`read()`] parses
 //! the file, the [`Director`] determines which step is due, and [`judge`](judge::judge) evaluates
 //! the expectations. The runner (the [simulator](crate::sim) or `kvctl chaos run`) reports its
-//! observations to the director, performs the steps, and records a [`Timeline`].
+//! observations to the scheduler, performs the steps, and records a [`Timeline`].
 //!
 //! ```text
-//!   file ──► read ──► Scenario ──► Director ◄── Sight      what is seen
-//!              │                      └───────► step       what is to be done
-//!           Mistake                Timeline ──► judge ──► Finding
+//!   file ──► read ──► Scenario ──► scheduler ◄── observation
+//!              │                      └────────► step that is due
+//!          Diagnostic              Timeline ──► evaluate ──► Finding
 //! ```
 //!
 //! Reading order: [`script`] (data types), [`moment`], [`deed`], [`expectation`] (syntax), [`lint`]

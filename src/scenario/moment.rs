@@ -54,7 +54,7 @@ pub fn parse(text: Word<'_>) -> Result<Condition, Mistake> {
 /// Parses a whole number above zero. Commas may separate the thousands.
 pub fn parse_count(text: &str) -> Result<u64, String> {
     let number = text.replace(',', "").parse().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| format!("`{text}` is no number: write it in digits, from 1 on"))
+    number.ok_or_else(|| format!("`{text}` is not a valid count: write a number above zero"))
 }
 
 impl std::fmt::Display for Condition {
@@ -62,7 +62,7 @@ impl std::fmt::Display for Condition {
         match self {
             Condition::Next => f.write_str("the step before it"),
             Condition::At(at) => write!(f, "{at:?} after the beginning"),
-            Condition::Ready => f.write_str("a leader whom every member follows closely"),
+            Condition::Ready => f.write_str("a leader, with all members caught up"),
             Condition::LeaderChanges => f.write_str("another leader"),
             Condition::Writes(count) => write!(f, "{count} more writes to be acknowledged"),
             Condition::FaultsOver => f.write_str("the faults of earlier steps to be over"),

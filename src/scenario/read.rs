@@ -39,7 +39,7 @@ pub fn read(source: Source<'_>) -> Result<Scenario, Vec<Mistake>> {
 
 fn no_toml(error: &toml::de::Error) -> Mistake {
     let at = error.span().unwrap_or(0..0);
-    Mistake::new(at, format!("this is no TOML: {}", error.message().trim_end()))
+    Mistake::new(at, format!("invalid TOML: {}", error.message().trim_end()))
 }
 
 fn whole<'t>(source: Source<'t>, table: &DeTable<'t>, mistakes: &mut Vec<Mistake>) -> Scenario {
@@ -51,7 +51,7 @@ fn whole<'t>(source: Source<'t>, table: &DeTable<'t>, mistakes: &mut Vec<Mistake
     let lasts = fields.time("lasts");
     for (is_missing, key, example) in [
         (name.is_none(), "name", "name = \"half-dead-leader\""),
-        (teaches.is_none(), "teaches", "teaches = \"What one sees, and why.\""),
+        (teaches.is_none(), "teaches", "teaches = \"What happens, and why.\""),
         (lasts.is_none(), "lasts", "lasts = \"20s\""),
     ] {
         if is_missing && !table.contains_key(key) {
@@ -143,7 +143,7 @@ fn step<'t>(
         })
     });
     let lasts = fields.time("for");
-    let flap = fields.parsed("flap", "two times, as in \"2s/500ms\"", str::parse);
+    let flap = fields.parsed("flap", "two durations, as in \"2s/500ms\"", str::parse);
     let texts = fields.texts("expect");
     let expect = expected(source, texts, &mut below);
     let texts = fields.texts("then");
@@ -178,7 +178,7 @@ fn only_faults_last(fields: &mut Fields<'_, '_>, deed: &Deed, keys: [&Option<Ran
     }
     for (key, at) in ["for", "flap"].iter().zip(keys) {
         if let Some(at) = at {
-            let what = format!("only a fault has a `{key}`, and this step is none");
+            let what = format!("only a fault can have `{key}`, and this step is not a fault");
             let help = "leave it out; `wait` in the next step makes that one begin later";
             fields.note(Mistake::new(at.clone(), what).help(help));
         }

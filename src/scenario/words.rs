@@ -76,15 +76,13 @@ pub fn phrase<'t, T: Copy>(
     let best = phrases.iter().max_by_key(like).filter(|phrase| like(phrase).0 > 0);
     let Some((phrase, _)) = best else {
         let all: Vec<_> = phrases.iter().map(|(phrase, _)| format!("`{phrase}`")).collect();
-        let mistake = text.wrong(format!("`{}` is no {what}", text.text));
+        let mistake = text.wrong(format!("`{}` is not a valid {what}", text.text));
         return Err(mistake.help(format!("write one of {}", all.join(", "))));
     };
     let agree = likeness(&words, phrase).0;
     let mistake = match (words.get(agree), phrase.split(' ').nth(agree)) {
-        (Some(word), Some(part)) => {
-            word.wrong(format!("`{}` stands where `{part}` is expected", word.text))
-        }
-        (Some(word), None) => word.wrong(format!("`{}` is too much", word.text)),
+        (Some(word), Some(part)) => word.wrong(format!("expected `{part}`, found `{}`", word.text)),
+        (Some(word), None) => word.wrong(format!("unexpected `{}`", word.text)),
         (None, part) => {
             let end = text.span().end;
             Mistake::new(end..end, format!("`{}` is missing here", part.unwrap_or_default()))
@@ -115,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_phrase_is_found_with_what_it_names() {
+    fn a_matching_phrase_returns_its_arguments() {
         assert_eq!(choose("writes resume within 2s"), Ok((1, vec!["2s".to_owned()])));
         assert_eq!(choose("  no  elections "), Ok((2, vec![])));
         assert_eq!(choose("at most 1 election"), Ok((3, vec!["1".to_owned()])));
@@ -123,17 +121,17 @@ mod tests {
     }
 
     #[test]
-    fn a_departure_is_pointed_at() {
+    fn errors_point_to_the_first_mismatch() {
         let (at, what, help) = choose("writes resume in 2s").unwrap_err();
         assert_eq!(at, 24..26);
-        assert_eq!(what, "`in` stands where `within` is expected");
+        assert_eq!(what, "expected `within`, found `in`");
         assert_eq!(help, "write `writes resume within TIME`");
         let (at, what, _) = choose("writes resume within").unwrap_err();
         assert_eq!((at, what.as_str()), (30..30, "`TIME` is missing here"));
         let (at, what, _) = choose("no election ever").unwrap_err();
-        assert_eq!((at, what.as_str()), (22..26, "`ever` is too much"));
+        assert_eq!((at, what.as_str()), (22..26, "unexpected `ever`"));
         let (_, what, help) = choose("all is well").unwrap_err();
-        assert_eq!(what, "`all is well` is no expectation");
+        assert_eq!(what, "`all is well` is not a valid expectation");
         assert!(help.starts_with("write one of `writes resume within TIME`, `no election`"));
     }
 }

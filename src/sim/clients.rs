@@ -165,7 +165,7 @@ impl Clients {
         waits.then_some(place)
     }
 
-    /// Starts or retries a client's operation. Returns the ticket, the node's index and the
+    /// Starts or retries a client's operation. Returns the request id, the node's index and the
     /// request, or `None` if there is nothing to send.
     fn next(
         &mut self,
@@ -361,7 +361,7 @@ impl World {
 
 fn nobody() -> Response {
     let why = Refused::NoLeader { leader: None };
-    Response::Refused { why, message: "nobody answers the door".into() }
+    Response::Refused { why, message: "the node is down".into() }
 }
 
 /// Time that a client waits beyond the timeout it gives the node.
@@ -383,7 +383,7 @@ impl Clients {
         doing.ticket = None;
         let prober = client.is_prober;
         let session = client.session.is_some() && doing.request.is_write();
-        story.tell(now, || format!("client {place} is told: {}", words::response(response)));
+        story.tell(now, || format!("client {place} receives: {}", words::response(response)));
         let wait = client.random.duration(client.plan.pause.clone());
         match meaning(&doing.request, response)? {
             Meaning::Done(told, revision, changes) => {

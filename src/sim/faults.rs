@@ -123,7 +123,7 @@ impl World {
     pub fn fault_ends(&mut self, fault: usize) -> Checked {
         let Some(InForce { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
         if what.lasts() {
-            self.story.tell(self.now, || format!("— no longer: {what}"));
+            self.story.tell(self.now, || format!("— fault ends: {what}"));
         }
         match what {
             What::Crash { .. }
@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ring_leaves_two_neighbours_and_a_split_nothing_between() {
+    fn rings_and_splits_cut_the_expected_links() {
         let cut = |what: What, nodes: Vec<usize>, ends| {
             let mut policy = Policy::default();
             overlay(&mut policy, &InForce { what, nodes }, ends, 5);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_adds_up_to_the_worst_of_each() {
+    fn combined_noise_takes_the_worst_of_each_setting() {
         let mut policy = Policy { loss: 0.1, ..Policy::default() };
         add_noise(&mut policy, &Policy { loss: 0.05, duplicate: 0.2, ..Policy::default() });
         assert_eq!((policy.loss, policy.duplicate), (0.1, 0.2));
@@ -374,7 +374,7 @@ mod tests {
 
     /// A crash is described even if the disk loses nothing.
     #[test]
-    fn loss_is_told() {
+    fn a_crash_describes_its_data_loss() {
         let crash = What::Crash { target: Target::Leader, loss: Loss::Nothing };
         assert_eq!(crash.to_string(), "the leader crashes, its disk keeps everything");
     }

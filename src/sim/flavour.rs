@@ -6,7 +6,7 @@
 //! one more fault would do harm.
 //!
 //! # The rule
-//! Each seed draws a *flavour*: the kinds and number of faults, the behaviour of the network and
+//! Each seed draws a *profile*: the kinds and number of faults, the behaviour of the network and
 //! the disks, and the clients' workload. A [`Bias`] narrows the choice for a known bug that needs
 //! rare circumstances. [`combinations`](super::combinations) adds faults that cause failures only
 //! together.
@@ -71,7 +71,7 @@ pub struct Bias {
     pub script: Option<Script>,
 }
 
-/// Kind of fault that a flavour enables or disables.
+/// Kind of fault that a profile enables or disables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Crash,

@@ -32,7 +32,7 @@ pub fn meaning(request: &Request, response: &Response) -> Result<Meaning, Broken
             Ok(outcome) => written(&outcome),
             Err(error) => wrong(format!("an outcome cannot be decoded: {error}")),
         },
-        Response::Member(_) => wrong("nobody asked for a change of membership".into()),
+        Response::Member(_) => wrong("unexpected response to a membership change".into()),
         Response::Answer(_) if request.is_write() => {
             wrong("a write was answered like a read".into())
         }
@@ -76,7 +76,7 @@ fn written(outcome: &Outcome) -> Result<Meaning, Broken> {
             {
                 Meaning::Done(Told::Written { existed: prev.is_some() }, revision, true)
             }
-            other => return Err(unsound(format!("a transaction did not see itself: {other:?}"))),
+            other => return Err(unsound(format!("a transaction missed its own put: {other:?}"))),
         },
         Effect::Compacted | Effect::Refused(Refusal::Compacted) => Meaning::Compacted,
         Effect::Refused(Refusal::UnknownVersion) => Meaning::Unsupported,
@@ -86,7 +86,7 @@ fn written(outcome: &Outcome) -> Result<Meaning, Broken> {
         | Effect::Alarm { .. }
         | Effect::Announced
         | Effect::Enlisted => {
-            return Err(unsound("a client was told what it did not ask for".into()));
+            return Err(unsound("a client received the result of another operation".into()));
         }
         Effect::Refused(why) => return Err(unsound(format!("a command was refused: {why}"))),
     })

@@ -12,11 +12,9 @@
 //! node: [`Replica`](crate::replica::Replica) with its core, log and state machine, and the links'
 //! own policies. Only the disk is [in memory](crate::storage::MemoryDisk).
 //!
-//! A *life* is one simulated run, and a *story* is its event trace.
-//!
 //! ```text
-//!   seed ──► flavour ──► Schedule ──► World ──┬──► properties, after every step
-//!                            ▲                ├──► story, if anybody listens
+//!   seed ───► swarm ───► Schedule ───► run ───┬──► properties, after every step
+//!                            ▲                ├──► trace, if requested
 //!                          shrink             └──► Report: coverage, digest, what broke
 //! ```
 //!
@@ -158,6 +156,6 @@ fn begin(schedule: Schedule, told: bool) -> Result<World, Broken> {
 fn panicked(panic: &(dyn std::any::Any + Send)) -> Broken {
     let says = panic.downcast_ref::<String>().map(String::as_str);
     let says = says.or_else(|| panic.downcast_ref::<&str>().copied());
-    let how = format!("a node stops on its own invariant: {}", says.unwrap_or("no word of why"));
+    let how = format!("a node stops on a broken invariant: {}", says.unwrap_or("no reason given"));
     Broken { rule: &soundness::RULE, how }
 }

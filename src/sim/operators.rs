@@ -39,12 +39,12 @@ impl World {
         };
         let node = &self.nodes[place];
         let (Some(order), true) = (order, node.is_up() && node.paused == 0) else { return Ok(()) };
-        // Clients' tickets count up from zero, operators' tickets down from the maximum.
+        // Clients' request ids count up from zero, operators' ids down from the maximum.
         let ticket = Ticket(u64::MAX - self.steps);
         self.turn(place, Event::Order { ticket, order, timeout: TIMEOUT })
     }
 
-    /// Translates an errand into membership changes, based on the leader's configuration.
+    /// Translates a request into membership changes, based on the leader's configuration.
     fn changes(
         &mut self,
         errand: Errand,
@@ -137,11 +137,11 @@ impl World {
             OrderResult::Unknown(_) => Seen::OrderUnknown,
         });
         self.story.tell(now, || match result {
-            OrderResult::Done(says) => format!("operator {errand} is told: {says}"),
+            OrderResult::Done(says) => format!("operator {errand} receives: {says}"),
             OrderResult::Refused { message, .. } => {
                 format!("operator {errand} is refused: {message}")
             }
-            OrderResult::Unknown(why) => format!("operator {errand} does not know: {why}"),
+            OrderResult::Unknown(why) => format!("operator {errand} gets no result: {why}"),
         });
     }
 

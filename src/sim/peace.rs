@@ -59,24 +59,27 @@ impl World {
         let ids: Vec<_> = down.iter().map(|place| self.nodes[*place].id.to_string()).collect();
         if !ids.is_empty() {
             self.story.tell(self.now, || {
-                format!("— the rest must get on without {}, who may crash for good", ids.join(", "))
+                format!(
+                    "— the others must continue without {}, which may stay down",
+                    ids.join(", ")
+                )
             });
         }
         for place in &down {
             self.nodes[*place].held_down += 1;
             self.crash(*place, Loss::Nothing);
         }
-        self.settle("a leader, and no change of membership under way (a majority alone)")?;
+        self.settle("there is a leader and no pending membership change (a majority alone)")?;
         let up = self.live_members();
         self.probe(&up, "a majority alone")?;
         for place in &down {
             self.nodes[*place].held_down -= 1;
             self.start(*place)?;
         }
-        self.settle("a leader, and no change of membership under way (everyone)")?;
+        self.settle("there is a leader and no pending membership change (all nodes)")?;
         let all = self.live_members();
-        self.probe(&all, "everyone")?;
-        self.run_until("everyone is equal", |world| world.are_equal())
+        self.probe(&all, "all nodes")?;
+        self.run_until("all replicas are equal", |world| world.are_equal())
     }
 
     /// Selects as many random nodes as the cluster can lose while keeping a quorum in every
@@ -146,7 +149,7 @@ impl World {
         if self.run(until, done)? {
             return Ok(());
         }
-        let how = format!("{BOUND:?} of peace, and not yet: {what}\n{}", self.describe());
+        let how = format!("not true after {BOUND:?} without faults: {what}\n{}", self.describe());
         Err(Broken { rule: &progress::RULE, how })
     }
 
@@ -199,7 +202,7 @@ mod tests {
     use crate::sim::{Plan, draw};
 
     #[test]
-    fn in_peace_every_message_arrives_well_within_an_election_time_out() {
+    fn during_recovery_messages_arrive_well_within_an_election_timeout() {
         for seed in 0..50 {
             let mut world = World::new(draw(seed, &Plan::default()), false).unwrap();
             world.make_peace().unwrap();

@@ -43,7 +43,7 @@ impl SavedLife {
     /// Returns the text of a file. The error explains why the run cannot be saved.
     pub fn to_json(&self) -> Result<String, String> {
         if self.schedule.scenario.is_some() {
-            return Err("the life of a scenario is kept by its file and its seed".to_owned());
+            return Err("a scenario's run cannot be saved: keep its file and seed".to_owned());
         }
         let text = serde_json::to_string_pretty(self).map_err(|error| error.to_string())?;
         Ok(text + "\n")
@@ -108,7 +108,7 @@ mod tests {
     use crate::sim::{Plan, draw};
 
     #[test]
-    fn every_schedule_survives_its_text() {
+    fn every_schedule_round_trips_through_json() {
         for seed in 0..300 {
             let schedule = draw(seed, &Plan::default());
             let life = SavedLife { about: format!("seed {seed}"), schedule };
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_makes_no_sense_is_refused_with_the_reason() {
+    fn an_invalid_file_is_refused_with_the_reason() {
         let schedule = draw(1, &Plan::default());
         let text = SavedLife { about: String::new(), schedule }.to_json().unwrap();
         let refused = |from: &str, to: &str| {

@@ -270,7 +270,7 @@ impl Schedule {
         let within =
             |what: &str, value: u64, range: RangeInclusive<u64>| match range.contains(&value) {
                 true => Ok(()),
-                false => Err(format!("{what}: {value} is not from {range:?}")),
+                false => Err(format!("{what}: {value} is not in the range {range:?}")),
             };
         within("nodes", self.nodes, 1..=31)?;
         within("spares", self.spares, 0..=31)?;
@@ -290,10 +290,10 @@ impl Schedule {
             }
             What::Split { group } if group.contains(&NodeId(0)) => Err("there is no node 0".into()),
             What::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
-                Err(format!("a clock's rate of {rate}"))
+                Err(format!("clock rate {rate} is not between 0.01 and 100"))
             }
             What::Rot { place, .. } if !(0.0..=1.0).contains(place) => {
-                Err(format!("rot at {place} of a log, which ends at 1"))
+                Err(format!("the position of a bit flip must be from 0 to 1, not {place}"))
             }
             _ => Ok(()),
         })
@@ -332,15 +332,15 @@ impl fmt::Display for What {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let loss = |loss: &Loss| match loss {
             Loss::Nothing => "its disk keeps everything",
-            Loss::Unsynced => "its disk loses what was not synced",
-            Loss::Some => "its disk loses some of what was not synced",
+            Loss::Unsynced => "its disk loses unsynced writes",
+            Loss::Some => "its disk loses some unsynced writes",
         };
         match self {
             What::Crash { target, loss: lost } => write!(f, "{target} crashes, {}", loss(lost)),
             What::PowerCut { loss: lost } => {
-                write!(f, "every node crashes; of each, {}", loss(lost))
+                write!(f, "every node crashes, and {}", loss(lost))
             }
-            What::Pause { target } => write!(f, "{target} stands still"),
+            What::Pause { target } => write!(f, "{target} is paused"),
             What::Split { group } => {
                 let ids: Vec<_> = group.iter().map(NodeId::to_string).collect();
                 let (s, are) = if ids.len() == 1 { ("", "is") } else { ("s", "are") };
@@ -363,8 +363,8 @@ impl fmt::Display for What {
             What::FailedSync { target } => write!(f, "the disk of {target} fails to sync"),
             What::Drift { target, rate } => write!(f, "the clock of {target} runs at {rate:.2}"),
             What::Jump { target, by } => write!(f, "the clock of {target} jumps ahead by {by:?}"),
-            What::Campaign { target } => write!(f, "{target} stands for election"),
-            What::Rot { target, .. } => write!(f, "the disk of {target} rots"),
+            What::Campaign { target } => write!(f, "{target} starts an election"),
+            What::Rot { target, .. } => write!(f, "the disk of {target} is corrupted"),
             What::Wipe { target } => write!(f, "{target} loses its disk"),
             What::Upgrade { target } => write!(f, "{target} is started with a newer program"),
             What::Operator(errand) => write!(f, "an operator wants {errand}"),
@@ -382,7 +382,7 @@ impl fmt::Display for Errand {
             Errand::Replace { target } => write!(f, "a learner to take the place of {target}"),
             Errand::Transfer { to: Some(to) } => write!(f, "{to} to take over the leadership"),
             Errand::Transfer { to: None } => {
-                f.write_str("somebody else to take over the leadership")
+                f.write_str("another node to take over the leadership")
             }
             Errand::Snapshot { target } => write!(f, "{target} to take a snapshot"),
         }
@@ -397,7 +397,7 @@ fn noise(policy: &Policy) -> String {
         words.push(format!("loses {}", percent(policy.loss)));
     }
     if policy.duplicate > 0.0 {
-        words.push(format!("doubles {}", percent(policy.duplicate)));
+        words.push(format!("duplicates {}", percent(policy.duplicate)));
     }
     if policy.reorder > 0.0 {
         let (share, hold) = (percent(policy.reorder), policy.reorder_hold);
@@ -407,7 +407,7 @@ fn noise(policy: &Policy) -> String {
         words.push(format!("takes {:?} ± {:?}", policy.delay, policy.jitter));
     }
     match words.is_empty() {
-        true => "is as good as ever".to_owned(),
+        true => "works normally".to_owned(),
         false => words.join(", "),
     }
 }

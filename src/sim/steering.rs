@@ -72,8 +72,8 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             100,
             Bias { script: Some(Script::Rivals), idle: 20.0, snapshots: true, ..Bias::default() },
             "two nodes of five are elected in turn, and each crashes within milliseconds; each \
-             entry travels alone; there are few writes, and many snapshots, so that a node that \
-             starts again has soon applied what is committed",
+             entry travels alone; there are few writes, and many snapshots, so that a restarted \
+             node soon applies all committed entries",
         ),
         Bug::VoteBeforeDisk | Bug::StepDownClearsVote | Bug::ForgottenTerm => (
             500,
@@ -86,7 +86,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "crashes, power cuts and failing syncs only",
         ),
         Bug::ShortAppendTruncates | Bug::CommitPastMatch => {
-            (500, only(NETWORK, 2.0), "networks that double, delay and reorder")
+            (500, only(NETWORK, 2.0), "networks that duplicate, delay and reorder")
         }
         Bug::ReadBeforeNoop => (
             500,
@@ -99,7 +99,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "leaders that are cut off or paused",
         ),
         Bug::NoCheckQuorum => {
-            (300, only(&[Kind::Partition, Kind::OneWay], 1.0), "partitions, of one way or of both")
+            (300, only(&[Kind::Partition, Kind::OneWay], 1.0), "one-way and two-way partitions")
         }
         Bug::PreVoteRaisesTerm => {
             (300, only(&[Kind::Partition, Kind::OneWay, Kind::Crash], 1.0), "partitions")
@@ -107,14 +107,14 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
         Bug::NoPreVote => (
             20,
             Bias::default(),
-            "the scenario half-dead-leader: the link between a leader and one follower is cut, and \
-             mended",
+            "the scenario half-dead-leader: the link between a leader and one follower is cut, \
+             then healed",
         ),
         Bug::LeaseFromAnswer => (
             500,
             Bias { script: Some(Script::FarLeader), ..Bias::default() },
-            "leases are on; a leader is far away when it can send no more, and another is elected \
-             as soon as nobody is loyal to it",
+            "leases are on; a leader with slow links can no longer send, and another is elected as \
+             soon as no node is loyal to the first",
         ),
         Bug::SingleServerChange | Bug::JointIgnoresOld | Bug::TruncationKeepsConfiguration => (
             2_000,
@@ -127,7 +127,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
         Bug::TransferToLagging => (
             300,
             only(&[Kind::Transfer, Kind::Noise, Kind::Disk, Kind::Partition], 2.0),
-            "leaders hand over all the time, in a slow network",
+            "constant leadership transfers on a slow network",
         ),
         Bug::SnapshotAheadOfState | Bug::CompactionGap => (
             500,
@@ -140,9 +140,10 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
         Bug::SnapshotKeepsSuffix | Bug::OldSnapshotInstalled => (
             1_000,
             Bias { snapshots: true, after_election: 0.3, ..only(SNAPSHOTS, 3.0) },
-            "snapshots all the time, leaders that are cut off, and networks that double and delay",
+            "snapshots all the time, leaders that are cut off, and networks that duplicate and \
+             delay",
         ),
-        Bug::CorruptionCut => (300, only(&[Kind::Rot, Kind::Crash], 1.0), "disks that rot"),
+        Bug::CorruptionCut => (300, only(&[Kind::Rot, Kind::Crash], 1.0), "corrupted disks"),
         Bug::WipedNodeReturns => {
             (1_000, only(&[Kind::Wipe, Kind::Crash, Kind::Partition], 2.0), "disks that are lost")
         }

@@ -83,7 +83,10 @@ impl World {
         let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
         self.coverage.count(Seen::Repaired);
         self.story.tell(now, || {
-            format!("{id} is whole, its log ends with {}/{}", status.last_index, status.last_term)
+            format!(
+                "{id} is repaired, its log ends with {}/{}",
+                status.last_index, status.last_term
+            )
         });
         self.properties.started(&status, true).map(drop)
     }
@@ -209,7 +212,7 @@ impl World {
             let same_term =
                 self.properties.mirror(id).is_some_and(|m| m.leads == Some(m.held.hard.term));
             self.coverage.count(if same_term { Seen::StepDown } else { Seen::LeaderReplaced });
-            self.story.tell(self.now, || format!("{id} does not lead any more"));
+            self.story.tell(self.now, || format!("{id} steps down"));
             self.properties.follows(id);
             return Ok(());
         }
@@ -237,7 +240,7 @@ impl World {
             Output::Send { to, message } => self.send(place, to, message),
             Output::Reply { ticket, response } => {
                 if !self.nodes[place].asked.remove(&ticket) {
-                    return Err(unsound(format!("ticket {ticket} is answered twice")));
+                    return Err(unsound(format!("request {ticket} is answered twice")));
                 }
                 self.client_hears(ticket, response)
             }
@@ -248,7 +251,7 @@ impl World {
             Output::Configuration(_) => Ok(()),
             Output::PeerRejected { from, why } => {
                 let id = self.nodes[place].id;
-                Err(unsound(format!("node {id} refuses what node {from} says: {why}")))
+                Err(unsound(format!("node {id} rejects a message from node {from}: {why}")))
             }
         }
     }

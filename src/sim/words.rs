@@ -51,7 +51,7 @@ pub fn command(bytes: &[u8]) -> String {
         Ok(Operation::Compact { revision }) => format!("compact to revision {revision}"),
         Ok(Operation::LeaseGrant { id, ttl }) => format!("lease {id} for {ttl} s"),
         Ok(Operation::LeaseRevoke { id }) => format!("lease {id} ends"),
-        Ok(Operation::LeaseCheckpoint(leases)) => format!("what {} leases have left", leases.len()),
+        Ok(Operation::LeaseCheckpoint(leases)) => format!("checkpoint of {} leases", leases.len()),
         Ok(Operation::Alarm(AlarmOrder { alarm, is_on })) => {
             format!(
                 "alarm {:?} of node {} {}",
@@ -61,8 +61,8 @@ pub fn command(bytes: &[u8]) -> String {
             )
         }
         Ok(Operation::Announce(it)) => format!("node {} is called {}", it.node, it.name),
-        Ok(Operation::Enlist { node }) => format!("node {node} is to vote"),
-        Err(_) => "a command that nobody understands".to_owned(),
+        Ok(Operation::Enlist { node }) => format!("node {node} is to become a voter"),
+        Err(_) => "an undecodable command".to_owned(),
     }
 }
 
@@ -115,8 +115,8 @@ pub fn observation(observation: &Observation<Raft>) -> Option<String> {
         Observation::Asked(persist) => Some(write(persist)),
         Observation::Durable(_) | Observation::ReadLog { .. } => None,
         Observation::SnapshotSaved { index } => Some(format!("has taken a snapshot of {index}")),
-        Observation::Compacted { to } => Some(format!("may forget its log up to {to}")),
-        Observation::Installed { index } => Some(format!("has the state of {index} now")),
+        Observation::Compacted { to } => Some(format!("may compact its log up to {to}")),
+        Observation::Installed { index } => Some(format!("installs the snapshot of {index}")),
         Observation::Applied { index, term, payload: says, .. } => {
             Some(format!("applies {index}/{term} {}", payload(says)))
         }
@@ -183,7 +183,7 @@ pub fn letter(message: &PeerMessage<Message>) -> String {
             format!("who has a snapshot that covers {covers}? from byte {offset}")
         }
         PeerMessage::SnapshotReply { index, offset, .. } => {
-            format!("of the snapshot of {index}, from byte {offset}")
+            format!("chunk of the snapshot of {index}, from byte {offset}")
         }
     }
 }
@@ -337,7 +337,7 @@ mod tests {
     use crate::types::Revision;
 
     #[test]
-    fn a_transaction_tells_its_operations() {
+    fn a_transaction_lists_its_operations() {
         let put = |key: &'static str| {
             let (key, value) = (key.into(), "1..".into());
             RequestOp::Put(PutRequest { key, value, ..PutRequest::default() })
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_refused_is_not_told_as_written() {
+    fn a_refused_write_is_not_described_as_written() {
         let effect = Effect::Refused(Refusal::UnknownVersion);
         let outcome = Outcome { revision: Revision(7), effect };
         let told = response(&Response::Written(outcome.encode()));

@@ -188,7 +188,7 @@ impl World {
             self.queue.pop();
             self.now = at;
             if self.steps >= MAX_STEPS {
-                let how = format!("{MAX_STEPS} things happened, and no end:\n{}", self.describe());
+                let how = format!("the run exceeded {MAX_STEPS} events:\n{}", self.describe());
                 return Err(Broken { rule: &progress::RULE, how });
             }
             self.happen(happening)?;
@@ -312,7 +312,7 @@ impl World {
         let (receiver, paused) = (node.id, node.paused > 0);
         if self.story.is_wanted() && self.is_news(sender, receiver, &message) {
             self.story.tell(now, || {
-                let still = if paused { " (who stands still)" } else { "" };
+                let still = if paused { " (paused)" } else { "" };
                 format!("{sender} → {receiver}{still}: {}", words::letter(&message))
             });
         }

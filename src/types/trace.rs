@@ -36,7 +36,7 @@ impl FromStr for TraceContext {
     type Err = String;
 
     fn from_str(text: &str) -> Result<TraceContext, String> {
-        let wrong = || format!("`{text}` is no traceparent, such as 00-(32 digits)-(16 digits)-01");
+        let wrong = || format!("`{text}` is not a traceparent like 00-(32 digits)-(16 digits)-01");
         let is_hex =
             |part: &str| part.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
         let mut parts = text.split('-');
@@ -71,7 +71,7 @@ mod tests {
     const TEXT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn it_is_read_and_written_as_the_recommendation_says() {
+    fn traceparent_follows_the_w3c_format() {
         let context: TraceContext = TEXT.parse().unwrap();
         assert_eq!(context.span, 0x00f0_67aa_0ba9_02b7);
         assert!(context.sampled);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_differ_by_node_and_ticket_and_are_always_the_same() {
+    fn request_spans_are_deterministic_and_differ_by_node_and_request() {
         let context: TraceContext = TEXT.parse().unwrap();
         let part = context.part_of(NodeId(1), Ticket(2));
         assert_eq!(part, context.part_of(NodeId(1), Ticket(2)));

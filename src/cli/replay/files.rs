@@ -1,4 +1,4 @@
-//! Files of a record, which a node may write while they are read.
+//! Files of a recording, which a node may write while they are read.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -78,14 +78,16 @@ impl Files {
         Ok(Some(bytes))
     }
 
-    /// Creates the failure for a record without anything to replay. `last` is an unreadable file,
-    /// if there is one, and the reason.
+    /// Creates the failure for a recording without anything to replay. `last` is an unreadable
+    /// file, if there is one, and the reason.
     pub fn nothing(&self, last: Option<(PathBuf, Unreadable)>) -> Failure {
         match last {
             Some((path, why)) => {
                 Failure::failed(format!("cannot replay {}: {why}", path.display()))
             }
-            None => Failure::failed(format!("there is no record in {}", self.directory.display())),
+            None => {
+                Failure::failed(format!("there is no recording in {}", self.directory.display()))
+            }
         }
     }
 }
@@ -101,7 +103,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
     let mut bytes = Vec::new();
     file.take(MAX_FILE + 1).read_to_end(&mut bytes).map_err(failed)?;
     match bytes.len() as u64 > MAX_FILE {
-        true => Err(Failure::failed(format!("{} is too long for a record", path.display()))),
+        true => Err(Failure::failed(format!("{} is too large for a recording", path.display()))),
         false => Ok(Some(bytes)),
     }
 }

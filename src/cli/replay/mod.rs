@@ -1,8 +1,8 @@
 //! `kvctl replay`: replays the recorded steps of a node's core.
 //!
-//! [`record`](crate::record) defines the record and its replay. This module finds and reads the
-//! files, converts the times given by the user into times of the record and prints the verdict. The
-//! replay runs in its own thread, where a panic of the core is a finding.
+//! [`record`](crate::record) defines the recording and its replay. This module finds and reads the
+//! files, converts the times given by the user into times of the recording and prints the verdict.
+//! The replay runs in its own thread, where a panic of the core is a finding.
 
 mod files;
 mod moment;
@@ -29,26 +29,26 @@ use story::Story;
 #[command(after_help = "\
 Examples:
   kvctl cluster up --record
-  kvctl replay 3                              is it all the same?
-  kvctl replay 3 --at 17:03:12.5              and what happened then, give or take a second?
-  kvctl replay 3 --at -10s --around 300ms     ten seconds before the record's end
+  kvctl replay 3                              verify every recorded step
+  kvctl replay 3 --at 17:03:12.5              also show the events within a second of that time
+  kvctl replay 3 --at -10s --around 300ms     ten seconds before the recording's end
   kvctl replay 3 --from 17:03:10 --to 17:03:15 --trace
   kvctl replay /backup/nodes/3 -o json
 
-The node may be running; its record is not changed. TIME is a time of day (the last one before the
-record's end) or a moment like 2026-11-23T23:31:08.123Z, both in UTC as `kvctl cluster events`
-prints them, or counted back from the record's end (-10s).
+The node may be running; its recording is not changed. TIME is a time of day (its last occurrence
+before the recording ends), a timestamp like 2026-11-23T23:31:08.123Z (both in UTC, as `kvctl
+cluster events` prints them), or an offset from the end of the recording (-10s).
 
-Exit codes: 0 the same, 4 something differs, 1 the record cannot be read, 2 wrong usage.
+Exit codes: 0 identical, 4 a step differs, 1 the recording cannot be read, 2 wrong usage.
 
 JSON fields: schema_version, node, cluster, build, files, lives, steps, states (compared), state
-(the last one reached), from_millis, to_millis (Unix time), open (it goes on, or its node was
-killed), died (null, or the words with which the core ended its node), missing: before_millis,
-steps; gaps (nothing is recorded then): from_millis, to_millis, why; not_recorded (of the times that
-were named): at_millis, why; divergence: null, or file, step (of that life), after_millis, why;
-damaged: file, why; skipped: file, why; story: at_millis, says; story_cut (there was more)")]
+(the last one reached), from_millis, to_millis (Unix time), open (still active, or its node was
+killed), died (null, or the panic with which the core stopped its node), missing: before_millis,
+steps; gaps (periods without steps): from_millis, to_millis, why; not_recorded (of the times that
+were named): at_millis, why; divergence: null, or file, step (within its run), after_millis, why;
+damaged: file, why; skipped: file, why; story: at_millis, says; story_cut (truncated)")]
 pub struct Replay {
-    /// ID of a node, or a directory: that of a node or of its record
+    /// ID of a node, or a directory: that of a node or of its recording
     #[arg(value_name = "NODE|DIR")]
     pub what: String,
     /// Time around which to show the events
@@ -65,7 +65,7 @@ pub struct Replay {
     /// End of the time window to show
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     pub to: Option<Moment>,
-    /// Show every step, including heartbeats; without a time, show the whole record
+    /// Show every step, including heartbeats; without a time, show the whole recording
     #[arg(long)]
     pub trace: bool,
 }
@@ -99,7 +99,7 @@ fn quiet_panics() {
     }));
 }
 
-/// Returns the directory of the selected record.
+/// Returns the directory of the selected recording.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
     if let Ok(node) = reach::parse_node(what) {
         let cluster = reach::directory(global)?;
@@ -109,10 +109,10 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
         let place = cluster.node(node);
         return match (place.record_directory(), place.path().is_dir()) {
             (record, true) if record.is_dir() => Ok(record),
-            (_, true) => Err(Failure::failed(format!("node {node} keeps no record"))
-                .next(format!("a cluster that does: kvctl{} cluster up --record", global.flag()))
+            (_, true) => Err(Failure::failed(format!("node {node} has no recording"))
+                .next(format!("record a new cluster: kvctl{} cluster up --record", global.flag()))
                 .next(format!(
-                    "one that exists: `record = true` in {}, while it is down",
+                    "record this one: set `record = true` in {} while it is down",
                     cluster.cluster_toml().display()
                 ))),
             (_, false) => Err(Failure::usage(format!("there is no node {node}"))),
@@ -123,7 +123,7 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
     match (below.is_dir(), path.is_dir()) {
         (true, _) => Ok(below),
         (false, true) => Ok(path),
-        (false, false) => Err(Failure::usage(format!("{what} is no node's id and no directory"))),
+        (false, false) => Err(Failure::usage(format!("{what} is not a node id or a directory"))),
     }
 }
 
@@ -162,7 +162,7 @@ impl Replay {
         let (from, to) = (asked.from.unwrap_or(0), asked.to.unwrap_or(u64::MAX));
         match from <= to {
             true => Ok(Some(Window { from, to })),
-            false => Err(Failure::usage("--from lies after --to")),
+            false => Err(Failure::usage("--from is later than --to")),
         }
     }
 }

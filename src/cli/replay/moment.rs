@@ -7,7 +7,7 @@ use crate::cli::units::{parse_duration, unix_days};
 
 const DAY: u64 = 86_400_000_000_000;
 
-/// Point in time, which may be relative to the end of the record.
+/// Point in time, which may be relative to the end of the recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Moment {
     /// Nanoseconds of Unix time.
@@ -19,7 +19,7 @@ pub enum Moment {
 }
 
 impl Moment {
-    /// Returns the time in nanoseconds of Unix time. `end` is the end of the record.
+    /// Returns the time in nanoseconds of Unix time. `end` is the end of the recording.
     pub fn before(self, end: u64) -> u64 {
         match self {
             Moment::At(unix) => unix,
@@ -38,8 +38,8 @@ impl FromStr for Moment {
     fn from_str(text: &str) -> Result<Moment, String> {
         let wrong = || {
             format!(
-                "`{text}` is no moment: write `17:03:12.5`, `2026-11-23T23:31:08.123Z` (UTC) or \
-                 `-10s`"
+                "`{text}` is not a valid time: write `17:03:12.5`, `2026-11-23T23:31:08.123Z` \
+                 (UTC) or `-10s`"
             )
         };
         if let Some(time) = text.strip_prefix('-') {
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_told_as_people_tell_it() {
+    fn all_time_formats_are_parsed() {
         // 2026-11-23T23:31:08.123Z
         let end = 1_795_476_668_123_000_000;
         let millis = |text: &str| text.parse::<Moment>().unwrap().before(end) / 1_000_000;
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_moment_is_refused() {
+    fn invalid_times_are_refused() {
         for text in ["", "now", "25:00", "12:60", "12", "12:00:61.5", "2026-13-01T00:00", "-", "-x"]
         {
             assert!(text.parse::<Moment>().is_err(), "{text}");

@@ -1,4 +1,4 @@
-//! Description of the replayed steps in the words of the simulator's stories.
+//! Description of the replayed steps in the format of the simulator's traces.
 
 use super::moment::Window;
 use crate::consensus::raft::{Message, Raft};
@@ -28,7 +28,7 @@ pub struct Story {
     leader: Option<NodeId>,
 }
 
-/// Line of a story.
+/// Line of a trace.
 pub struct Line {
     /// Time in nanoseconds of Unix time.
     pub unix: u64,
@@ -72,18 +72,20 @@ impl Story {
         let major = |says: String| Some(format!("{id} {says}"));
         match input {
             Input::Receive { from, message } => self.message(*from, id, message, ""),
-            Input::Elapsed => minor("looks at its clock".into()),
+            Input::Elapsed => minor("checks its timers".into()),
             Input::Propose(batch) => minor(format!("is asked to write {} commands", batch.len())),
             Input::Read { ticket } => minor(format!("is asked to read (request {ticket})")),
-            Input::Campaign => major("is told to stand for election".into()),
-            Input::Transfer { to: Some(to), .. } => major(format!("is told to hand over to {to}")),
-            Input::Transfer { to: None, .. } => major("is told to hand over".into()),
+            Input::Campaign => major("is asked to start an election".into()),
+            Input::Transfer { to: Some(to), .. } => {
+                major(format!("is asked to transfer leadership to {to}"))
+            }
+            Input::Transfer { to: None, .. } => major("is asked to transfer leadership".into()),
             Input::ChangeMembership { changes, .. } => {
-                major(format!("is told to change the members: {changes:?}"))
+                major(format!("is asked to change the membership: {changes:?}"))
             }
             Input::SnapshotSaved { index } => major(format!("has taken a snapshot of {index}")),
             Input::SnapshotReceived { snapshot } => {
-                major(format!("has received all of the snapshot of {}", snapshot.index))
+                major(format!("has received the complete snapshot of {}", snapshot.index))
             }
             Input::SnapshotRejected { index } => {
                 major(format!("cannot keep the snapshot of {index} that it received"))
@@ -97,12 +99,12 @@ impl Story {
             Input::Persisted { seq } => minor(format!("has write {seq} on its disk")),
             Input::Applied { index } => minor(format!("has applied up to {index}")),
             Input::Committed { index, .. } => {
-                minor(format!("hears that entries up to {index} are committed"))
+                minor(format!("learns that entries up to {index} are committed"))
             }
             Input::LogRead { from, entries } => {
                 minor(format!("has read {} entries from {from} on", entries.len()))
             }
-            Input::Compact { to } => minor(format!("is told to forget entries up to {to}")),
+            Input::Compact { to } => minor(format!("is asked to discard entries up to {to}")),
         }
     }
 
@@ -127,22 +129,24 @@ impl Story {
                 let shown: Vec<_> = shown.iter().map(words::entry).collect();
                 major(format!("applies {}{more}", shown.join(", ")))
             }
-            Effect::InstallSnapshot { index } => major(format!("takes over the state of {index}")),
-            Effect::Compact { to } => major(format!("may forget its log up to {to}")),
+            Effect::InstallSnapshot { index } => major(format!("installs the snapshot of {index}")),
+            Effect::Compact { to } => major(format!("may compact its log up to {to}")),
             Effect::Refuse { why, .. } => major(format!("refuses a request: {why:?}")),
-            Effect::PeerRejected { from, why } => major(format!("rejects what {from} sent: {why}")),
+            Effect::PeerRejected { from, why } => {
+                major(format!("rejects a message from {from}: {why}"))
+            }
             Effect::Accepted { index, term, .. } => {
-                minor(format!("takes a request in, at {index}/{term}"))
+                minor(format!("accepts a request at {index}/{term}"))
             }
             Effect::ServeRead { ticket, at } => {
                 minor(format!("may answer request {ticket} once it has applied {at}"))
             }
-            Effect::ReadLog { from, .. } => minor(format!("wants its log from {from} on")),
+            Effect::ReadLog { from, .. } => minor(format!("reads its log from {from} on")),
             Effect::ReadSnapshot { to, index, offset, .. } => {
-                minor(format!("wants its snapshot of {index} from byte {offset}, for {to}"))
+                minor(format!("reads its snapshot of {index} from byte {offset}, for {to}"))
             }
             Effect::WriteSnapshot { index, offset, chunk, .. } => minor(format!(
-                "wants {} bytes of the snapshot of {index} written at byte {offset}",
+                "writes {} bytes of the snapshot of {index} at byte {offset}",
                 chunk.data.len()
             )),
         }
@@ -167,12 +171,12 @@ fn change(id: NodeId, seen: &Seen<'_, Raft>, led: Option<NodeId>) -> Vec<String>
     if before.role != now.role || before.term != now.term {
         match now.role {
             Role::Leader => told.push(format!("{id} leads term {}", now.term)),
-            Role::Candidate => told.push(format!("{id} stands for election in term {}", now.term)),
+            Role::Candidate => told.push(format!("{id} starts an election in term {}", now.term)),
             Role::PreCandidate => {
-                told.push(format!("{id} asks whether it could win term {}", now.term.next()));
+                told.push(format!("{id} starts a pre-vote for term {}", now.term.next()));
             }
             Role::Follower | Role::Learner if before.role == Role::Leader => {
-                told.push(format!("{id} does not lead any more"));
+                told.push(format!("{id} steps down"));
             }
             Role::Follower | Role::Learner => {}
         }

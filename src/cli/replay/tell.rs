@@ -1,4 +1,4 @@
-//! Output of the story and the verdict, for people and for programs.
+//! Output of the trace and the verdict, for people and for programs.
 
 use std::path::Path;
 
@@ -82,7 +82,7 @@ fn moment(unix: u64) -> String {
     timestamp(millis(unix))
 }
 
-/// Formats the time of day for a line of the story: `17:03:12.500`.
+/// Formats the time of day for a line of the trace: `17:03:12.500`.
 fn time_of_day(unix: u64) -> String {
     let moment = moment(unix);
     moment.split_once('T').map_or(&moment[..], |(_, time)| time.trim_end_matches('Z')).to_owned()
@@ -101,8 +101,8 @@ pub fn verdict(
 ) -> Result<(), Failure> {
     let outside = |at: &u64| {
         let why = match found.why_not(*at)? {
-            NotRecorded::Before(from) => format!("the record begins only at {}", moment(from)),
-            NotRecorded::After(to) => format!("the record ends at {}", moment(to)),
+            NotRecorded::Before(from) => format!("the recording begins at {}", moment(from)),
+            NotRecorded::After(to) => format!("the recording ends at {}", moment(to)),
             NotRecorded::In(gap) => gap_in_words(&gap),
         };
         Some(NotThen { at_millis: millis(*at), why })
@@ -174,17 +174,17 @@ fn print(found: &Verdict, story: &Story, outside: &[NotThen]) -> Result<(), Fail
             output::line(format!("{}  {}", time_of_day(line.unix), line.says))?;
         }
         match (story.is_cut, story.lines.is_empty()) {
-            (true, _) => output::warn("there is more than anybody reads: choose a shorter time"),
-            (false, true) => output::line("nothing worth telling; --trace tells all there is")?,
+            (true, _) => output::warn("the trace is truncated: choose a shorter time window"),
+            (false, true) => output::line("no notable events; --trace shows every step")?,
             (false, false) => {}
         }
         output::line("")?;
     }
     for NotThen { at_millis, why } in outside {
-        output::warn(format!("nothing is known of {}: {why}", timestamp(*at_millis)));
+        output::warn(format!("the recording does not cover {}: {why}", timestamp(*at_millis)));
     }
     for (path, why) in &found.skipped {
-        output::warn(format!("{} is left out: {why}", name(path)));
+        output::warn(format!("{} was skipped: {why}", name(path)));
     }
     for missing in &found.missing {
         let before =
@@ -195,18 +195,18 @@ fn print(found: &Verdict, story: &Story, outside: &[NotThen]) -> Result<(), Fail
         output::line(gap_in_words(&gap))?;
     }
     for (path, why) in &found.damaged {
-        output::line(format!("{}: {why}; what follows in it is not replayed", name(path)))?;
+        output::line(format!("{}: {why}; the rest of the file is not replayed", name(path)))?;
     }
     output::line(words(found))?;
     if let Some(why) = &found.died {
-        output::line(format!("the core ended its node, and ends here: {why}"))?;
+        output::line(format!("the core stopped its node at this point: {why}"))?;
     }
     match (&found.differs, found.is_open) {
         (Some(it), _) => {
             output::line(format!("step {} of {} differs: {}", it.step, name(&it.file), it.why))
         }
         (None, true) => {
-            output::line("the record is open: it is being written, or its node was killed")
+            output::line("the recording is open: it is being written, or its node was killed")
         }
         (None, false) => Ok(()),
     }
@@ -220,12 +220,12 @@ fn words(found: &Verdict) -> String {
     let mut words =
         format!("replayed {} of node {}", count(found.steps, "step", "steps"), found.header.node);
     if found.lives > 1 {
-        words += &format!(", in {} lives", found.lives);
+        words += &format!(", in {} incarnations", found.lives);
     }
     if let Some((from, to)) = found.span {
         words += &format!(", from {} to {}", moment(from), moment(to));
     }
-    words += ": every effect the same";
+    words += ": all effects match";
     if let Some(state) = found.state {
         let states = count(found.states, "state", "states");
         words += &format!(", {states} reached, the last with the hash {:016x}", state.digest);

@@ -1,4 +1,4 @@
-//! Combined result of all files of a record.
+//! Combined result of all files of a recording.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use crate::record::{
     Damage, Divergence, Ending, Header, Reader, Replayed, State, Unreadable, replay,
 };
 
-/// Result of the replay of a record.
+/// Result of the replay of a recording.
 pub struct Verdict {
     /// Header of the newest file.
     pub header: Header,
@@ -22,12 +22,12 @@ pub struct Verdict {
     pub state: Option<State>,
     /// Times of the first and the last step, in nanoseconds of Unix time.
     pub span: Option<(u64, u64)>,
-    /// True if the record has no end: its node is running or was killed.
+    /// True if the recording has no end: its node is running or was killed.
     pub is_open: bool,
     /// Message of the last panic with which a core ended its node.
     pub died: Option<String>,
     pub missing: Vec<Missing>,
-    /// Times covered by the record, in order.
+    /// Times covered by the recording, in order.
     pub recorded: Vec<Recorded>,
     pub damaged: Vec<(PathBuf, Damage)>,
     /// Files that this program cannot read, for example those of another build.
@@ -57,29 +57,29 @@ pub struct Recorded {
 pub enum End {
     /// The node was stopped, or the core ended it.
     Stopped,
-    /// The record has no end: the node was killed or is still writing.
+    /// The recording has no end: the node was killed or is still writing.
     Open,
     /// Steps of the same process are missing or cannot be read.
     Missing,
 }
 
-/// Time span without a record.
+/// Time span without a recording.
 pub struct Gap {
     pub from: u64,
     pub to: u64,
     pub why: &'static str,
 }
 
-/// Position of a time that is not covered by the record.
+/// Position of a time that is not covered by the recording.
 pub enum NotRecorded {
-    /// Before the record, which begins at this time.
+    /// Before the recording, which begins at this time.
     Before(u64),
-    /// After the record, which ends at this time.
+    /// After the recording, which ends at this time.
     After(u64),
     In(Gap),
 }
 
-/// First step whose replay differs from the record.
+/// First step whose replay differs from the recording.
 pub struct Differs {
     pub file: PathBuf,
     /// Number of the step within its process, from 1.
@@ -116,7 +116,7 @@ pub fn live_again(files: &Files, story: &mut Story) -> Result<Verdict, Failure> 
 }
 
 impl Verdict {
-    /// Creates the result for a record whose first file has this `header`.
+    /// Creates the result for a recording whose first file has this `header`.
     fn new(header: Header) -> Verdict {
         Verdict {
             next_step: header.first_step,
@@ -200,8 +200,8 @@ impl Verdict {
         self.recorded.windows(2).filter_map(gap).collect()
     }
 
-    /// Returns why the record does not cover `moment` (nanoseconds of Unix time), or `None` if it
-    /// does.
+    /// Returns why the recording does not cover `moment` (nanoseconds of Unix time), or `None` if
+    /// it does.
     pub fn why_not(&self, moment: u64) -> Option<NotRecorded> {
         let (first, last) = (self.recorded.first()?, self.recorded.last()?);
         if moment < first.from {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_are_told_with_their_reason_and_moments_outside_are_known() {
+    fn gaps_and_unrecorded_times_are_reported_with_a_reason() {
         let files = [
             file(1, 0, (100, 200), Ending::Whole),
             file(1, 10, (201, 300), Ending::Open),

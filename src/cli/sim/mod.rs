@@ -30,25 +30,25 @@ use crate::sim::{Plan, Report, Schedule};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  kvctl sim                            a thousand lives
+  kvctl sim                            run a thousand seeds
   kvctl sim --seeds 20000 --jobs 2
-  kvctl sim --seed 7 --trace           one life, told
-  kvctl sim --seed 7 --shrink          the smallest life that fails like seed 7
+  kvctl sim --seed 7 --trace           trace one run
+  kvctl sim --seed 7 --shrink          find the smallest run that fails like seed 7
   kvctl sim --seed 7 --shrink --save life.json
-  kvctl sim --life life.json --trace   the life in that file, whatever seed 7 is by then
+  kvctl sim --life life.json --trace   repeat the saved run, even if seed 7 has changed since
   kvctl sim --scenario ops/scenarios/half-dead-leader.toml --seeds 100
-  kvctl sim --bug figure-8             put a famous bug in, and watch what it does
-  kvctl sim --bugs                     is every bug of the museum caught, and nothing without it?
+  kvctl sim --bug figure-8             enable a known bug and show its effect
+  kvctl sim --bugs                     check that each known bug is caught, with no false alarms
 
-Exit codes: 0 nothing broke (with --bug, --bugs: all were caught), 4 something did (or was not),
-2 the scenario makes no sense.
+Exit codes: 0 nothing broke (with --bug, --bugs: all were caught), 4 a violation (or a missed bug),
+2 the scenario is invalid.
 
 JSON fields: schema_version, seeds, from, nodes: least most; duration_seconds, seconds,
 seeds_per_second, steps, steps_per_second, simulated_seconds, acknowledged_writes, undecided,
 interrupted, coverage (counts by kind of event), violations: seed, nodes, property, section, says,
-how, at_seconds, replay. With --scenario: expectations: line, text, held (in so many seeds),
+how, at_seconds, replay. With --scenario: expectations: line, text, held (number of seeds),
 judged; of one seed: line, text, held (yes, no, unknown), measured. With --bugs or --bug: bugs:
-bug, number, caught, seed, tried, within, property, rule, section, honest (seeds lived in the same
+bug, number, caught, seed, tried, within, property, rule, section, honest (seeds run in the same
 way without the bug), honest_failure: the first of them that failed")]
 pub struct Sim {
     /// Number of seeds to run
@@ -87,17 +87,17 @@ pub struct Sim {
     /// File in which to save the run, reduced if --shrink is given
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "bug", "bugs"])]
     pub save: Option<PathBuf>,
-    /// Bug of the museum to insert; kvctl searches for a run in which it does harm, reduces it and
+    /// Known bug to enable; kvctl searches for a run in which it does harm, reduces it and
     /// describes it
     #[arg(long, value_name = "BUG", value_parser = bug_parser(),
           conflicts_with_all = ["seeds", "nodes", "bugs"])]
     pub bug: Option<Bug>,
-    /// Insert each bug of the museum in turn, and check that it is caught
+    /// Enable each known bug in turn, and check that it is caught
     #[arg(long, conflicts_with_all = ["seeds", "nodes"])]
     pub bugs: bool,
 }
 
-/// Returns a parser for the names of the museum's bugs.
+/// Returns a parser for the names of the known bugs.
 fn bug_parser() -> impl TypedValueParser<Value = Bug> {
     let names = Bug::ALL.iter().map(|bug| bug.slug());
     PossibleValuesParser::new(names).try_map(|name| name.parse::<Bug>())
@@ -105,7 +105,7 @@ fn bug_parser() -> impl TypedValueParser<Value = Bug> {
 
 /// Parses a number of nodes or a range: `5`, `3..7` or `3-7`.
 fn parse_nodes(text: &str) -> Result<(u64, u64), String> {
-    let wrong = || format!("`{text}` is no number of nodes: write `5` or `3..7`");
+    let wrong = || format!("`{text}` is not a valid number of nodes: write `5` or `3..7`");
     let (least, most) = text.split_once("..").or(text.split_once('-')).unwrap_or((text, text));
     let number = |text: &str| text.trim().parse::<u64>().map_err(|_| wrong());
     let (least, most) = (number(least)?, number(most.trim_start_matches('='))?);
@@ -136,10 +136,10 @@ impl Sim {
 pub async fn run(global: &Global, command: Sim) -> Outcome {
     let is_one = command.seed.is_some() || command.life.is_some();
     if (command.trace || command.shrink) && !is_one && command.bug.is_none() {
-        return Err(Failure::usage("--trace and --shrink are for one life: which? (--seed N)"));
+        return Err(Failure::usage("--trace and --shrink need one run: add --seed N"));
     }
     if command.save.is_some() && !is_one {
-        return Err(Failure::usage("--save is for one life: which? (--seed N)"));
+        return Err(Failure::usage("--save needs one run: add --seed N"));
     }
     pool::quiet_panics();
     if command.bugs {
@@ -165,7 +165,7 @@ async fn one(global: &Global, command: &Sim, schedule: Schedule, replay: String)
     if command.shrink {
         let seed = schedule.seed;
         let Some((schedule, report)) = pool::shrink(&mut interrupt, schedule).await? else {
-            tell::line(&format!("seed {seed}: nothing breaks, so there is nothing to make small"))?;
+            tell::line(&format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
             return Ok(0);
         };
         command.save(&schedule, &report)?;
@@ -188,7 +188,7 @@ fn load(file: &Path) -> Result<Schedule, Failure> {
     let wrong = |why: String| Failure::usage(format!("{}: {why}", file.display()));
     let length = std::fs::metadata(file).map_err(|error| wrong(error.to_string()))?.len();
     if length > MAX_LIFE {
-        return Err(wrong(format!("{length} bytes; a life takes {MAX_LIFE} at most")));
+        return Err(wrong(format!("{length} bytes; a saved run can have at most {MAX_LIFE}")));
     }
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
     Ok(SavedLife::from_json(&text).map_err(wrong)?.schedule)

@@ -1,4 +1,4 @@
-//! Bug museum: checks all its bugs, or shows one of them.
+//! Checks all known bugs, or shows one of them.
 
 use serde::Serialize;
 
@@ -171,13 +171,13 @@ pub async fn one(global: &Global, command: &Sim, bug: Bug) -> Outcome {
     output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
     output::line(format!("Seen in: {}.", text.seen))?;
     if !steering.bias.is_empty() {
-        output::line(format!("Looked for where it is likely: {}.", steering.bias))?;
+        output::line(format!("The search favours these conditions: {}.", steering.bias))?;
     }
     let Some(seed) = hunt.seed else {
         output::line(match command.seed {
             Some(seed) => format!(
-                "\nIn the life of seed {seed} it does no harm.\nnext: kvctl sim --bug {bug} (looks \
-                 for a life in which it does)"
+                "\nThe bug does no harm with seed {seed}.\nnext: kvctl sim --bug {bug} (searches \
+                 for a run in which it does)"
             ),
             None => format!("\nNot caught within {} seeds.", hunt.tried),
         })?;
@@ -187,7 +187,7 @@ pub async fn one(global: &Global, command: &Sim, bug: Bug) -> Outcome {
     output::line(format!("Caught by seed {seed}, after {tried} of at most {within} seeds.\n"))?;
     match pool::shrink(interrupt, sim::draw(seed, &steering.plan)).await? {
         Some((schedule, report)) => tell::small(&schedule, &report, command.trace)?,
-        None => return Err(Failure::failed("the life that failed does not fail again")),
+        None => return Err(Failure::failed("cannot reproduce the failed run")),
     }
     let plan = Plan { bugs: Bugs::none(), ..steering.plan.clone() };
     let honest = pool::live(interrupt, sim::draw(seed, &plan), false).await?;

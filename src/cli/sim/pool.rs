@@ -28,7 +28,7 @@ pub struct Totals {
     pub coverage: Coverage,
     pub violations: Vec<Report>,
     /// Results of each expectation of a scenario: the number of seeds in which it held, and the
-    /// number in which it was judged.
+    /// number in which it was checked.
     pub findings: Vec<(Finding, u64, u64)>,
     pub interrupted: bool,
     /// First seed that has not finished.
@@ -187,7 +187,7 @@ pub async fn shrink(
     interrupt: &mut Interrupt,
     schedule: Schedule,
 ) -> Result<Option<(Schedule, Report)>, Failure> {
-    let progress = Progress::count("making it small", sim::shrink::MAX_LIVES as u64);
+    let progress = Progress::count("shrinking", sim::shrink::MAX_LIVES as u64);
     let (sender, mut lives) = mpsc::unbounded_channel();
     let work = aside(interrupt, move || {
         sim::shrink(schedule, &mut |lives| {

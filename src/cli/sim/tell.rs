@@ -148,7 +148,7 @@ pub fn many(global: &Global, command: &Sim, plan: &Plan, totals: &Totals) -> Res
     warn_of_gaps(totals, plan.scenario.is_none());
     if totals.interrupted {
         let next = totals.next;
-        output::warn(format!("interrupted: these are the results so far; --from {next} goes on"));
+        output::warn(format!("interrupted: these are the results so far; --from {next} resumes"));
     }
     match many.violations.len() {
         0 => line("nothing broke"),
@@ -185,14 +185,14 @@ fn warn_of_gaps(totals: &Totals, by_chance: bool) {
     }
     if totals.undecided > 0 {
         let count = totals.undecided;
-        output::warn(format!("{count} histories of a key were too hard to judge within the bound"));
+        output::warn(format!("{count} key histories could not be checked within the budget"));
     }
 }
 
 fn tell_violation(found: &Violation<'_>) -> Result<(), Failure> {
     line(&format!(
         "\nseed {} ({} nodes), after {:.3} s: {} is broken\n  {}\n  the rule: {} ({})\n  replay: \
-         {} --trace    make it small: {} --shrink",
+         {} --trace    shrink: {} --shrink",
         found.seed,
         found.nodes,
         found.at_seconds,
@@ -205,7 +205,7 @@ fn tell_violation(found: &Violation<'_>) -> Result<(), Failure> {
     ))
 }
 
-/// Prints the result of one run, with its story if there is one. `replay` is the command that
+/// Prints the result of one run, with its trace if there is one. `replay` is the command that
 /// repeats the run.
 pub fn one(global: &Global, replay: String, report: &Report) -> Result<(), Failure> {
     let found = violation(report, replay);
@@ -258,7 +258,7 @@ fn tell_findings(findings: &[Finding]) -> Result<(), Failure> {
     output::print_table(&mut table)
 }
 
-/// Prints the nodes, clients and faults of a run before its story.
+/// Prints the nodes, clients and faults of a run before its trace.
 pub fn circumstances(schedule: &Schedule) -> Result<(), Failure> {
     let clients = schedule.clients.len();
     line(&format!("{} nodes, {clients} clients, and these faults:", schedule.nodes))?;
@@ -272,11 +272,11 @@ pub fn circumstances(schedule: &Schedule) -> Result<(), Failure> {
     line("\nWhat happens (5/3: the entry at index 5, of term 3):\n")
 }
 
-/// Number of quiet lines below which a story is printed from its first line on.
+/// Number of quiet lines below which a trace is printed from its first line on.
 const SHORT: usize = 100;
 
 /// Returns how many lines to skip because they come more than 100 ms before the first fault. Short
-/// stories are printed in full.
+/// traces are printed in full.
 fn quiet_lines(schedule: &Schedule, story: &[String]) -> usize {
     let begins = schedule.faults.iter().map(|fault| match fault.when {
         When::At(at) => at,
@@ -291,12 +291,12 @@ fn quiet_lines(schedule: &Schedule, story: &[String]) -> usize {
     if quiet < SHORT { 0 } else { quiet }
 }
 
-/// Prints a reduced failure: the circumstances, the story and the broken rule.
+/// Prints a reduced failure: the circumstances, the trace and the broken rule.
 pub fn small(schedule: &Schedule, report: &Report, whole: bool) -> Result<(), Failure> {
     circumstances(schedule)?;
     let skipped = if whole { 0 } else { quiet_lines(schedule, &report.story) };
     if skipped > 0 {
-        line(&format!("  … {skipped} lines before anything goes wrong: --trace tells them too"))?;
+        line(&format!("  … {skipped} lines before anything goes wrong: --trace shows them"))?;
     }
     report.story.iter().skip(skipped).try_for_each(|told| line(told))?;
     if let Some((broken, _)) = &report.broken {

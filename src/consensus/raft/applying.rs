@@ -76,7 +76,7 @@ impl Raft {
 
     /// Handles the state machine's report that it has applied all entries up to `index`.
     pub(super) fn applied(&mut self, index: LogIndex) {
-        assert!(index <= self.applying.handed, "applied what was never handed over");
+        assert!(index <= self.applying.handed, "applied an entry that was never delivered");
         let applying = &mut self.applying;
         applying.applied = applying.applied.max(index);
         while let Some((_, bytes)) = applying.batches.pop_front_if(|batch| batch.0 <= index) {

@@ -55,7 +55,7 @@ impl Raft {
     /// # Panics
     /// If leases are enabled, because their safety depends on the removed times.
     pub fn canonical(mut self) -> (Raft, Seq) {
-        assert!(self.config.lease.is_none(), "a lease rests on clocks");
+        assert!(self.config.lease.is_none(), "leases depend on clocks");
         self.random = Random::from_seed(0);
         self.elections_started = 0;
         self.elections_won = 0;

@@ -47,7 +47,7 @@ impl Durability {
 
     /// Handles the completion of all writes up to `seq`.
     pub fn persisted(&mut self, seq: Seq) {
-        assert!(seq <= self.asked, "the disk reports a write nobody asked for");
+        assert!(seq <= self.asked, "the disk reports a write that was never requested");
         self.done = self.done.max(seq);
         while let Some((_, last)) = self.pending.pop_front_if(|write| write.0 <= seq) {
             self.index = self.index.max(last);

@@ -81,7 +81,7 @@ pub(super) fn check_message(raft: &Raft, from: NodeId, message: &Message) -> Res
             within("offset", offset.saturating_add(data.len() as u64))?;
             ordered("the snapshot's term", *snapshot_term, *term)?;
             if *snapshot_index == LogIndex(0) {
-                return Err("a snapshot of nothing".into());
+                return Err("a snapshot with index 0".into());
             }
             check_leader(raft, from, *term)?;
             check_against_log(raft, *term, (*snapshot_index, *snapshot_term), &[])
@@ -90,7 +90,7 @@ pub(super) fn check_message(raft: &Raft, from: NodeId, message: &Message) -> Res
             within("snapshot's index", snapshot_index.0)?;
             match result {
                 SnapshotResult::Installed => check_acknowledged(raft, *term, *snapshot_index),
-                SnapshotResult::Received { bytes } => within("count of bytes", *bytes),
+                SnapshotResult::Received { bytes } => within("byte count", *bytes),
             }
         }
         Message::TimeoutNow { term } => check_leader(raft, from, *term),
@@ -128,7 +128,7 @@ fn check_round(raft: &Raft, term: Term, round: u64) -> Result<(), String> {
 /// Checks that no other server leads the term.
 fn check_leader(raft: &Raft, from: NodeId, term: Term) -> Result<(), String> {
     match raft.leader().filter(|leader| *leader != from && term == raft.term()) {
-        Some(leader) => Err(format!("node {leader} leads term {term}, and {from} claims to")),
+        Some(leader) => Err(format!("node {leader} leads term {term}, but {from} claims it")),
         None => Ok(()),
     }
 }

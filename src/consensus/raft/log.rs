@@ -146,7 +146,7 @@ impl Log {
 
     /// Discards the entries up to `to`, which a snapshot covers.
     pub fn compact(&mut self, to: LogIndex) {
-        assert!(to <= self.snapshot.index, "only what a snapshot covers is forgotten");
+        assert!(to <= self.snapshot.index, "a snapshot must cover the discarded entries");
         let Some(term) = self.term(to).filter(|_| to > self.start.0) else { return };
         let next = self.term(to.next());
         self.runs.retain(|run| run.0 > to);
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn two_stacked_configurations_are_taken_back_at_once() {
+    fn truncation_reverts_two_configurations_at_once() {
         let mut log = log(&[1]);
         let members = |id| Configuration { voters: [NodeId(id)].into(), ..Default::default() };
         for (index, id) in [(2, 1), (3, 2), (4, 3)] {

@@ -195,7 +195,7 @@ impl Raft {
 fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration, String> {
     let mut next = current.clone();
     if changes.is_empty() {
-        return Err("no change".into());
+        return Err("no change was requested".into());
     }
     let is_member = |next: &Configuration, node: &NodeId| {
         next.voters.contains(node) || next.learners.contains(node)
@@ -203,10 +203,10 @@ fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration,
     for change in changes {
         match change {
             Change::AddLearner { node, .. } if node.0 == 0 => {
-                return Err("node 0 is nobody".into());
+                return Err("0 is not a valid node id".into());
             }
             Change::AddLearner { node, .. } if is_member(&next, node) => {
-                return Err(format!("node {node} is a member already"));
+                return Err(format!("node {node} is already a member"));
             }
             Change::AddLearner { node, address } => {
                 next.learners.insert(*node);
@@ -215,11 +215,11 @@ fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration,
             Change::Promote { node } if next.learners.remove(node) => {
                 next.voters.insert(*node);
             }
-            Change::Promote { node } => return Err(format!("node {node} is no learner")),
+            Change::Promote { node } => return Err(format!("node {node} is not a learner")),
             Change::Demote { node } if next.voters.remove(node) => {
                 next.learners.insert(*node);
             }
-            Change::Demote { node } => return Err(format!("node {node} is no voter")),
+            Change::Demote { node } => return Err(format!("node {node} is not a voter")),
             Change::Remove { node } if is_member(&next, node) => {
                 next.voters.remove(node);
                 next.learners.remove(node);
@@ -229,15 +229,15 @@ fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration,
                 next.addresses.insert(*node, address.clone());
             }
             Change::Remove { node } | Change::Relocate { node, .. } => {
-                return Err(format!("node {node} is no member"));
+                return Err(format!("node {node} is not a member"));
             }
         }
     }
     if next.voters.is_empty() {
-        return Err("somebody must have a vote".into());
+        return Err("the cluster needs at least one voter".into());
     }
     if next == *current {
-        return Err("that changes nothing".into());
+        return Err("the request changes nothing".into());
     }
     Ok(next)
 }

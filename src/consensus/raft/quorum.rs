@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_no_quorum() {
+    fn an_empty_configuration_has_no_quorum() {
         assert!(!quorum(&configuration(&[], &[]), |_| true));
         assert_eq!(reached(&configuration(&[], &[]), |id| id.0), 0);
     }
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_quorum_reached_is_the_median_from_above() {
+    fn reached_returns_the_highest_value_that_a_quorum_has() {
         let five = configuration(&[1, 2, 3, 4, 5], &[]);
         assert_eq!(reached(&five, |id| id.0 * 10), 30);
         let four = configuration(&[1, 2, 3, 4], &[]);

@@ -109,11 +109,11 @@ pub(super) fn assert_state(raft: &Raft) {
     assert!(raft.commit_index <= last, "committed entries are in the log");
     assert!(raft.applying.applied <= raft.applying.handed);
     assert!(raft.applying.handed <= raft.commit_index, "only committed entries are applied");
-    assert!(raft.durability.index <= last, "what is durable is in the log");
+    assert!(raft.durability.index <= last, "durable entries are in the log");
     let snapshot = raft.log.snapshot().index;
-    assert!(snapshot <= raft.applying.applied, "a snapshot holds only what is applied");
-    assert!(raft.log.first_index() <= snapshot.next(), "what is gone, a snapshot covers");
-    assert!(raft.log.last_term() <= raft.term(), "no entry is of a term to come");
+    assert!(snapshot <= raft.applying.applied, "a snapshot holds only applied entries");
+    assert!(raft.log.first_index() <= snapshot.next(), "a snapshot covers all discarded entries");
+    assert!(raft.log.last_term() <= raft.term(), "no entry has a future term");
     assert!(raft.draft.is_none() && raft.effects.is_empty(), "a step hands out all its effects");
     if let Some(leader) = raft.leading() {
         let id = raft.id();
@@ -130,7 +130,7 @@ pub(super) fn assert_state(raft: &Raft) {
 pub(super) fn assert_step(before: &Checkpoint, raft: &Raft) {
     let (term, vote) = (raft.term(), raft.hard_state.voted_for);
     assert!(term >= before.term, "terms never go back");
-    assert!(raft.commit_index >= before.commit_index, "committed is for ever");
+    assert!(raft.commit_index >= before.commit_index, "the commit index never decreases");
     assert!(raft.applying.applied >= before.applied_index);
     if term == before.term && before.voted_for.is_some() {
         assert_eq!(vote, before.voted_for, "one vote a term (Election Safety, figure 3)");

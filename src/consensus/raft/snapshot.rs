@@ -126,8 +126,8 @@ pub struct Receiving {
 impl Raft {
     /// Handles the completion of a snapshot of this server: its file is durable.
     pub(super) fn snapshot_saved(&mut self, index: LogIndex) {
-        assert!(index <= self.applying.applied, "a snapshot of what is not applied");
-        assert!(index <= self.durability.index, "a snapshot of what is not durable");
+        assert!(index <= self.applying.applied, "a snapshot covers unapplied entries");
+        assert!(index <= self.durability.index, "a snapshot covers entries that are not durable");
         if index <= self.log.snapshot().index {
             return;
         }

@@ -96,14 +96,14 @@ impl Raft {
         }
         let invalid = |why: String| Err(Refusal::Invalid(why));
         match to {
-            Some(to) if to == self.id() => invalid(format!("node {to} leads already")),
+            Some(to) if to == self.id() => invalid(format!("node {to} is already the leader")),
             Some(to) if !self.log.configuration().voters.contains(&to) => {
-                invalid(format!("node {to} is no voter, and only a voter can lead"))
+                invalid(format!("node {to} is not a voter, and only a voter can lead"))
             }
             Some(to) => Ok(to),
             None => self
                 .best_successor(now)
-                .map_or_else(|| invalid("no other voter has answered lately".into()), Ok),
+                .map_or_else(|| invalid("no other voter has responded recently".into()), Ok),
         }
     }
 

@@ -17,7 +17,7 @@ use crate::types::{Instant, NodeId};
 pub static RULE: Rule = Rule {
     name: "check-quorum",
     section: "dissertation, §6.2",
-    says: "a leader that has not heard a majority within an election time-out steps down",
+    says: "a leader that has not heard from a majority within an election timeout steps down",
 };
 
 /// Time limit: one or two election timeouts on the slowest clock.
@@ -30,7 +30,7 @@ pub fn leads_since(id: NodeId, since: Instant, now: Instant) -> Checked {
         return Ok(());
     }
     RULE.broken(format!(
-        "node {id} still believes to lead, and another has led a newer term for {:?}",
+        "node {id} still acts as leader, but another node has led a newer term for {:?}",
         now.since(since)
     ))
 }

@@ -23,7 +23,7 @@ use crate::types::{LogIndex, NodeId, Term};
 pub static RULE: Rule = Rule {
     name: "durability",
     section: "paper, figure 2 (persistent state) and §5.1",
-    says: "what a server has promised to others is on its disk, and survives a crash",
+    says: "a server's promises to others are on its disk, and survive a crash",
 };
 
 /// Last entry that each node has acknowledged and was not told to remove since.
@@ -73,8 +73,7 @@ impl Promises {
             Some((index, _)) if mirror.held.is_covered(*index) => Ok(()),
             Some((index, chain)) if mirror.held.chain(*index) != Some(*chain) => {
                 RULE.broken(format!(
-                    "node {id} had acknowledged entry {index}, crashed, and its log ends with {} \
-                     now",
+                    "node {id} acknowledged entry {index}, but after a crash its log ends with {}",
                     mirror.held.tail().index
                 ))
             }
@@ -102,9 +101,9 @@ pub fn recovered(
     lost.ok_or_else(|| Broken {
         rule: &RULE,
         how: format!(
-            "node {id} came back with entry {} of term {} as its last, in term {} with {}; durable \
-             were entry {} of term {}, term {} and {}, and no write that was under way explains \
-             the difference",
+            "node {id} restarted with last entry {} of term {}, in term {} with {}; its durable \
+             state was entry {} of term {}, term {} and {}, and no pending write explains the \
+             difference",
             tail.index,
             tail.term,
             hard.term,
@@ -128,7 +127,7 @@ pub fn vote_is_durable(id: NodeId, mirror: &Mirror, term: Term, candidate: NodeI
         return Ok(());
     }
     RULE.broken(format!(
-        "node {id} votes for node {candidate} in term {term}, and its disk has term {} and {}",
+        "node {id} votes for node {candidate} in term {term}, but its disk has term {} and {}",
         hard.term,
         vote(hard)
     ))
@@ -142,5 +141,5 @@ pub fn entry_is_durable(id: NodeId, mirror: &Mirror, index: LogIndex) -> Checked
     if durable >= index || replaced {
         return Ok(());
     }
-    RULE.broken(format!("node {id} acknowledges entry {index}, and its disk ends with {durable}"))
+    RULE.broken(format!("node {id} acknowledges entry {index}, but its disk ends with {durable}"))
 }

@@ -16,7 +16,7 @@ use crate::types::LogIndex;
 pub static RULE: Rule = Rule {
     name: "exactly once",
     section: "dissertation, §6.3",
-    says: "a command of a session takes effect once, however often it stands in the log",
+    says: "a command of a session takes effect once, however often it appears in the log",
 };
 
 /// Outcomes of the commands, by session and sequence number.

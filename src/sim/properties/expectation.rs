@@ -10,7 +10,7 @@ use super::{Checked, Rule};
 pub static RULE: Rule = Rule {
     name: "expectation",
     section: "the scenario",
-    says: "every step of the scenario begins, and what it expects comes true",
+    says: "every step of the scenario begins, and every expectation holds",
 };
 
 /// Reports an expectation that did not come true.

@@ -32,12 +32,12 @@ pub fn check(id: NodeId, term: Term, mirror: &Mirror, committed: &Committed) -> 
             let first = committed.first_to_apply(index);
             let first = first.map(|id| format!(" and applied by node {id}")).unwrap_or_default();
             let had = match own.and_then(|_| mirror.held.term(index)) {
-                Some(other) => format!("has another entry {index}, of term {other}, than the one"),
+                Some(other) => format!("has an entry {index} of term {other} instead of the one"),
                 None => format!("lacks entry {index}"),
             };
             RULE.broken(format!(
                 "node {id} leads term {term} and {had} that was committed{first}; as leader it \
-                 will make all others' logs like its own"
+                 will overwrite the other logs with its own"
             ))
         }
     }

@@ -53,8 +53,8 @@ pub fn history_is_linearizable(key: &str, history: &History) -> Result<bool, sup
         Verdict::Violated { stuck } => {
             let how = match history.get(stuck) {
                 Some(operation) => format!(
-                    "no order explains the {} operations on {key}: at the latest {:?}, which was \
-                     told {:?}, has no place",
+                    "no order explains the {} operations on {key}: the search cannot get past \
+                     {:?}, which returned {:?}",
                     history.len(),
                     operation.action,
                     operation.returned.as_ref().map(|(_, told)| told),

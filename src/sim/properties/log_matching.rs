@@ -39,7 +39,7 @@ pub fn follows_snapshot(
         return Ok(());
     }
     RULE.broken(format!(
-        "node {id} keeps its log behind a snapshot of entry {} of term {}, and does not have that \
+        "node {id} keeps its log after a snapshot of entry {} of term {}, but does not have that \
          entry",
         mark.index, mark.term
     ))
@@ -62,7 +62,7 @@ impl LogMatching {
             let first = self.0.entry((entry.index, entry.term)).or_insert((chain, id));
             if first.0 != chain {
                 return RULE.broken(format!(
-                    "nodes {} and {id} both have an entry {} of term {}, and differ there or \
+                    "nodes {} and {id} both have an entry {} of term {}, but differ there or \
                      before it",
                     first.1, entry.index, entry.term
                 ));

@@ -15,5 +15,5 @@ pub static RULE: Rule = Rule {
 
 /// Reports that the leader `id` stepped down because of a pre-vote from `from`.
 pub fn deposes(id: NodeId, from: NodeId) -> Checked {
-    RULE.broken(format!("node {id} led, and steps down because node {from} asks for a pre-vote"))
+    RULE.broken(format!("node {id} steps down as leader because node {from} asks for a pre-vote"))
 }

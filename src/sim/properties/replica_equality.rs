@@ -26,7 +26,7 @@ impl ReplicaEquality {
         match *self.0.entry(index).or_insert((hash, id)) {
             (first, _) if first == hash => Ok(()),
             (_, other) => RULE.broken(format!(
-                "nodes {other} and {id} have both applied everything up to entry {index}, and \
+                "nodes {other} and {id} have both applied everything up to entry {index}, but \
                  their states differ"
             )),
         }

@@ -9,6 +9,6 @@ use super::Rule;
 pub static RULE: Rule = Rule {
     name: "soundness",
     section: "the invariants of consensus::raft, each with its own section",
-    says: "no node breaks an invariant that it asserts, is sent what no correct member sends, or \
-           fails to start from its own disk",
+    says: "no node breaks an invariant that it asserts, receives a message that no correct member \
+           sends, or fails to start from its own disk",
 };

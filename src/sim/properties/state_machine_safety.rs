@@ -56,13 +56,13 @@ impl Committed {
             Some((first, _, _)) if *first == chain => Ok(false),
             Some((_, other, _)) => RULE
                 .broken(format!(
-                    "at index {index}, node {other} applied another entry than node {id}, whose \
-                     entry is of term {term}"
+                    "at index {index}, node {other} applied a different entry from node {id}, \
+                     whose entry has term {term}"
                 ))
                 .map(|()| false),
             None if place > self.entries.len() => RULE
                 .broken(format!(
-                    "node {id} applied entry {index} without those before it, which nobody applied"
+                    "node {id} applied entry {index} before any node applied the preceding ones"
                 ))
                 .map(|()| false),
             None => {
@@ -84,13 +84,13 @@ impl Committed {
         self.applied.insert(id, index);
         if index < before {
             return RULE.broken(format!(
-                "node {id} had applied everything up to {before}, and takes its state back to \
+                "node {id} had applied everything up to {before}, but rolls its state back to \
                  {index}"
             ));
         }
         if index > self.last() {
             return RULE.broken(format!(
-                "node {id} installs a snapshot of {index}, and nobody applied more than {}",
+                "node {id} installs a snapshot of {index}, but no node has applied more than {}",
                 self.last()
             ));
         }
@@ -110,7 +110,7 @@ impl Committed {
         let applied = self.applied.get(&id).copied().unwrap_or_default();
         match persist.truncate_from {
             Some(from) if from <= applied => FOR_EVER.broken(format!(
-                "node {id} removes its entries from {from} on, and had applied up to {applied}"
+                "node {id} removes its entries from {from} on, but had applied up to {applied}"
             )),
             _ => Ok(()),
         }

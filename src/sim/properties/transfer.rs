@@ -12,7 +12,7 @@ use crate::types::NodeId;
 pub static RULE: Rule = Rule {
     name: "leadership transfer",
     section: "dissertation, §3.10",
-    says: "a leader hands over only to a server that has the leader's whole log, and takes no \
+    says: "a leader transfers leadership only to a server that has its whole log, and accepts no \
            proposals meanwhile",
 };
 
@@ -29,7 +29,7 @@ pub fn hands_over((id, leader): (NodeId, &Mirror), (to, target): (NodeId, &Mirro
         return Ok(());
     }
     RULE.broken(format!(
-        "node {id}, whose log ends with {ours}, hands over to node {to}, whose log ends with \
-         {theirs}"
+        "node {id}, whose log ends with {ours}, transfers leadership to node {to}, whose log ends \
+         with {theirs}"
     ))
 }

@@ -30,9 +30,11 @@ pub fn refusals(scenario: &Scenario) -> Vec<Mistake> {
         _ => None,
     };
     let refusal = |step: &Step| {
-        let mistake =
-            Mistake::new(step.at.clone(), format!("not in the simulator: {}", why(step)?));
-        Some(mistake.help("run it on a living cluster: kvctl chaos run FILE"))
+        let mistake = Mistake::new(
+            step.at.clone(),
+            format!("not supported in the simulator: {}", why(step)?),
+        );
+        Some(mistake.help("run it on a real cluster: kvctl chaos run FILE"))
     };
     scenario.steps.iter().filter_map(refusal).collect()
 }
@@ -40,9 +42,9 @@ pub fn refusals(scenario: &Scenario) -> Vec<Mistake> {
 fn cannot(fault: &NodeFault) -> Option<&'static str> {
     match fault {
         NodeFault::Memory { .. } => Some("its nodes have no memory that could be limited"),
-        NodeFault::Corrupt { segment: Some(_) } => Some("the seed says where the bit flips"),
+        NodeFault::Corrupt { segment: Some(_) } => Some("the seed decides where the bit flips"),
         NodeFault::Disk(trouble) if trouble.read_errors > 0.0 || trouble.write_errors > 0.0 => {
-            Some("its disks fail to sync, but not to read or to write")
+            Some("its disks can fail syncs, but not reads or writes")
         }
         _ => None,
     }
@@ -215,7 +217,7 @@ impl World {
     }
 
     fn end_on_nodes(&mut self, stage: &mut Stage, fault: &Fault) -> Checked {
-        self.story.tell(self.now, || format!("— no longer: {fault}"));
+        self.story.tell(self.now, || format!("— fault ends: {fault}"));
         stage.kills.remove(&fault.id);
         for place in stage.starved.remove(&fault.id).unwrap_or_default() {
             self.let_go_on(place)?;

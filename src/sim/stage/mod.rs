@@ -107,7 +107,7 @@ impl World {
     /// Runs the scenario from beginning to end.
     pub fn perform(&mut self) -> Checked {
         self.arrange(self.now, Happening::Scene);
-        self.run_until("everybody follows a leader, so that the scenario can begin", |world| {
+        self.run_until("all nodes follow a leader, so that the scenario can begin", |world| {
             world.stage.as_ref().is_some_and(|stage| stage.began.is_some())
         })?;
         let lasts = self.schedule.duration;
@@ -120,7 +120,7 @@ impl World {
         if self.peace {
             return Ok(());
         }
-        // Takes the stage out of `self`, because the stage needs `self` mutably.
+        // Takes the runner out of `self`, because the runner needs `self` mutably.
         let Some(mut stage) = self.stage.take() else { return Ok(()) };
         let done = self.look(&mut stage);
         self.stage = Some(stage);
@@ -217,7 +217,7 @@ impl World {
         match &step.deed {
             Deed::Nothing => {}
             Deed::Heal => {
-                self.story.tell(self.now, || "— all is healed".to_owned());
+                self.story.tell(self.now, || "— all faults are healed".to_owned());
                 self.heal_injected(stage)?;
             }
             Deed::Fault(wish) => return self.inject(stage, place, step, wish),

@@ -43,7 +43,7 @@ impl World {
         };
         let one = |who: Who| -> Result<NodeId, String> {
             let nodes = view.resolve_all(&[who])?;
-            nodes.into_iter().next().ok_or_else(|| format!("nobody is {who}"))
+            nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
         };
         let planned: Result<(), String> = match order {
             Order::Kill { nodes } | Order::Restart { nodes } => places(nodes).map(|places| {

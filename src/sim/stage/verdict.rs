@@ -43,7 +43,7 @@ fn verdict(stage: &Stage) -> Checked {
     match findings.iter().find(|finding| finding.held != Held::Yes) {
         Some(Finding { text, line, held, measured }) => {
             let file = &scenario.file;
-            let not = if *held == Held::No { "" } else { "cannot be judged: " };
+            let not = if *held == Held::No { "" } else { "cannot be checked: " };
             expectation::disappointed(format!("{file}:{line}: `{text}`: {not}{measured}"))
         }
         None => Ok(()),

@@ -44,7 +44,7 @@ fn a_configuration_holds_from_its_append_until_its_removal() {
     let payload = Payload::Configuration(wider.clone());
     let change = Entry { term: Term(2), index: LogIndex(2), payload };
     raft.step(now, append(2, (1, 1), vec![change]));
-    assert_eq!(raft.status().configuration, wider, "uncommitted, and yet in force");
+    assert_eq!(raft.status().configuration, wider, "active although uncommitted");
 
     let payload = Payload::Command(Bytes::new());
     let other = Entry { term: Term(3), index: LogIndex(2), payload };
