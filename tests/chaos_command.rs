@@ -1,5 +1,4 @@
-//! `kvctl chaos` as people type it: the grammar through a real shell, mistakes pointed at, what is
-//! said, and the exit codes.
+//! `kvctl chaos`: its grammar in a real shell, error positions, output and exit codes.
 
 mod kvctl_home;
 
@@ -7,7 +6,7 @@ use std::process::Command;
 
 use kvctl_home::{Home, wait_until};
 
-/// What a shell makes of a line: exit code, standard output and standard error.
+/// Runs a line in a shell. Returns the exit code, standard output and standard error.
 fn shell(home: &Home, line: &str) -> (i32, String, String) {
     let program = std::path::Path::new(env!("CARGO_BIN_EXE_kvctl"));
     let path = format!("{}:/usr/bin:/bin", program.parent().unwrap().display());
@@ -18,19 +17,19 @@ fn shell(home: &Home, line: &str) -> (i32, String, String) {
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
-/// The links of the newest fault, as text.
+/// Returns the links of the newest fault as text.
 fn links(home: &Home) -> String {
     home.json(&["chaos", "status"])["faults"].as_array().unwrap().last().unwrap()["links"]
         .to_string()
 }
 
 #[test]
-fn a_fault_is_asked_for_shown_and_healed() {
+fn a_fault_is_injected_listed_and_healed() {
     let home = Home::with(5);
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
     assert_eq!(home.ok(&["chaos", "heal"]), "nothing was in force\n");
 
-    // All ways to write it, quoted and unquoted, cut the same links.
+    // All spellings, quoted and unquoted, cut the same links.
     let ways =
         ["'1,2|3,4,5'", "1,2 3,4,5", "1,2/3,4,5", "'1, 2 | 3,4,5'", "1,2", "5,4,3", "'3,4,5|2,1'"];
     let mut cut = Vec::new();
@@ -43,8 +42,8 @@ fn a_fault_is_asked_for_shown_and_healed() {
     }
     assert!(cut.iter().all(|it| *it == cut[0]), "{cut:?}");
 
-    // Without quotes the shell cuts the line at the `|`: it does what its writer meant, and says so
-    // where it can still be seen.
+    // Without quotes the shell treats `|` as a pipe. The command still does what was intended, and
+    // reports it on standard error, which remains visible.
     let (code, _, err) = shell(&home, "kvctl chaos partition 1,2|3,4,5");
     assert_ne!(code, 0, "the shell's own: there is no command 3,4,5");
     assert!(err.contains("partition 1,2 | the rest, until healed"), "{err}");
@@ -66,7 +65,7 @@ fn a_fault_is_asked_for_shown_and_healed() {
 }
 
 #[test]
-fn mistakes_are_pointed_at_and_change_nothing() {
+fn invalid_arguments_are_marked_and_change_nothing() {
     let home = Home::with(3);
     let pointed = [
         (&["partition", "1,2|2,3"][..], "2 stands here a second time\n  1,2|2,3\n      ^"),
@@ -102,7 +101,7 @@ fn mistakes_are_pointed_at_and_change_nothing() {
 }
 
 #[test]
-fn a_protected_cluster_wants_to_be_asked_twice() {
+fn a_protected_cluster_requires_confirmation() {
     let home = Home::new();
     home.up_with(3, &["protected = true"]);
     let said = home.fails(1, &["chaos", "isolate", "1,2"]);
@@ -122,9 +121,9 @@ fn a_protected_cluster_wants_to_be_asked_twice() {
     home.ok(&["node", "start", "1"]);
 }
 
-/// As somebody types who copies two lines: an election is waited for.
+/// A user may paste two commands at once, so the second must wait for the election.
 #[test]
-fn a_leader_that_is_just_being_elected_is_waited_for() {
+fn a_fault_on_the_leader_waits_for_an_election() {
     let home = Home::with(3);
     home.ok(&["chaos", "kill", "leader", "--for", "30s"]);
     home.ok(&["chaos", "delay", "1ms", "--links", "leader-all"]);
@@ -132,7 +131,7 @@ fn a_leader_that_is_just_being_elected_is_waited_for() {
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["node", "stop", "1"]);
     home.ok(&["node", "stop", "2"]);
-    // The last one that runs may lead, until it has heard nobody for a while.
+    // The last running node may remain the leader until it notices the lost quorum.
     let nobody_leads = || home.json(&["cluster", "status"])["leader"].is_null();
     wait_until("nobody leads", nobody_leads);
     let said = home.fails(1, &["chaos", "pause", "leader"]);
@@ -140,7 +139,7 @@ fn a_leader_that_is_just_being_elected_is_waited_for() {
 }
 
 #[test]
-fn faults_of_nodes_are_asked_for_shown_and_healed() {
+fn node_faults_are_injected_listed_and_healed() {
     let home = Home::with(3);
     for (ask, told) in [
         ("kill 2", "kill 2"),
@@ -189,9 +188,9 @@ fn faults_of_nodes_are_asked_for_shown_and_healed() {
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
 }
 
-/// What kvctl prints as a time can be given back to it, and a share is told as it is applied.
+/// kvctl accepts the durations that it prints, and prints a percentage as it is applied.
 #[test]
-fn times_and_shares_are_read_as_they_are_printed() {
+fn durations_and_percentages_are_parsed_as_they_are_printed() {
     let home = Home::with(3);
     let said = home.ok(&["chaos", "isolate", "1", "--for", "90s"]);
     let time = said.trim().rsplit(' ').next().unwrap();
@@ -213,7 +212,7 @@ fn nodes_are_named_by_lists_and_roles_in_every_command() {
     assert_eq!(home.json(&["node", "kill", "all"])["nodes"], serde_json::json!([1, 2, 3]));
     home.ok(&["cluster", "wait"]);
     assert_eq!(home.json(&["node", "restart", "followers"])["nodes"].as_array().unwrap().len(), 2);
-    // Nothing is done if one of them does not exist.
+    // No node is stopped if one of them does not exist.
     let said = home.fails(2, &["node", "stop", "1,9"]);
     assert!(said.contains("there is no node 9"), "{said}");
     let status = home.json(&["cluster", "status"]);
@@ -221,7 +220,7 @@ fn nodes_are_named_by_lists_and_roles_in_every_command() {
 }
 
 #[test]
-fn healing_everything_resumes_what_was_paused_by_hand() {
+fn healing_everything_resumes_manually_paused_nodes() {
     let home = Home::with(3);
     home.ok(&["node", "pause", "3"]);
     let fault = home.json(&["chaos", "delay", "1ms"])["fault"]["id"].to_string();

@@ -1,4 +1,4 @@
-//! `kvctl check` as its users meet it: exit codes, what stands on which stream, the reports.
+//! `kvctl check`: exit codes, standard output and error, and reports.
 
 mod kvctl_home;
 
@@ -6,7 +6,7 @@ use kvctl_home::Home;
 use kvraft::verify::generate::{Plan, generate};
 use serde_json::Value;
 
-/// What process 2 reads at first had been overwritten before.
+/// Returns a history in which process 2 first reads a value that was already overwritten.
 fn stale() -> String {
     let steps = [
         (1, "invoke", "write", ",\"value\":\"a\""),
@@ -33,7 +33,7 @@ fn valid() -> String {
 }
 
 #[test]
-fn a_valid_history_ends_with_0() {
+fn a_valid_history_exits_with_0() {
     let home = Home::new();
     let checked = home.run_with(&["check", "-"], valid().as_bytes());
     assert_eq!(checked.code, 0, "{}{}", checked.out, checked.err);
@@ -56,10 +56,9 @@ fn a_history_without_operations_proves_nothing() {
     }
 }
 
-/// As editors save them: with a byte-order mark, as UTF-16, with other line ends, and without the
-/// last one.
+/// Editors may add a byte-order mark, use UTF-16 or CRLF, and omit the final newline.
 #[test]
-fn a_history_is_read_however_it_was_saved() {
+fn a_history_is_read_in_any_common_text_encoding() {
     let home = Home::new();
     let text = stale().replace('\n', "\r\n");
     let marked = format!("\u{feff}{}", text.trim_end());
@@ -74,7 +73,7 @@ fn a_history_is_read_however_it_was_saved() {
 }
 
 #[test]
-fn a_violation_ends_with_4_and_is_told_on_every_channel() {
+fn a_violation_exits_with_4_and_appears_in_every_output_format() {
     let home = Home::new();
     let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let (file, xml) = (path("history.jsonl"), path("report.xml"));
@@ -106,7 +105,7 @@ fn a_violation_ends_with_4_and_is_told_on_every_channel() {
 }
 
 #[test]
-fn transactions_leases_locks_and_watches_are_judged() {
+fn transactions_leases_locks_and_watches_are_checked() {
     let home = Home::new();
     let plan = Plan {
         operations: 400,
@@ -136,7 +135,7 @@ fn transactions_leases_locks_and_watches_are_judged() {
 }
 
 #[test]
-fn what_cannot_be_decided_ends_with_5_and_is_not_valid() {
+fn an_undecided_history_exits_with_5() {
     let home = Home::new();
     let checked = home.run_with(&["check", "-", "--max-steps", "5"], valid().as_bytes());
     assert_eq!(checked.code, 5, "{}{}", checked.out, checked.err);
@@ -153,7 +152,7 @@ fn what_cannot_be_decided_ends_with_5_and_is_not_valid() {
 }
 
 #[test]
-fn a_violated_key_is_enough_whatever_is_unknown_of_others() {
+fn one_violated_key_outweighs_undecided_keys() {
     let home = Home::new();
     let stale: String = stale().lines().take(6).map(|line| format!("{line}\n")).collect();
     // Another key, which takes more steps.
@@ -172,7 +171,7 @@ fn a_violated_key_is_enough_whatever_is_unknown_of_others() {
 }
 
 #[test]
-fn what_makes_no_sense_ends_with_2_and_the_line() {
+fn invalid_input_exits_with_2_and_names_the_line() {
     let home = Home::new();
     let bad = home.run_with(&["check", "-"], format!("{}oops\n", stale()).as_bytes());
     assert_eq!(bad.code, 2);

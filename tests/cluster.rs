@@ -1,4 +1,4 @@
-//! A whole cluster of real nodes: what happens to it, and that nothing of it is left.
+//! Clusters of real nodes: failures, restarts, and cleanup.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
 #[test]
-fn a_value_survives_the_leader_and_nothing_survives_the_cluster() {
+fn data_survives_a_leader_crash_and_down_removes_everything() {
     let cluster = Cluster::start(3).unwrap();
     cluster.put("greeting", "hello").unwrap();
     let before = cluster.status().unwrap();
     let first = cluster.kill_leader().unwrap();
     assert_eq!(cluster.get("greeting").unwrap().unwrap(), "hello");
     let status = cluster.wait_ready().unwrap();
-    // It may have been elected again, but in a term of its own.
+    // The same node may have been elected again, but in a new term.
     assert!(status.term > before.term, "{} {}", status.term, before.term);
     let killed = status.node(first).unwrap();
     assert_eq!((killed.restarts, killed.state), (0, State::Running));
@@ -28,7 +28,7 @@ fn a_value_survives_the_leader_and_nothing_survives_the_cluster() {
 }
 
 #[test]
-fn a_new_supervisor_finds_the_nodes_uninterrupted() {
+fn a_new_supervisor_adopts_nodes_without_interrupting_them() {
     let cluster = Cluster::builder(3).transport(Transport::Tcp).start().unwrap();
     let before = cluster.status().unwrap();
     cluster.kill_supervisor().unwrap();
@@ -44,7 +44,7 @@ fn a_new_supervisor_finds_the_nodes_uninterrupted() {
 }
 
 #[test]
-fn stopped_paused_and_started_nodes_are_known_as_such() {
+fn stopped_paused_and_started_nodes_are_reported() {
     let cluster = Cluster::start(3).unwrap();
     let leader = cluster.leader().unwrap();
     let follower = cluster.nodes().into_iter().find(|node| *node != leader).unwrap();
@@ -68,7 +68,7 @@ fn stopped_paused_and_started_nodes_are_known_as_such() {
 }
 
 #[test]
-fn a_panic_leaves_nothing() {
+fn a_panicking_test_cleans_up_its_cluster() {
     let (sender, receiver) = std::sync::mpsc::channel();
     let panicked = std::thread::spawn(move || {
         let cluster = Cluster::start(1).unwrap();
@@ -92,7 +92,7 @@ fn a_corrupt_segment_is_named_and_repaired_from_the_others() {
     let follower = cluster.nodes().into_iter().find(|id| Some(*id) != cluster.leader().ok());
     let follower = follower.unwrap();
     cluster.stop(follower).unwrap();
-    // The middle of what was written and synced long ago.
+    // Corrupt an entry in the middle of the synced data.
     let log = cluster.directory().node(follower).log_directory();
     let segment = std::fs::read_dir(&log)
         .unwrap()

@@ -1,5 +1,5 @@
-//! Dashboards, rules and alerts: each expression is executed by a real Prometheus that asks a real
-//! cluster, on which something is broken.
+//! Dashboards, rules and alerts. A real Prometheus evaluates each expression while it scrapes a
+//! real cluster with injected faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +13,7 @@ use serde_json::Value;
 mod kvctl_home;
 mod prometheus_api;
 
-/// Every dashboard, by the name of its file.
+/// Returns all dashboards by file name.
 fn dashboards() -> BTreeMap<String, Value> {
     let place = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards");
     let files = fs::read_dir(place).unwrap().map(|entry| entry.unwrap().path());
@@ -27,7 +27,7 @@ fn dashboards() -> BTreeMap<String, Value> {
         .collect()
 }
 
-/// All panels, those within rows too; the rows themselves left out.
+/// Returns all panels, including those in rows, but not the rows themselves.
 fn panels(dashboard: &Value) -> Vec<&Value> {
     let mut all = Vec::new();
     for panel in dashboard["panels"].as_array().unwrap() {
@@ -39,7 +39,7 @@ fn panels(dashboard: &Value) -> Vec<&Value> {
     all
 }
 
-/// As Grafana would send it.
+/// Substitutes the variables in an expression, as Grafana does.
 fn filled_in(expression: &str) -> String {
     let values = [
         ("$__rate_interval", "10s"),
@@ -61,7 +61,7 @@ fn text<'v>(value: &'v Value, what: &str) -> &'v str {
 }
 
 #[test]
-fn dashboards_can_be_imported_anywhere_and_speak_one_language() {
+fn dashboards_are_portable_and_consistent() {
     let mut uids = BTreeSet::new();
     for (file, dashboard) in dashboards() {
         assert!(uids.insert(text(&dashboard["uid"], &file).to_owned()), "{file}: its uid is used");
@@ -89,7 +89,7 @@ fn dashboards_can_be_imported_anywhere_and_speak_one_language() {
     assert!(uids.len() >= 5, "{uids:?}");
 }
 
-/// A program that ends with it.
+/// Process that is killed when dropped.
 struct Ending(Child);
 
 impl Drop for Ending {
@@ -99,7 +99,7 @@ impl Drop for Ending {
     }
 }
 
-/// A cluster with Prometheus beside it, to which all happens that a panel shows.
+/// Starts a cluster with Prometheus, and waits until all targets are scraped.
 fn lively() -> (Home, Prometheus) {
     let home = Home::with(3);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
@@ -133,7 +133,7 @@ fn happen(home: &Home) {
     home.ok(&["bench", "--op", "put", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
 }
 
-/// Every expression of every panel, and where it stands.
+/// Returns the location and text of every expression of every panel.
 fn expressions() -> Vec<(String, String)> {
     let mut all = Vec::new();
     for (file, dashboard) in dashboards() {
@@ -158,7 +158,7 @@ fn every_expression_of_every_panel_finds_its_data() {
     let mut empty = expressions();
     assert!(empty.len() > 100, "{}", empty.len());
     empty.retain(|(_, expression)| !finds(&prometheus, expression));
-    // What is left shows what is not told, or that somebody is away.
+    // The remaining panels need a hidden fault or a node that is down.
     home.ok(&["chaos", "heal"]);
     let mut drill = home.command(&["chaos", "drill", "--within", "1s", "--patience", "1m"]);
     drill.args(["--exercise", "dead-follower", "--seed", "1"]);
@@ -167,7 +167,7 @@ fn every_expression_of_every_panel_finds_its_data() {
     wait_until("the drill does not begin", || {
         finds(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
     });
-    // Each target is asked at its own moment: what one tells of it, another tells a little later.
+    // Targets are scraped at different times, so some report the fault later than others.
     let deadline = Instant::now() + Duration::from_secs(20);
     while !empty.is_empty() {
         assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
@@ -177,7 +177,7 @@ fn every_expression_of_every_panel_finds_its_data() {
 }
 
 #[test]
-fn every_variable_has_values_and_every_annotation_is_understood() {
+fn every_variable_has_values_and_every_annotation_is_valid() {
     let (home, prometheus) = lively();
     home.ok(&["put", "k", "v"]);
     for (file, dashboard) in dashboards() {
@@ -199,7 +199,7 @@ fn every_variable_has_values_and_every_annotation_is_understood() {
 }
 
 #[test]
-fn every_rule_and_alert_is_evaluated_without_a_fault() {
+fn every_rule_and_alert_evaluates_without_an_error() {
     let (home, prometheus) = lively();
     happen(&home);
     let rules = prometheus.get("/api/v1/rules");
@@ -237,7 +237,7 @@ fn alerts_fire_when_they_must_and_only_then() {
         &[place.to_owned() + "/rules.yml", place.to_owned() + "/alerts.yml"].map(Into::into),
     );
     run(&["test", "rules"], &tests);
-    // Each has its cases, and its page.
+    // Each alert needs test cases and a runbook.
     let alerts = fs::read_to_string(format!("{place}/alerts.yml")).unwrap();
     let cases: String = tests.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));

@@ -1,4 +1,4 @@
-//! `kvctl chaos drill` from end to end: what is hidden, what is counted, what is left.
+//! `kvctl chaos drill` from end to end: hidden faults, scoring, and cleanup.
 
 mod kvctl_home;
 
@@ -9,12 +9,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-/// A drill of which something has gone wrong.
+/// Starts a drill, and waits until it has injected its fault.
 fn under_way(home: &Home, exercise: &str, patience: &str) -> Child {
     let arguments = ["chaos", "drill", "--within", "200ms", "-o", "json", "--exercise", exercise];
     let mut command = home.command(&[&arguments[..], &["--patience", patience]].concat());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // Told only after it is on disk: who kills the supervisor now does not kill the fault.
+    // The event follows the write to disk, so the fault then survives a supervisor crash.
     let begun = || home.ok(&["cluster", "events"]).matches("fault-began").count();
     let before = begun();
     let child = command.spawn().unwrap();
@@ -28,7 +28,7 @@ fn score(child: Child, code: i32) -> Value {
     serde_json::from_str(&ended.out).unwrap()
 }
 
-/// The nodes that are in this state.
+/// Returns the nodes that are in this state.
 fn nodes(home: &Home, state: &str) -> Vec<String> {
     let status = home.json(&["cluster", "status"]);
     let nodes = status["nodes"].as_array().unwrap().iter();
@@ -36,14 +36,14 @@ fn nodes(home: &Home, state: &str) -> Vec<String> {
 }
 
 #[test]
-fn whoever_mends_it_is_told_what_it_was_and_what_was_needless() {
+fn the_score_reveals_the_fault_and_needless_actions() {
     let home = Home::with(5);
     let drill = under_way(&home, "dead-leader", "5m");
-    // Neither the list nor the history says what it is.
+    // Neither the list of faults nor the events reveal the fault.
     let faults = home.json(&["chaos", "status"]);
     assert_eq!(faults["faults"][0]["wish"], serde_json::json!({ "kind": "hidden" }));
     assert_eq!(faults["faults"][0].get("nodes"), None);
-    // The cluster's status does not even say that there is one.
+    // The cluster's status does not even show that there is a fault.
     let status = home.run(&["cluster", "status"]);
     assert!(!status.err.contains("injected"), "{}", status.err);
     assert_eq!(home.json(&["cluster", "status"])["faults"], 0);
@@ -74,7 +74,7 @@ fn whoever_mends_it_is_told_what_it_was_and_what_was_needless() {
 }
 
 #[test]
-fn what_nobody_mends_is_healed_in_the_end() {
+fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
     let home = Home::with(3);
     let drill = under_way(&home, "frozen-leader", "1s");
     assert!(home.fails(1, &["chaos", "drill"]).contains("faults in force already"));
@@ -91,7 +91,7 @@ fn a_drill_outlives_its_supervisor_and_leaves_evidence() {
     let drill = under_way(&home, "cut-off-leader", "5m");
     let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
-    // The first command after that starts another; it, too, knows what is hidden.
+    // The next command starts a new supervisor, which also keeps the fault hidden.
     wait_until("it is still there", || home.ok(&["chaos", "status"]).contains("something"));
     home.ok(&["chaos", "heal"]);
     let score = score(drill, 0);

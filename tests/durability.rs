@@ -1,5 +1,5 @@
-//! Power cuts on a real cluster: every node dies in mid-write, losing what it had not synced, and
-//! every write that was acknowledged is there afterwards.
+//! Power cuts on a real cluster. All nodes crash during writes and lose their unsynced data. Every
+//! acknowledged write must survive.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,17 +11,17 @@ use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
 use kvraft::types::Random;
 
-/// Clients that write at the same time.
+/// Number of concurrent writers.
 const WRITERS: u64 = 32;
 
-/// What the writers and whoever cuts the power tell each other.
+/// State shared by the writers and the thread that cuts the power.
 #[derive(Default)]
 struct Round {
     acknowledged: AtomicU64,
     over: AtomicBool,
 }
 
-/// Writes with many clients until the round is over; what was acknowledged, ever.
+/// Writes with many clients until the round is over. Returns all acknowledged writes.
 fn write(endpoints: &[Address], number: u64, round: &Round) -> BTreeMap<String, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -45,7 +45,7 @@ fn write(endpoints: &[Address], number: u64, round: &Round) -> BTreeMap<String, 
     })
 }
 
-/// Everything that the cluster holds.
+/// Reads all keys and values of the cluster.
 fn everything(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client().unwrap();
     cluster.block_on(async {

@@ -1,4 +1,4 @@
-//! etcd's API on a living cluster, as its clients call it: every node serves, in etcd's own words.
+//! etcd's API on a running cluster. Every node serves it, with etcd's own error messages.
 
 mod etcd_client;
 mod kvctl_home;
@@ -22,7 +22,7 @@ fn values(response: &pb::RangeResponse) -> Vec<(String, String)> {
 }
 
 #[test]
-fn every_node_serves_and_the_past_is_there_until_it_is_compacted() {
+fn every_node_serves_history_until_it_is_compacted() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -55,11 +55,11 @@ fn every_node_serves_and_the_past_is_there_until_it_is_compacted() {
 }
 
 #[test]
-fn a_range_comes_whole_however_large_and_in_every_order() {
+fn large_ranges_are_complete_in_every_sort_order() {
     let (_home, addresses) = cluster(1);
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
-        // Five mebibytes: several answers of the state machine.
+        // Five MiB, which takes several responses from the state machine.
         let large = "x".repeat(100 << 10);
         for number in 0..50 {
             client
@@ -100,7 +100,7 @@ fn a_range_comes_whole_however_large_and_in_every_order() {
     });
 }
 
-/// The messages of a streamed range, put together. Only the last says more than keys and values.
+/// Merges the messages of a streamed range. Only the last one has more than keys and values.
 async fn merged(client: &Client, request: pb::RangeRequest) -> pb::RangeResponse {
     let path = "/etcdserverpb.KV/RangeStream";
     let mut messages: Streaming<pb::RangeStreamResponse> = client.ask(path, request).await.unwrap();
@@ -115,7 +115,7 @@ async fn merged(client: &Client, request: pb::RangeRequest) -> pb::RangeResponse
 }
 
 #[test]
-fn what_was_deleted_is_told_however_large_it_was() {
+fn a_delete_returns_previous_values_of_any_size() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let large = "x".repeat(1 << 20);
@@ -140,7 +140,7 @@ fn what_was_deleted_is_told_however_large_it_was() {
     });
 }
 
-/// Where one key is named as a range, it is named twice.
+/// A range that covers a single key contains that key twice.
 #[test]
 fn a_key_of_any_length_can_be_read_and_deleted_by_its_name() {
     let (_home, addresses) = cluster(1);
@@ -174,7 +174,7 @@ fn requests_may_be_compressed() {
         grpc.unary(Request::new(put("zip", &large)), path, codec).await.unwrap();
         let client = Client::connect(&addresses[0]).await;
         assert_eq!(client.range(get("zip")).await.unwrap().kvs[0].value, large);
-        // In a stream, too: there is no such lease.
+        // Streams may be compressed too. The lease does not exist.
         grpc.ready().await.unwrap();
         let requests = futures::stream::iter([pb::LeaseKeepAliveRequest { id: 7 }]);
         let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
@@ -186,7 +186,7 @@ fn requests_may_be_compressed() {
 }
 
 #[test]
-fn transactions_decide_and_see_their_own_writes() {
+fn transactions_branch_and_see_their_own_writes() {
     let (_home, addresses) = cluster(3);
     let is_absent = |key: &'static str| pb::Compare {
         result: CompareResult::Equal as i32,
@@ -227,7 +227,7 @@ fn transactions_decide_and_see_their_own_writes() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_in_etcds_words() {
+fn invalid_requests_are_refused_with_etcd_errors() {
     let (_home, addresses) = cluster(1);
     let op = |request| pb::RequestOp { request: Some(request) };
     let puts = |count: usize, key: fn(usize) -> String| pb::TxnRequest {
@@ -290,13 +290,13 @@ fn what_makes_no_sense_is_refused_in_etcds_words() {
         says(unknown, Code::Unimplemented, "unknown method Nope for service etcdserverpb.KV");
         let unknown = client.call::<_, pb::PutResponse>("/nope.X/Y", get("k")).await;
         says(unknown, Code::Unimplemented, "unknown service nope.X");
-        // Whoever was refused may go on.
+        // The connection remains usable after errors.
         client.put(put("k", "v")).await.unwrap();
     });
 }
 
 #[test]
-fn a_member_says_how_it_is() {
+fn a_member_reports_its_status() {
     let (home, addresses) = cluster(3);
     let status = || {
         runtime().block_on(async {
@@ -305,14 +305,14 @@ fn a_member_says_how_it_is() {
             client.call::<_, pb::StatusResponse>(path, pb::StatusRequest {}).await.unwrap()
         })
     };
-    // Who leads may change at any time.
+    // The leader may change at any time.
     wait_until("the member and the supervisor name the same leader", || {
         home.json(&["cluster", "status"])["leader"].as_u64() == Some(status().leader)
     });
     let status = status();
     assert_eq!(status.header.unwrap().member_id, 3);
     assert!(status.version.starts_with("3.5.") && status.raft_index > 0 && !status.is_learner);
-    // What 3.6 added.
+    // Fields added in etcd 3.6.
     assert_eq!((&status.storage_version[..], status.db_size_quota), ("3.5.0", 2 << 30));
     assert_eq!(status.downgrade_info, Some(pb::DowngradeInfo::default()));
     runtime().block_on(async {

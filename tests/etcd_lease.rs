@@ -1,4 +1,4 @@
-//! Leases, locks and elections on a living cluster, as etcd's clients call them.
+//! Leases, locks and elections through etcd's API, on a running cluster.
 
 mod etcd_client;
 mod kvctl_home;
@@ -49,7 +49,7 @@ impl Client {
         self.put(pb::PutRequest { lease, ..put(key, "") }).await
     }
 
-    /// The keys that begin with it, and the store's revision.
+    /// Returns the keys with this prefix, and the store's revision.
     async fn keys(&self, start: &str) -> (Vec<String>, i64) {
         let found = self.range(prefix(start)).await.unwrap();
         let name = |kv: &kvraft::grpc::pb::mvccpb::KeyValue| text(&kv.key);
@@ -97,7 +97,7 @@ impl Client {
 }
 
 #[test]
-fn every_member_serves_leases_in_etcds_words() {
+fn every_member_serves_leases_as_etcd_does() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -143,7 +143,7 @@ fn every_member_serves_leases_in_etcds_words() {
     });
 }
 
-/// A client may ask again before it is answered.
+/// A client may send more requests without waiting for the responses.
 #[test]
 fn a_stream_of_keep_alives_answers_each_in_order() {
     let (_home, addresses) = cluster(3);
@@ -166,10 +166,10 @@ fn a_stream_of_keep_alives_answers_each_in_order() {
     });
 }
 
-/// What was handed to a leader that died is answered late: meanwhile another node is asked.
+/// Time before another node is tried. A request forwarded to a dead leader is answered late.
 const ATTEMPT: Duration = Duration::from_secs(1);
 
-/// Keeps it alive at whoever answers; when that was asked for, and of whom.
+/// Renews a lease at any node that answers. Returns the time of the request, and the client.
 async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Client) {
     until("somebody keeps it alive", async || {
         for address in addresses {
@@ -187,7 +187,7 @@ async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Clie
 }
 
 #[test]
-fn a_lease_outlives_its_leader_while_it_is_kept_alive_and_then_ends_with_all_its_keys() {
+fn a_renewed_lease_survives_failover_and_later_expires_with_its_keys() {
     let (home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -200,7 +200,7 @@ fn a_lease_outlives_its_leader_while_it_is_kept_alive_and_then_ends_with_all_its
         clients[1].attach("alone", left_alone).await.unwrap();
         keep_alive_anywhere(&addresses, kept).await;
         home.ok(&["node", "kill", "leader"]);
-        // A new leader gives every lease its whole time again. So this takes longer than that.
+        // A new leader renews every lease, so this takes longer than the time to live.
         let (last, client) = until("the one that is left alone ends", async || {
             let (asked, client) = keep_alive_anywhere(&addresses, kept).await;
             let found = client.range(get("alone")).await.ok()?;
@@ -221,7 +221,7 @@ fn a_lease_outlives_its_leader_while_it_is_kept_alive_and_then_ends_with_all_its
 }
 
 #[test]
-fn a_lock_is_handed_over_and_who_gives_up_leaves_nothing() {
+fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -247,7 +247,7 @@ fn a_lock_is_handed_over_and_who_gives_up_leaves_nothing() {
         let third = tokio::spawn(async move { third.lock("m", 0xd).await });
         until("the third waits", async || (clients[0].keys("m/").await.0.len() == 3).then_some(()))
             .await;
-        // Its client gives up.
+        // The second client cancels its call.
         second.abort();
         until("its key is gone", async || {
             (clients[0].keys("m/").await.0 == ["m/1a2b", "m/d"]).then_some(())
@@ -273,9 +273,9 @@ fn a_lock_is_handed_over_and_who_gives_up_leaves_nothing() {
     });
 }
 
-/// A client asks again elsewhere while its first call is cleaned up.
+/// A client retries on another node while its first call is being cleaned up.
 #[test]
-fn who_asks_again_with_the_same_lease_keeps_its_place() {
+fn a_retry_with_the_same_lease_keeps_its_queue_position() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -294,7 +294,7 @@ fn who_asks_again_with_the_same_lease_keeps_its_place() {
         until("it is put anew", async || (clients[0].keys("m/").await.1 > before).then_some(()))
             .await;
         first.abort();
-        // Another that gave up after it has been cleaned up.
+        // Wait until the call of another client, cancelled later, has been cleaned up.
         let other = waiting(&clients[1], 3);
         until("another waits", async || (clients[0].keys("m/").await.0.len() == 3).then_some(()))
             .await;
@@ -308,7 +308,7 @@ fn who_asks_again_with_the_same_lease_keeps_its_place() {
         assert_eq!(text(&again.key), "m/2");
         assert_eq!(clients[0].keys("m/").await.0, ["m/2"]);
 
-        // Nobody waits any more: nothing is left.
+        // The key is deleted once both calls are cancelled.
         let before = clients[0].keys("m/").await.1;
         let first = waiting(&clients[1], 1);
         until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
@@ -322,9 +322,9 @@ fn who_asks_again_with_the_same_lease_keeps_its_place() {
     });
 }
 
-/// A waiter's key is deleted when it goes: also when all goes down around it.
+/// Dropping a waiter deletes its key. That must also be safe while the node shuts down.
 #[test]
-fn a_node_stops_although_somebody_waits_for_a_lock() {
+fn a_node_stops_while_a_client_waits_for_a_lock() {
     let (home, addresses) = cluster(1);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -342,7 +342,7 @@ fn a_node_stops_although_somebody_waits_for_a_lock() {
 }
 
 #[test]
-fn who_waits_for_a_lock_with_a_lease_that_ends_is_told() {
+fn a_lock_waiter_whose_lease_expires_gets_an_error() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
@@ -394,7 +394,7 @@ fn elections_are_won_in_turn_and_observed() {
         clients[1].proclaim(Some(leader.clone()), "uno").await.unwrap();
         let told = next().await;
         assert_eq!((&told.0[..], &told.1[..], told.2), ("e/1", "uno", told.3));
-        // Again with the same lease: it leads, and its value is replaced.
+        // A campaign with the leader's own lease succeeds and replaces its value.
         let again = clients[0].campaign(1, "eins").await.unwrap().leader.unwrap();
         assert_eq!(again.rev, leader.rev);
         assert_eq!(next().await.1, "eins");
@@ -414,7 +414,7 @@ fn elections_are_won_in_turn_and_observed() {
         let missing = "\"leader\" field must be provided";
         says(clients[0].proclaim(None, "x").await, Code::Unknown, missing);
         says(clients[0].resign(None).await, Code::Unknown, missing);
-        // Who gives up leaves nothing.
+        // A cancelled campaign leaves no key.
         clients[0].grant(3, 60).await.unwrap();
         let third = clients[1].clone();
         let third = tokio::spawn(async move { third.campaign(3, "three").await });

@@ -1,5 +1,5 @@
-//! Reads by etcd's API on a living cluster: none of them is older than it may be, and none of them
-//! needs more than it must.
+//! Reads through etcd's API on a running cluster. They must be as fresh as requested, and need a
+//! quorum only if they are linearizable.
 
 mod etcd_client;
 mod kvctl_home;
@@ -29,7 +29,7 @@ fn value(range: &pb::RangeResponse) -> &[u8] {
     range.kvs.first().map_or(b"", |kv| &kv.value)
 }
 
-/// What each operation of a transaction found, and at which revision.
+/// Returns the value and revision that each operation of a transaction read.
 fn found(response: &pb::TxnResponse) -> Vec<(Vec<u8>, i64)> {
     let range = |it: &pb::ResponseOp| match it.response.as_ref() {
         Some(response_op::Response::ResponseRange(range)) => {
@@ -58,8 +58,8 @@ fn every_node_reads_what_another_one_has_acknowledged() {
     });
 }
 
-/// A client that writes through a follower reads and watches there, and must not miss its own write
-/// or be told of it as of news.
+/// A client that writes through a follower also reads and watches there. A read must see its write,
+/// and a later watch must not report that write as a new event.
 #[test]
 fn every_node_has_applied_what_it_acknowledges() {
     let (_home, addresses) = cluster(3);
@@ -80,14 +80,14 @@ fn every_node_has_applied_what_it_acknowledges() {
     });
 }
 
-/// Had a transaction that only reads a place in the log, it would wait for a majority.
+/// A read-only transaction would wait for a majority if it went through the log.
 #[test]
-fn without_a_majority_only_what_may_be_old_is_read() {
+fn without_a_majority_only_serializable_reads_succeed() {
     let (home, addresses) = cluster(3);
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await.with_timeout(Duration::from_secs(2));
         client.set("k", "v").await;
-        // It is here, as all acknowledged is after a linearizable read.
+        // After a linearizable read, this node has applied all acknowledged writes.
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
         home.ok(&["node", "pause", "2"]);
         home.ok(&["node", "pause", "3"]);

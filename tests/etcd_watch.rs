@@ -1,4 +1,4 @@
-//! Watches on a living cluster, as etcd's clients call them.
+//! Watches through etcd's API, on a running cluster.
 
 mod etcd_client;
 mod kvctl_home;
@@ -11,7 +11,7 @@ use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
 
 #[test]
-fn every_node_tells_the_same_in_the_same_order() {
+fn every_node_sends_the_same_events_in_the_same_order() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let mut clients = Vec::new();
@@ -23,7 +23,7 @@ fn every_node_tells_the_same_in_the_same_order() {
             watches.push(watching);
             clients.push(client);
         }
-        // Through each of them, so that followers relay.
+        // Write through every node, so that followers relay requests.
         let mut revisions = Vec::new();
         for number in 0..30 {
             let client = &mut clients[number % 3];
@@ -44,7 +44,7 @@ fn every_node_tells_the_same_in_the_same_order() {
             let (kind, last) = told.last().unwrap();
             assert_eq!((*kind, &last.key[..], last.version), (1, &b"k/3"[..], 0));
         }
-        // Each has the same past, too.
+        // All nodes also have the same history.
         for watching in &mut watches {
             watching.created(pb::WatchCreateRequest { start_revision: 1, ..prefix("k/") }).await;
             assert_eq!(watching.revisions(revisions.len()).await, revisions);
@@ -53,7 +53,7 @@ fn every_node_tells_the_same_in_the_same_order() {
 }
 
 #[test]
-fn a_stream_that_is_half_closed_goes_on() {
+fn a_half_closed_stream_still_receives_events() {
     let (_home, addresses) = cluster(1);
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
@@ -68,7 +68,7 @@ fn a_stream_that_is_half_closed_goes_on() {
 }
 
 #[test]
-fn a_quiet_watch_hears_how_far_it_is_as_often_as_is_configured() {
+fn an_idle_watch_gets_progress_at_the_configured_interval() {
     let home = Home::new();
     home.up_with(1, &["watch_progress_millis = 100"]);
     let addresses = addresses(&home);
@@ -86,7 +86,7 @@ fn a_quiet_watch_hears_how_far_it_is_as_often_as_is_configured() {
 }
 
 #[test]
-fn a_compaction_right_behind_a_write_takes_no_event_from_who_keeps_up() {
+fn a_synced_watch_loses_no_event_to_compaction() {
     let (_home, addresses) = cluster(1);
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
@@ -99,7 +99,7 @@ fn a_compaction_right_behind_a_write_takes_no_event_from_who_keeps_up() {
             assert_eq!(watching.revisions(1).await, [last]);
             first = last;
         }
-        // But who comes late is told that it does.
+        // A watch that starts before the compacted revision is cancelled.
         watching.created(pb::WatchCreateRequest { start_revision: first - 1, ..key("k") }).await;
         let late = watching.next().await.unwrap();
         assert!(late.canceled && late.cancel_reason.is_empty() && late.events.is_empty());
@@ -109,7 +109,7 @@ fn a_compaction_right_behind_a_write_takes_no_event_from_who_keeps_up() {
 }
 
 #[test]
-fn progress_is_told_behind_all_that_it_promises() {
+fn a_progress_notification_follows_all_events_that_it_covers() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let writer = Client::connect(&addresses[0]).await;
@@ -117,7 +117,7 @@ fn progress_is_told_behind_all_that_it_promises() {
         watching.created(prefix("k/")).await;
         for _ in 0..20 {
             let last = writer.set("k/a", "v").await;
-            // A follower may be a moment behind: who wants to know asks again.
+            // A follower may lag briefly, so the client repeats its request.
             let mut told = Vec::new();
             loop {
                 watching.ask(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
@@ -139,7 +139,7 @@ fn progress_is_told_behind_all_that_it_promises() {
 }
 
 #[test]
-fn without_a_leader_it_is_refused_or_ends_only_for_who_wants_that() {
+fn without_a_leader_only_watches_that_require_one_fail() {
     let (home, addresses) = cluster(3);
     let runtime = runtime();
     let (mut patient, mut demanding) = runtime.block_on(async {
@@ -158,7 +158,7 @@ fn without_a_leader_it_is_refused_or_ends_only_for_who_wants_that() {
         let client = Client::connect(&addresses[0]).await;
         let refused = client.watch(true).await.err().unwrap();
         assert_eq!(refused.message(), "etcdserver: no leader");
-        // The past can be watched all the same.
+        // A watch that does not require a leader can still be created.
         client.watch(false).await.unwrap().created(key("k")).await;
     });
     home.ok(&["node", "start", "2"]);
@@ -171,7 +171,7 @@ fn without_a_leader_it_is_refused_or_ends_only_for_who_wants_that() {
 }
 
 #[test]
-fn a_watch_goes_on_where_it_was_when_its_node_comes_back() {
+fn a_watch_resumes_after_its_node_restarts() {
     let (home, addresses) = cluster(3);
     let runtime = runtime();
     let (mut watching, mut revisions) = runtime.block_on(async {
@@ -195,7 +195,7 @@ fn a_watch_goes_on_where_it_was_when_its_node_comes_back() {
     });
     home.ok(&["node", "start", "3"]);
     runtime.block_on(async {
-        // It serves as soon as its socket is there, and tells what it has, when it has it.
+        // The node serves as soon as it listens, and sends events as it catches up.
         let mut watching = loop {
             let connected = tokio::net::TcpStream::connect(&addresses[2]).await;
             if connected.is_ok() {

@@ -1,4 +1,4 @@
-//! Many watches, and one that does not read, on a living cluster.
+//! Many watches, and a watcher that does not read, on a running cluster.
 
 mod etcd_client;
 mod kvctl_home;
@@ -12,9 +12,9 @@ use kvctl_home::Home;
 use kvraft::grpc::pb::etcdserverpb as pb;
 
 #[test]
-fn who_does_not_read_while_twenty_thousand_puts_go_by_is_told_them_all() {
+fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
     const PUTS: usize = 20_000;
-    // The last 10,000 revisions that are kept by themselves are not enough here.
+    // The default history of 10,000 revisions is too short for this test.
     let home = Home::new();
     home.up_with(1, &["history = \"all\""]);
     let addresses = addresses(&home);
@@ -24,12 +24,12 @@ fn who_does_not_read_while_twenty_thousand_puts_go_by_is_told_them_all() {
         let mut beside = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
         beside.created(key("signal")).await;
         let client = Client::connect(&addresses[0]).await;
-        // All of it fits no window of HTTP/2: the node has to wait for the reader.
+        // The events exceed any HTTP/2 window, so the node has to wait for the reader.
         let put = async |number| client.set(&format!("k/{}/{number}", "x".repeat(200)), "").await;
         let made = stream::iter(0..PUTS).map(put).buffer_unordered(64).collect::<Vec<_>>().await;
         let last = begun + PUTS as i64;
         assert_eq!(made.into_iter().max(), Some(last));
-        // Nobody else waits for it.
+        // The stalled watcher does not delay others.
         let signal = client.set("signal", "").await;
         assert_eq!(beside.revisions(1).await, [signal]);
         let told = stalled.revisions(PUTS).await;
@@ -39,9 +39,9 @@ fn who_does_not_read_while_twenty_thousand_puts_go_by_is_told_them_all() {
     });
 }
 
-/// Half of them on one stream, half on a hundred.
+/// Half of the watches share one stream; the others are spread over a hundred.
 #[test]
-fn ten_thousand_watches_are_told_every_event() {
+fn ten_thousand_watches_receive_every_event() {
     const MANY: usize = 5_000;
     const STREAMS: usize = 100;
     const EACH: usize = 50;
@@ -74,7 +74,7 @@ fn ten_thousand_watches_are_told_every_event() {
     });
 }
 
-/// Watches of the same key, by its name and by ranges that hold it.
+/// Creates watches on the same key, by its name and by ranges that contain it.
 async fn create(watching: &mut Watching, count: usize) {
     for number in 0..count {
         watching.create(match number % 4 {

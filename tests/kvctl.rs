@@ -1,4 +1,4 @@
-//! kvctl as its users meet it: real processes, exit codes, what stands on which stream.
+//! kvctl with real processes: exit codes, standard output and standard error.
 
 mod kvctl_home;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 #[test]
-fn without_a_cluster_every_command_says_so_and_what_to_do() {
+fn without_a_cluster_every_command_fails_with_a_hint() {
     let home = Home::new();
     for arguments in [
         &["get", "k"][..],
@@ -32,7 +32,7 @@ fn without_a_cluster_every_command_says_so_and_what_to_do() {
 }
 
 #[test]
-fn the_daily_commands() {
+fn basic_key_value_commands_work() {
     let home = Home::with(3);
     assert!(home.ok(&["put", "greeting", "hello"]).contains("created at revision 2"));
     assert!(home.ok(&["put", "greeting", "hello!"]).contains("replaced at revision 3"));
@@ -73,7 +73,7 @@ fn the_daily_commands() {
 }
 
 #[test]
-fn a_cluster_goes_up_once_and_down_without_a_trace() {
+fn cluster_up_is_idempotent_and_down_leaks_nothing() {
     let home = Home::with(3);
     let again = home.run(&["cluster", "up"]);
     assert_eq!(again.code, 0, "{}", again.err);
@@ -103,7 +103,7 @@ fn a_cluster_goes_up_once_and_down_without_a_trace() {
 }
 
 #[test]
-fn a_lost_quorum_is_told_with_who_is_missing_and_healed_as_it_says() {
+fn a_lost_quorum_error_names_the_missing_nodes_and_the_remedy() {
     let home = Home::with(3);
     home.ok(&["put", "k", "v"]);
     home.ok(&["node", "pause", "leader"]);
@@ -164,7 +164,7 @@ fn an_import_survives_its_leaders_and_every_node_exports_the_same() {
     home.ok(&["cluster", "wait"]);
     let scanned = home.json(&["scan", "--limit", "1"]);
     assert_eq!(scanned["count"], records);
-    // Doubled writes would have consumed more revisions.
+    // Duplicated writes would have used more revisions.
     assert_eq!(scanned["revision"], 1 + records);
     for node in ["1", "2", "3"] {
         let export = || home.run(&["export", "--node", node, "--stale"]).out;
@@ -211,7 +211,7 @@ fn a_closed_pipe_ends_a_command_quietly() {
 }
 
 #[test]
-fn a_throw_away_cluster_returns_the_commands_code_and_leaves_nothing() {
+fn cluster_run_returns_the_exit_code_and_cleans_up() {
     let home = Home::new();
     let temporary = TempDir::new().unwrap();
     let kvctl = env!("CARGO_BIN_EXE_kvctl");
@@ -228,7 +228,7 @@ fn a_throw_away_cluster_returns_the_commands_code_and_leaves_nothing() {
     let left = || std::fs::read_dir(temporary.path()).unwrap().map(|e| e.unwrap().path());
     assert_eq!(left().collect::<Vec<PathBuf>>(), Vec::<PathBuf>::new());
 
-    // Killed, it cannot clean up: the supervisor does.
+    // If kvctl is killed, the supervisor cleans up.
     let mut child = run("echo up; cat").stdin(Stdio::piped()).spawn().unwrap();
     wait_until("it is up", || {
         left().next().is_some_and(|home| home.join("default/nodes").exists())
@@ -240,7 +240,7 @@ fn a_throw_away_cluster_returns_the_commands_code_and_leaves_nothing() {
 }
 
 #[test]
-fn a_new_supervisor_takes_over_and_events_tell_the_story() {
+fn a_new_supervisor_takes_over_and_records_events() {
     let home = Home::with(3);
     let before = home.json(&["cluster", "status"]);
     let pid = before["supervisor_pid"].as_i64().unwrap() as i32;
@@ -261,7 +261,7 @@ fn a_new_supervisor_takes_over_and_events_tell_the_story() {
 }
 
 #[test]
-fn a_bench_measures_and_names_what_it_measured() {
+fn a_bench_reports_its_results_and_configuration() {
     let home = Home::with(1);
     let arguments =
         ["bench", "--op", "mixed", "--clients", "4", "--duration", "300ms", "--warm-up", "50ms"];
@@ -273,7 +273,7 @@ fn a_bench_measures_and_names_what_it_measured() {
 }
 
 #[test]
-fn leases_are_exported_and_granted_anew() {
+fn leases_are_exported_and_granted_again_on_import() {
     let home = Home::with(1);
     home.ok(&["put", "plain", "v"]);
     let old = home.ok(&["lease", "grant", "600s", "-o", "name"]).trim().to_owned();
@@ -303,14 +303,14 @@ fn leases_are_exported_and_granted_anew() {
 }
 
 #[test]
-fn a_node_that_does_not_answer_is_told_from_a_lost_quorum() {
+fn an_unresponsive_node_is_distinguished_from_a_lost_quorum() {
     let home = Home::with(3);
     home.ok(&["put", "k", "v"]);
     home.ok(&["node", "pause", "3"]);
     let err = home.fails(3, &["get", "k", "--node", "3", "--stale", "--timeout", "500ms"]);
     assert!(err.contains("node 3 is paused and did not answer; the cluster has a quorum"), "{err}");
     assert!(err.contains("next: kvctl node resume 3"), "{err}");
-    // Two of three serve.
+    // Two of three nodes still serve.
     home.ok(&["cluster", "wait", "--leader"]);
     wait_until("two serve", || home.json(&["cluster", "status"])["health"] == "degraded");
     assert!(home.ok(&["cluster", "status"]).contains(", degraded: 2 of 3, "));
@@ -318,9 +318,10 @@ fn a_node_that_does_not_answer_is_told_from_a_lost_quorum() {
     wait_until("nobody serves", || home.json(&["cluster", "status"])["health"] == "not-ready");
 }
 
-/// It is the first endpoint, and takes connections. A write that it was sent would end in doubt.
+/// The paused node is the first endpoint, and still accepts connections. A write sent to it would
+/// have an unknown outcome.
 #[test]
-fn a_lock_is_had_while_the_first_node_is_paused() {
+fn a_lock_is_acquired_while_the_first_node_is_paused() {
     let home = Home::with(3);
     home.ok(&["node", "pause", "1"]);
     home.ok(&["cluster", "wait", "--leader"]);

@@ -1,4 +1,4 @@
-//! What a cluster keeps is bounded, and says what to do when a bound is reached.
+//! Limits on the data that a cluster keeps, and the hints that it gives when one is reached.
 
 mod kvctl_home;
 
@@ -12,7 +12,7 @@ fn put_large(home: &Home, key: &str) -> kvctl_home::Ended {
     home.run_with(&["put", key, "-"], &vec![b'x'; MIB as usize])
 }
 
-/// Bytes of the files in a node's log directory.
+/// Returns the total size of the files in a node's log directory.
 fn disk_bytes(home: &Home, node: u64) -> u64 {
     let directory = home.path().join(format!("default/nodes/{node}/log"));
     let files = std::fs::read_dir(&directory).unwrap();
@@ -20,20 +20,20 @@ fn disk_bytes(home: &Home, node: u64) -> u64 {
     files.map(|file| length(&file.unwrap().path())).sum()
 }
 
-/// Ten thousand entries may stay in the log, but not if they are so large.
+/// The log may keep ten thousand entries, but fewer if they are large.
 #[test]
 fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     let home = Home::new();
     let small = 4 * MIB;
     let limits = ["segment_bytes", "snapshot_log_bytes", "keep_bytes"];
     let mut limits: Vec<_> = limits.iter().map(|name| format!("{name} = {small}")).collect();
-    // An eighth of it may be the past, which is in every snapshot.
+    // The history, which is part of every snapshot, may use an eighth of the quota.
     limits.push("quota = \"32MiB\"".to_owned());
     home.up_with(3, &limits.iter().map(String::as_str).collect::<Vec<_>>());
     let leader = home.leader();
     let late = (1..=3).find(|id| *id != leader).unwrap();
     home.ok(&["node", "stop", &late.to_string()]);
-    // The first segment is of the default size, 64 MiB, and goes only when it is full.
+    // The first segment has the default size of 64 MiB, and is deleted only once it is full.
     for _ in 0..80 {
         let put = put_large(&home, "large");
         assert_eq!(put.code, 0, "{}", put.err);
@@ -42,7 +42,7 @@ fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
         let mut others = (1..=3).filter(|id| *id != late);
         others.all(|node| disk_bytes(&home, node) <= segments * small)
     };
-    // Beside two snapshots: what is kept, what was written since, and segments that are not full.
+    // The bound covers two snapshots, the retained log, newer entries, and partly filled segments.
     wait_until("the disk fills up", || has_at_most(8));
     home.ok(&["put", "small", "v"]);
     home.ok(&["node", "start", &late.to_string()]);
@@ -53,18 +53,18 @@ fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     home.ok(&["compact"]);
     home.ok(&["snapshot", "now"]);
     home.ok(&["defrag"]);
-    // Now the snapshot holds one value, and there is nothing but the log that is always kept.
+    // Only a snapshot with one large value and the retained log remain.
     wait_until("what was overwritten stays on the disk", || has_at_most(5));
 }
 
-/// Each line that begins with `next:` and names a command, without its explanation.
+/// Returns the commands that the `next:` lines suggest, without their explanations.
 fn commands(err: &str) -> Vec<Vec<&str>> {
     let next = err.lines().filter_map(|line| line.strip_prefix("next: ")?.split_once("kvctl "));
     next.map(|(_, command)| command.split(' ').collect()).collect()
 }
 
 #[test]
-fn a_quota_that_is_used_up_is_freed_by_the_commands_that_the_error_names() {
+fn the_suggested_commands_free_an_exhausted_quota() {
     let home = Home::new();
     home.up_with(1, &["quota = \"4MiB\""]);
     let mut puts = (0..5).map(|number| put_large(&home, &format!("large/{number}")));
@@ -72,7 +72,7 @@ fn a_quota_that_is_used_up_is_freed_by_the_commands_that_the_error_names() {
     assert!(err.contains("mvcc: database space exceeded"), "{err}");
     let told = commands(&err);
     assert_eq!(told, [&["del", "--help"][..], &["compact"], &["alarm", "disarm"]], "{err}");
-    // So it is told by whoever is refused later, too.
+    // Writes that are refused later get the same hints.
     wait_until("the alarm is not on", || home.ok(&["alarm", "list"]).contains("nospace"));
     assert_eq!(commands(&home.fails(1, &["put", "k", "v"])), told);
     assert!(home.ok(&told[0]).contains("--prefix"));
@@ -81,7 +81,7 @@ fn a_quota_that_is_used_up_is_freed_by_the_commands_that_the_error_names() {
     assert_eq!(put_large(&home, "large").code, 0, "there is room again, and at once");
 }
 
-/// Of a past that nobody asked for, only as much is kept as leaves room for writes.
+/// By default, the history is compacted enough to leave room for writes.
 #[test]
 fn a_key_that_is_overwritten_does_not_use_up_the_quota() {
     let home = Home::new();
@@ -111,7 +111,7 @@ fn a_bench_says_how_to_delete_what_it_wrote() {
     }
 }
 
-/// All together they bring several times what a leader takes at once.
+/// Together, the clients send several times as much as a leader accepts at once.
 #[test]
 fn many_clients_write_large_values_at_once_and_none_is_refused() {
     let home = Home::with(3);

@@ -1,4 +1,4 @@
-//! `kvctl log` on a directory: what it finds, how it ends, and that it changes nothing.
+//! `kvctl log` on a directory: its findings and exit codes. It must not change any file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,11 +14,11 @@ use kvraft::storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
 use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term};
 use serde_json::Value;
 
-/// A log of entries 1–41 of node 3, still open.
+/// Writes a log of node 3 with entries 1–41, and returns it still open.
 fn written(directory: &Path) -> SegmentLog<FileDisk> {
     let (sender, wakes) = channel();
     let waker = Box::new(move || {
-        // A test that has ended need not be woken.
+        // The test may have finished already.
         let _ = sender.send(());
     });
     let mut disk = FileDisk::open(directory, Durability::Fsync, waker).unwrap();
@@ -67,12 +67,12 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn a_log_is_shown_whole_and_damaged_and_never_touched() {
+fn intact_and_damaged_logs_are_inspected_without_changes() {
     let home = tempfile::tempdir().unwrap();
     let directory = home.path().join("log");
     let log = written(&directory);
     let node = home.path().to_str().unwrap();
-    // Its owner is alive and holds the lock.
+    // The log is still open and locked.
     let before = files(&directory);
     let (code, out) = kvctl(&["log", "verify", node]);
     assert_eq!(code, 0, "{out}");
@@ -108,7 +108,7 @@ fn a_log_is_shown_whole_and_damaged_and_never_touched() {
 }
 
 #[test]
-fn what_is_no_log_is_said_to_be_none() {
+fn a_directory_without_a_log_is_an_error() {
     let home = tempfile::tempdir().unwrap();
     let code = |what: &str| kvctl(&["log", "inspect", what]).0;
     assert_eq!(code(home.path().to_str().unwrap()), 1);

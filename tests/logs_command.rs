@@ -1,4 +1,4 @@
-//! What nodes and supervisor say of themselves, and how it is read; and a cluster in slow motion.
+//! Logs of the nodes and the supervisor, `kvctl cluster logs`, and slow motion.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
@@ -12,19 +12,19 @@ mod kvctl_home;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Lines as programs are told them.
+/// Returns log lines as JSON.
 fn lines(home: &Home, arguments: &[&str]) -> Vec<Value> {
     let command = [&["cluster", "logs", "-n", "1000", "-o", "json"], arguments].concat();
     home.ok(&command).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// Whether it is a line of that node which says that.
+/// Returns true if a line comes from `node` and contains `message`.
 fn says(line: &Value, node: impl Into<Value>, message: &str) -> bool {
     line["node"] == node.into() && line["line"].as_str().unwrap().contains(message)
 }
 
 #[test]
-fn every_line_says_whose_it_is_and_where_in_the_history() {
+fn every_line_has_its_node_term_and_index() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3", "--log-format", "json"]);
     let first = home.leader();
@@ -55,7 +55,7 @@ fn every_line_says_whose_it_is_and_where_in_the_history() {
     }
     let stopped = |line: &Value| says(line, Value::Null, "node-stopped");
     assert!(all.iter().any(stopped), "the supervisor's words are missing");
-    // A file holds nothing but objects, and people are shown words.
+    // The file contains only JSON objects, but the command prints text.
     let file = home.path().join(format!("default/nodes/{second}/node.log"));
     for line in std::fs::read_to_string(file).unwrap().lines() {
         let object: Value = serde_json::from_str(line).unwrap();
@@ -70,7 +70,7 @@ fn every_line_says_whose_it_is_and_where_in_the_history() {
     assert!(home.fails(2, &["cluster", "logs", "--node", "7"]).contains("no node 7"));
 }
 
-/// `cluster logs -f`, which ends with it.
+/// Running `cluster logs -f`, which is killed when dropped.
 struct Following {
     child: Child,
     lines: mpsc::Receiver<String>,
@@ -88,7 +88,7 @@ impl Following {
         Following { child, lines }
     }
 
-    /// What comes, to the first line that is wanted.
+    /// Returns all lines up to the first that `wanted` accepts.
     fn until(&self, wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
@@ -110,19 +110,19 @@ impl Drop for Following {
 }
 
 #[test]
-fn logs_are_followed_in_order_through_what_comes_and_who_comes() {
+fn followed_logs_stay_ordered_across_restarts_and_new_members() {
     let home = Home::with(3);
     let first = home.leader();
     let following = Following::begin(&home);
     let mut seen = following.until(|line| line.contains("leads"));
     home.ok(&["node", "kill", &first.to_string()]);
-    // Another one, or the same again: it is back at once.
+    // The killed node restarts at once, so it may be elected again.
     seen.extend(following.until(|line| !line.starts_with('s') && line.contains(" INFO leads ")));
     home.ok(&["member", "add"]);
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("starts")));
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("has a vote")));
     let times: Vec<&str> = seen.iter().map(|line| line.split(' ').nth(2).unwrap()).collect();
-    // A member that is new has a file that was not looked at before.
+    // The new member's file is discovered late, so its lines may be out of order.
     let known: Vec<&str> = (times.iter().zip(&seen))
         .filter(|(_, line)| !line.starts_with('4'))
         .map(|(time, _)| *time)
@@ -131,9 +131,9 @@ fn logs_are_followed_in_order_through_what_comes_and_who_comes() {
     assert!(seen.iter().any(|line| line.starts_with("s │")), "{seen:#?}");
 }
 
-/// In slow motion, so that who leads believes so for a while after it was cut off.
+/// Uses slow motion, so that the isolated leader keeps its role for a while.
 #[test]
-fn entries_that_give_way_to_another_leaders_are_told() {
+fn truncation_of_conflicting_entries_is_logged() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3", "--slow", "10x"]);
     let old = home.leader();
@@ -153,7 +153,7 @@ fn entries_that_give_way_to_another_leaders_are_told() {
 }
 
 #[test]
-fn in_slow_motion_elections_and_messages_take_longer_and_all_goes_on() {
+fn slow_motion_delays_elections_and_messages() {
     let home = Home::new();
     let said = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
     assert!(said.contains("from 1 to 50 times"), "{said}");
@@ -171,8 +171,8 @@ fn in_slow_motion_elections_and_messages_take_longer_and_all_goes_on() {
     ] {
         assert!(file.lines().any(|it| it == line), "no {line}:\n{file}");
     }
-    // There and back, and longer than 50 ms each way: a clock of the test's own would say so, too,
-    // and would make it one of timings; nodes measure how long messages take.
+    // Each message must take at least 50 ms. Use the nodes' own measurements: timing the round trip
+    // here would make the test depend on timing.
     home.ok(&["put", "k", "v"]);
     let took = |home: &Home| {
         let status = home.json(&["cluster", "status"]);
@@ -184,7 +184,7 @@ fn in_slow_motion_elections_and_messages_take_longer_and_all_goes_on() {
     wait_until("nothing is delivered", || took(&home).0 > 0);
     let (deliveries, micros) = took(&home);
     assert!(micros / deliveries >= 50_000, "{micros} µs for {deliveries} deliveries");
-    // It is no fault: nothing is in force, and healing changes nothing.
+    // Slow motion is not a fault, so it is not listed and healing does not affect it.
     assert_eq!(home.json(&["chaos", "status"])["faults"].as_array().unwrap().len(), 0);
     home.ok(&["chaos", "partition", "1|2,3"]);
     home.ok(&["chaos", "heal"]);

@@ -1,6 +1,5 @@
-//! Members come and go, the leadership changes hands and snapshots are taken, all under load: and
-//! no operation fails but those whose outcome is declared unknown, and no acknowledged write is
-//! lost.
+//! Membership changes, leadership transfers and snapshots under load. No acknowledged write may be
+//! lost, and operations may fail only with an unknown outcome.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,13 +13,13 @@ use kvraft::testing::{Cluster, PATIENCE};
 use kvraft::types::NodeId;
 use tokio::task::JoinHandle;
 
-/// Writers at once.
+/// Number of concurrent writers.
 const WRITERS: usize = 4;
 
-/// Clients that write as fast as they are answered, each to keys of its own, until told to stop.
+/// Clients that write as fast as they can until they are stopped, each to its own keys.
 struct Load {
     stop: Rc<Cell<bool>>,
-    /// What was acknowledged.
+    /// Acknowledged writes.
     kept: Rc<RefCell<BTreeMap<String, String>>>,
     unknown: Rc<Cell<u64>>,
     writers: Vec<JoinHandle<Result<(), ClientError>>>,
@@ -28,7 +27,7 @@ struct Load {
 }
 
 impl Load {
-    /// Wants the cluster's runtime.
+    /// Starts the writers. Must run on the cluster's runtime.
     async fn start(cluster: &Cluster) -> Load {
         let supervisor = cluster.supervisor().await.unwrap();
         let nodes = supervisor.status().await.unwrap().nodes;
@@ -54,7 +53,7 @@ impl Load {
                 if stop.get() {
                     break;
                 }
-                // Some keys are written again and again.
+                // Keys are overwritten repeatedly.
                 let (key, value) = (format!("{writer}/{}", number % 500), number.to_string());
                 match client.put(key.clone(), value.clone()).await {
                     Ok(_) => drop(kept.borrow_mut().insert(key, value)),
@@ -69,7 +68,7 @@ impl Load {
         })
     }
 
-    /// Waits until so many more writes were acknowledged: the load is really there.
+    /// Waits for twenty more writes, to show that the load makes progress.
     async fn goes_on(&self, cluster: &Cluster) {
         let before = self.revision(cluster).await;
         let end = Instant::now() + PATIENCE;
@@ -86,7 +85,7 @@ impl Load {
         reports.map(|report| report.revision.0).max().unwrap_or(0)
     }
 
-    /// Stops, and checks that all that was acknowledged is there.
+    /// Stops the writers, and checks that no acknowledged write was lost.
     async fn end(self) {
         self.stop.set(true);
         for writer in self.writers {
@@ -103,7 +102,7 @@ impl Load {
     }
 }
 
-/// What the leader says, once there is one and no change is under way.
+/// Waits for a leader with no membership change in progress, and returns its status.
 async fn leader(supervisor: &SupervisorClient) -> NodeStatus {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -122,7 +121,7 @@ fn ids(ids: &[u64]) -> Vec<NodeId> {
 }
 
 #[test]
-fn members_come_and_go_under_load_and_nothing_is_lost() {
+fn membership_changes_under_load_lose_no_write() {
     let cluster = Cluster::start(5).unwrap();
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();
@@ -166,7 +165,7 @@ fn the_leadership_changes_hands_twenty_times_under_load() {
         let load = Load::start(&cluster).await;
         for round in 0..20 {
             let before = leader(&supervisor).await;
-            // Half of them to somebody in particular.
+            // Every second transfer names its target.
             let to = (round % 2 == 0).then(|| NodeId(before.node.0 % 5 + 1));
             let handover = supervisor.transfer(to, PATIENCE).await.unwrap();
             assert!(handover.term > before.term, "{handover:?} after {before:?}");
@@ -179,7 +178,7 @@ fn the_leadership_changes_hands_twenty_times_under_load() {
 }
 
 #[test]
-fn who_was_away_for_long_is_brought_back_by_a_snapshot() {
+fn a_follower_far_behind_catches_up_from_a_snapshot() {
     let cluster = Cluster::builder(3).configure(|it| it.storage.keep_entries = 100).start();
     let cluster = cluster.unwrap();
     let leads = cluster.leader().unwrap();
@@ -190,7 +189,7 @@ fn who_was_away_for_long_is_brought_back_by_a_snapshot() {
     cluster.block_on(async {
         let load = Load::start(&cluster).await;
         let supervisor = cluster.supervisor().await.unwrap();
-        // Until the entry that it needs next is gone from every log.
+        // Continue until every log has discarded the next entry that the follower needs.
         let end = Instant::now() + 4 * PATIENCE;
         loop {
             load.goes_on(&cluster).await;
@@ -223,12 +222,12 @@ fn who_was_away_for_long_is_brought_back_by_a_snapshot() {
 }
 
 #[test]
-fn a_supervisor_that_dies_in_the_middle_of_adding_leaves_what_can_be_finished() {
+fn adding_a_member_can_be_finished_after_a_supervisor_crash() {
     let cluster = Cluster::start(3).unwrap();
     cluster.put("before", "it").unwrap();
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();
-        // So little time that it cannot be done.
+        // The timeout is too short for the operation to finish.
         let cut = supervisor.member_add(None, false, Duration::from_millis(60)).await;
         assert!(cut.is_err(), "{cut:?}");
     });
@@ -237,7 +236,7 @@ fn a_supervisor_that_dies_in_the_middle_of_adding_leaves_what_can_be_finished() 
     assert_eq!(added, NodeId(4), "the number that was taken is used, and no other");
     let status = cluster.wait_ready().unwrap();
     assert_eq!(status.nodes.len(), 4);
-    // It is one like the others now.
+    // The new node is now a regular member.
     cluster.restart(added).unwrap();
     cluster.transfer(Some(added)).unwrap();
     assert_eq!(cluster.get("before").unwrap().unwrap(), "it");

@@ -1,4 +1,4 @@
-//! What Prometheus finds at a living cluster's nodes and supervisor.
+//! Prometheus metrics of a running cluster's nodes and supervisor.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -10,7 +10,7 @@ use kvctl_home::{Home, wait_until};
 
 mod kvctl_home;
 
-/// Who shows metrics, and where: each node, and the supervisor.
+/// Returns the name and metrics address of each node and of the supervisor.
 fn places(home: &Home) -> Vec<(String, String)> {
     let status = home.json(&["cluster", "status"]);
     let nodes =
@@ -32,7 +32,7 @@ fn scrape(address: &str) -> String {
     body.to_owned()
 }
 
-/// Names with their labels.
+/// Returns the names of all series, with their labels.
 fn series(text: &str) -> BTreeSet<String> {
     let samples = text.lines().filter(|line| !line.starts_with('#') && !line.is_empty());
     samples.map(|line| line.rsplit_once(' ').unwrap().0.to_owned()).collect()
@@ -43,7 +43,7 @@ fn value(text: &str, series: &str) -> f64 {
     line.unwrap_or_else(|| panic!("no {series} in\n{text}")).parse().unwrap()
 }
 
-/// Everything of which something is counted.
+/// Performs every kind of operation that a metric counts.
 fn live(home: &Home) {
     home.ok(&["put", "k", "v"]);
     home.ok(&["get", "k"]);
@@ -67,7 +67,7 @@ fn live(home: &Home) {
 }
 
 #[test]
-fn every_series_is_there_before_its_first_event() {
+fn every_series_exists_before_its_first_event() {
     let home = Home::with(3);
     let shown = |home: &Home| -> Vec<_> {
         places(home).into_iter().map(|(who, at)| (who, series(&scrape(&at)))).collect()
@@ -84,7 +84,7 @@ fn every_series_is_there_before_its_first_event() {
     }
 }
 
-/// What the alerts and dashboards of etcd's mixin ask for.
+/// Metrics that the alerts and dashboards of etcd's mixin use.
 const OF_ETCDS_MIXIN: [&str; 18] = [
     "etcd_disk_backend_commit_duration_seconds_bucket",
     "etcd_disk_wal_fsync_duration_seconds_bucket",
@@ -107,7 +107,7 @@ const OF_ETCDS_MIXIN: [&str; 18] = [
 ];
 
 #[test]
-fn etcds_own_alerts_and_dashboards_find_what_they_ask_for() {
+fn all_metrics_of_the_etcd_mixin_exist() {
     let home = Home::with(3);
     let leader = home.leader();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
@@ -126,7 +126,7 @@ fn etcds_own_alerts_and_dashboards_find_what_they_ask_for() {
     assert!(count(&round_trips) >= 1.0);
     let received = format!("etcd_network_peer_received_bytes_total{{From=\"{follower}\"}}");
     assert!(count(&received) >= 1.0);
-    // Whoever is down costs failures, which the mixin's first alert counts.
+    // Messages to a stopped node fail, and the mixin's first alert counts these failures.
     let failures = format!("etcd_network_peer_sent_failures_total{{To=\"{follower}\"}}");
     let before = count(&failures);
     home.ok(&["node", "stop", &follower.to_string()]);
@@ -134,7 +134,7 @@ fn etcds_own_alerts_and_dashboards_find_what_they_ask_for() {
 }
 
 #[test]
-fn prometheus_own_linter_has_nothing_to_say() {
+fn metrics_pass_promtool_lint() {
     let home = Home::with(3);
     live(&home);
     let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
@@ -152,7 +152,7 @@ fn prometheus_own_linter_has_nothing_to_say() {
     }
 }
 
-/// What etcd's alert `etcdDatabaseQuotaLowSpace` compares: over 95 it fires.
+/// Returns the value that etcd's alert `etcdDatabaseQuotaLowSpace` checks. It fires above 95.
 fn percent_of_quota(home: &Home) -> f64 {
     let text = scrape(&places(home)[0].1);
     let stored = value(&text, "etcd_mvcc_db_total_size_in_bytes");
@@ -161,7 +161,7 @@ fn percent_of_quota(home: &Home) -> f64 {
 }
 
 #[test]
-fn etcd_s_alert_of_a_quota_that_is_used_up_fires_and_clears() {
+fn the_etcd_quota_alert_fires_and_clears() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);
     let put = home.run_with(&["put", "large", "-"], &vec![b'x'; 1000 << 10]);
@@ -178,7 +178,7 @@ fn etcd_s_alert_of_a_quota_that_is_used_up_fires_and_clears() {
 }
 
 #[test]
-fn faults_and_lag_are_seen_where_they_are() {
+fn fault_and_lag_metrics_name_the_affected_node() {
     let home = Home::with(3);
     let leader = home.leader();
     let follower = (1..=3).find(|id| *id != leader).unwrap();

@@ -1,4 +1,4 @@
-//! What operators do with kvctl: members, the leadership, backups, and the loss of a quorum.
+//! Administration with kvctl: membership, leadership, backups, and recovery from a lost quorum.
 
 mod kvctl_home;
 
@@ -16,7 +16,7 @@ fn fill(home: &Home, keys: u32) {
 }
 
 #[test]
-fn members_and_leaders_are_named_and_what_cannot_be_is_refused() {
+fn members_are_listed_and_invalid_admin_requests_are_refused() {
     let home = Home::with(3);
     let listed = home.json(&["member", "list"]);
     let members = listed["members"].as_array().unwrap();
@@ -43,7 +43,7 @@ fn members_and_leaders_are_named_and_what_cannot_be_is_refused() {
         let err = home.fails(code, arguments);
         assert!(err.contains(says) && err.contains("next: "), "{arguments:?}: {err}");
     }
-    // Without a majority among the rest, nobody can be spared.
+    // A member cannot be removed if the others would have no running majority.
     let down = if leader == "3" { "2" } else { "3" };
     home.ok(&["node", "stop", down]);
     let spared = if leader == "1" { "2" } else { "1" };
@@ -56,14 +56,14 @@ fn members_and_leaders_are_named_and_what_cannot_be_is_refused() {
 }
 
 #[test]
-fn a_member_comes_and_another_goes_and_the_history_tells() {
+fn membership_changes_persist_and_appear_in_the_events() {
     let home = Home::with(3);
     fill(&home, 100);
     let added = home.json(&["member", "add"]);
     assert_eq!((&added["node"], &added["role"]), (&4.into(), &"voter".into()));
     assert!(home.ok(&["member", "add", "--learner"]).contains("node 5 added as a learner"));
     assert!(home.ok(&["member", "promote", "5"]).starts_with("node 5 votes"));
-    // Whoever leads at that moment.
+    // Remove the current leader.
     let leader = home.json(&["member", "remove", "leader"])["node"].to_string();
     let err = home.fails(2, &["node", "start", &leader]);
     assert!(err.contains(&format!("node {leader} was removed")), "{err}");
@@ -75,7 +75,7 @@ fn a_member_comes_and_another_goes_and_the_history_tells() {
     assert_eq!(home.ok(&["member", "list", "-o", "name"]).lines().count(), 4);
     home.ok(&["member", "remove", &leader, "--purge"]);
     assert!(!home.path().join("default/nodes").join(&leader).exists());
-    // All of it is still known after a night.
+    // The membership survives a restart of the cluster.
     home.ok(&["cluster", "down"]);
     let err = home.fails(2, &["cluster", "up", "-n", "4"]);
     assert!(err.contains("exists with -n 3") && err.contains("kvctl member add"), "{err}");
@@ -100,7 +100,7 @@ fn a_member_comes_and_another_goes_and_the_history_tells() {
 }
 
 #[test]
-fn a_backup_becomes_a_cluster_of_its_own() {
+fn a_backup_is_restored_as_a_separate_cluster() {
     let home = Home::with(3);
     fill(&home, 500);
     let taken = home.json(&["snapshot", "now"]);
@@ -143,7 +143,7 @@ fn a_backup_becomes_a_cluster_of_its_own() {
 }
 
 #[test]
-fn a_lost_quorum_is_recovered_from_who_survived() {
+fn a_lost_quorum_is_recovered_from_the_survivors() {
     let home = Home::with(5);
     fill(&home, 200);
     let nodes = home.path().join("default/nodes");
@@ -169,7 +169,7 @@ fn a_lost_quorum_is_recovered_from_who_survived() {
     assert!(said.contains("LOST, if the missing nodes had them"), "{said}");
     assert!(said.contains("what was changed is kept in"), "{said}");
     home.ok(&["cluster", "up"]);
-    // The write whose outcome was unknown is there or not.
+    // The write with an unknown outcome may or may not have been applied.
     assert!(["200\n", "201\n"].contains(&&home.ok(&["scan", "--count-only"])[..]));
     home.ok(&["put", "k", "v"]);
     for number in [6, 7] {

@@ -1,4 +1,4 @@
-//! `kvctl ops`: a real Prometheus beside a living cluster.
+//! `kvctl ops`: a real Prometheus that monitors a running cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -27,7 +27,7 @@ fn end(pid: i64) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
 }
 
-/// A dead process whose parent does not look is still listed.
+/// Returns true if a process is alive. Zombies are still listed in `/proc`, but do not count.
 fn lives(pid: i64) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -39,7 +39,7 @@ fn is_back(home: &Home, old: i64) -> bool {
 }
 
 #[test]
-fn prometheus_asks_everybody_and_follows_the_members() {
+fn prometheus_scrapes_all_targets_across_membership_changes() {
     let home = Home::with(1);
     home.ok(&["ops", "up", "--no-grafana"]);
     let prometheus = Prometheus::beside(&home);
@@ -54,7 +54,8 @@ fn prometheus_asks_everybody_and_follows_the_members() {
     asks(&["1", "supervisor"]);
 }
 
-/// Prometheus reads paths as patterns, Grafana's files have comments and variables.
+/// Paths need escaping: Prometheus reads them as patterns, and Grafana's files have comments and
+/// variables.
 #[test]
 fn a_directory_of_any_name_is_monitored() {
     let directory = tempfile::Builder::new().prefix("it's [a] *\"b\" #1;").tempdir().unwrap();
@@ -94,27 +95,27 @@ fn an_alert_that_fires_is_shown() {
 }
 
 #[test]
-fn what_stands_beside_the_cluster_lives_and_ends_with_it() {
+fn sidecars_start_and_stop_with_the_cluster() {
     let home = Home::with(1);
     assert!(home.run(&["ops", "status"]).err.contains("kvctl ops up"));
     home.ok(&["ops", "up", "--no-grafana"]);
     let first = side_car(&home);
-    // It dies, and comes back.
+    // Prometheus is restarted after a crash.
     end(pid(&first));
     wait_until("it does not come back", || is_back(&home, pid(&first)));
     let second = side_car(&home);
     assert_eq!(second["restarts"], 1);
     assert_eq!(second["address"], first["address"]);
-    // The supervisor dies, and the next one finds it.
+    // A new supervisor adopts it.
     end(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
     wait_until("it is not adopted", || side_car(&home)["state"] == "running");
     assert_eq!(pid(&side_car(&home)), pid(&second));
-    // It goes with the cluster, and comes with it.
+    // It stops and starts with the cluster.
     home.ok(&["cluster", "down"]);
     assert!(!lives(pid(&second)));
     home.ok(&["cluster", "up"]);
     wait_until("it does not come with the cluster", || is_back(&home, pid(&second)));
-    // It remembers.
+    // It keeps its data.
     let prometheus = Prometheus::beside(&home);
     assert!(prometheus.query("count_over_time(kvraft_term[1h])").is_array());
     let third = side_car(&home);
@@ -124,7 +125,7 @@ fn what_stands_beside_the_cluster_lives_and_ends_with_it() {
 }
 
 #[test]
-fn a_program_that_is_not_there_or_does_not_run_is_told_with_what_to_do() {
+fn a_missing_or_failing_program_is_reported_with_a_hint() {
     let home = Home::with(1);
     let mut command = home.command(&["ops", "up"]);
     command.env_remove("PROMETHEUS").env("PATH", "/nowhere");
@@ -133,7 +134,7 @@ fn a_program_that_is_not_there_or_does_not_run_is_told_with_what_to_do() {
     assert!(ended.err.contains("make ops") && ended.err.contains("--prometheus"), "{}", ended.err);
     let said = home.fails(2, &["ops", "up", "--prometheus", "/nowhere/prometheus"]);
     assert!(said.contains("/nowhere/prometheus"), "{said}");
-    // One that ends at once is shown with its last words.
+    // If a program exits at once, the error includes its last output.
     let program = home.path().join("grafana-server");
     fs::write(&program, "#!/bin/sh\necho this is no Grafana, $2 >&2\nexit 3\n").unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
@@ -142,7 +143,7 @@ fn a_program_that_is_not_there_or_does_not_run_is_told_with_what_to_do() {
     assert!(ended.out.contains("prometheus  running"), "{}", ended.out);
     assert!(ended.out.contains("grafana     backing-off"), "{}", ended.out);
     assert!(ended.err.contains("exit code 3: this is no Grafana"), "{}", ended.err);
-    // What it would have been told.
+    // Check the configuration that was written for it.
     let place = home.path().join("default/ops/grafana");
     assert!(ended.err.contains(place.join("grafana.ini").to_str().unwrap()), "{}", ended.err);
     let source = fs::read_to_string(place.join("provisioning/datasources/kvraft.yaml")).unwrap();
@@ -150,8 +151,8 @@ fn a_program_that_is_not_there_or_does_not_run_is_told_with_what_to_do() {
     assert!(source.contains(&format!("url: http://{address}")), "{source}");
 }
 
-/// A program that does of Grafana's work what the supervisor sees of it: it reads where to listen
-/// from its configuration, and says there that it is well. (Perl is a part of every Debian.)
+/// Fake Grafana that does only what the supervisor can observe: it reads its port from the
+/// configuration, and answers health checks there. (Every Debian system has Perl.)
 const GRAFANA: &str = r#"#!/usr/bin/perl
 use strict;
 use IO::Socket::INET;
@@ -170,7 +171,7 @@ while (my $guest = $door->accept) {
 }
 "#;
 
-/// Since version 13, Grafana has one program with several commands; its pages lie beside its `bin`.
+/// Since version 13, Grafana is one program with subcommands. Its assets are next to its `bin`.
 #[test]
 fn grafana_is_found_and_started_under_either_name() {
     let home = Home::with(1);
@@ -193,7 +194,7 @@ fn grafana_is_found_and_started_under_either_name() {
 }
 
 #[test]
-fn grafana_runs_once_it_is_well_outlives_its_supervisor_and_ends_with_the_cluster() {
+fn grafana_is_restarted_adopted_and_stopped_with_the_cluster() {
     let home = Home::with(1);
     let program = home.path().join("grafana-server");
     fs::write(&program, GRAFANA).unwrap();

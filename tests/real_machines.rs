@@ -1,5 +1,5 @@
-//! Clusters on the machines that people have: directories that are linked, moved, copied and
-//! mounted, ports that are wanted and taken, and a supervisor that somebody has stopped.
+//! Conditions on real machines: linked, moved, copied and mounted directories, fixed and occupied
+//! ports, and a paused supervisor.
 
 mod kvctl_home;
 
@@ -37,7 +37,7 @@ fn a_cluster_starts_after_it_was_renamed_and_a_copy_runs_beside_it() {
     home.ok(&["--name", "b", "cluster", "up"]);
     assert_eq!(home.ok(&["--name", "b", "get", "k"]), "both\n");
     assert_eq!(home.json(&["--name", "b", "cluster", "status"])["name"], "b");
-    // A copy of what runs: its files name processes that are not its own.
+    // The files of a running cluster's copy refer to the processes of the original.
     copy(&home.path().join("b"), &home.path().join("c"));
     let original = pids(&home, "b");
     home.ok(&["--name", "c", "cluster", "up"]);
@@ -45,7 +45,7 @@ fn a_cluster_starts_after_it_was_renamed_and_a_copy_runs_beside_it() {
     home.ok(&["--name", "c", "put", "k", "the copy's"]);
     home.ok(&["--name", "b", "put", "k", "the original's"]);
     assert_eq!(home.ok(&["--name", "c", "get", "k"]), "the copy's\n");
-    // A node that joins finds the others, and they find it.
+    // A new node and the existing ones must be able to reach each other.
     home.ok(&["--name", "c", "member", "add"]);
     home.ok(&["--name", "c", "cluster", "down", "--purge"]);
     assert_eq!(pids(&home, "b"), original);
@@ -66,8 +66,7 @@ fn over_tcp_a_cluster_can_be_renamed_and_a_copy_is_refused() {
     assert!(said.contains("this is a copy") && said.contains("snapshot restore"), "{said}");
 }
 
-/// Commands that a message suggests name the cluster that it is about: without that, whoever copies
-/// them acts on another one.
+/// A suggested command must name its cluster, or a user who copies it would act on another one.
 #[test]
 fn suggested_commands_name_their_cluster() {
     let home = Home::new();
@@ -85,7 +84,7 @@ fn suggested_commands_name_their_cluster() {
 }
 
 #[test]
-fn a_home_behind_a_link_is_the_same_home() {
+fn a_symlink_to_a_home_reaches_the_same_clusters() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3"]);
     let before = pids(&home, "default");
@@ -110,7 +109,7 @@ fn a_home_behind_a_link_is_the_same_home() {
 }
 
 #[test]
-fn a_stopped_supervisor_is_named_and_down_does_not_wait_for_it() {
+fn a_paused_supervisor_is_reported_and_down_does_not_wait_for_it() {
     let home = Home::with(1);
     let pid = supervisor(&home, "default");
     kill(pid, Signal::SIGSTOP).unwrap();
@@ -148,7 +147,7 @@ fn a_snapshot_is_restored_into_an_empty_directory_and_purged_from_a_volume() {
 }
 
 #[test]
-fn the_reason_of_a_failed_start_is_told_with_backtraces_on() {
+fn a_failed_start_reports_its_reason_with_backtraces_enabled() {
     let home = Home::with(3);
     home.ok(&["cluster", "down"]);
     let file = home.path().join("default/cluster.toml");
@@ -163,7 +162,7 @@ fn the_reason_of_a_failed_start_is_told_with_backtraces_on() {
 #[test]
 fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     let home = Home::new();
-    // Ports that are free now, next to each other.
+    // Find consecutive free ports.
     let first = (20_000..30_000).step_by(7).find(|first| {
         let listen = |port| TcpListener::bind(("127.0.0.1", port));
         (*first..first + 4).map(listen).collect::<Result<Vec<_>, _>>().is_ok()
@@ -184,14 +183,14 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     home.ok(&["cluster", "up", "--client-port", &next]);
     assert!(home.ok(&["env", "-o", "name"]).starts_with(&format!("127.0.0.1:{next}\n")));
     home.ok(&["cluster", "down"]);
-    // Somebody else has it meanwhile.
+    // Another process takes the port while the cluster is down.
     let _listener = TcpListener::bind(("127.0.0.1", first + 1)).unwrap();
     let said = home.fails(1, &["cluster", "up"]);
     assert!(said.contains(&format!("port {next} is chosen for etcd's API of node 1")), "{said}");
     assert!(said.contains(&format!("process {}", std::process::id())), "{said}");
 }
 
-/// Also a path that no socket's address has room for.
+/// The path is also too long for a socket address.
 #[test]
 fn a_home_may_have_a_long_name_with_accents() {
     let long = format!("{}e\u{301}", "a directory ".repeat(15));

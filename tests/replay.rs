@@ -1,4 +1,4 @@
-//! A living cluster's cores, recorded through what happens to a cluster, and lived again.
+//! Recording and replay of a running cluster's cores, through faults and membership changes.
 
 mod kvctl_home;
 
@@ -22,7 +22,7 @@ fn record(cluster: &Cluster, node: NodeId) -> PathBuf {
     cluster.directory().node(node).record_directory()
 }
 
-/// The newest file that a node writes, replayed; what it was told, by kind.
+/// Replays a recording. Returns its header, the result, and the number of inputs of each kind.
 fn replayed(path: &Path) -> (Header, Replayed, BTreeMap<&'static str, usize>) {
     let file = std::fs::read(path).unwrap();
     let (header, reader) = Reader::<Raft>::open(&file).unwrap();
@@ -51,7 +51,7 @@ fn files(cluster: &Cluster, node: NodeId) -> Vec<PathBuf> {
 }
 
 #[test]
-fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
+fn the_recording_of_every_node_can_be_replayed() {
     let cluster = Cluster::builder(3)
         .configure(|config| {
             config.record = true;
@@ -61,7 +61,7 @@ fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
         .start()
         .unwrap();
     cluster.put("a", "1").unwrap();
-    // What was not written yet is lost with it.
+    // A kill loses the part of the recording that is not written yet.
     let leader = cluster.leader().unwrap();
     let written = |path: &PathBuf| replayed(path).1.steps > 5;
     cluster
@@ -71,7 +71,7 @@ fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
     let killed = leader;
     cluster.put("b", "2").unwrap();
     cluster.wait_ready().unwrap();
-    // The others go on, and forget what the isolated one lacks.
+    // The other nodes continue, and compact the entries that the isolated one lacks.
     let isolated = killed;
     let fault = cluster.inject(Wish::Isolate { nodes: vec![Who::Node(isolated)] }).unwrap();
     let others: Vec<_> = cluster.nodes().into_iter().filter(|node| *node != isolated).collect();
@@ -90,7 +90,7 @@ fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
     cluster.put("c", "3").unwrap();
     cluster.transfer(None).unwrap();
     cluster.put("d", "4").unwrap();
-    // Down in good order: each record has its end.
+    // A graceful shutdown completes each recording.
     let mut nodes = cluster.nodes();
     nodes.push(joined);
     for node in &nodes {
@@ -111,13 +111,13 @@ fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
                 Ending::Died { .. } | Ending::Diverged(_) => false,
             };
             assert!(ends_well, "node {node}, file {at}: {replayed:?}");
-            // A state is noted now and then, and at the end: there was none to who was killed.
+            // States are recorded periodically and at shutdown, so the killed node may have none.
             let stated = killed_here || replayed.states > 0;
             assert!(replayed.steps > 5 && stated, "node {node}: {replayed:?}");
             told.into_iter().for_each(|(kind, count)| *all.entry(kind).or_default() += count);
         }
     }
-    // What was meant to happen has happened.
+    // Check that the test produced every intended kind of input.
     for kind in [
         "a message",
         "proposals",
@@ -131,7 +131,7 @@ fn what_happens_to_a_cluster_can_be_lived_again_on_every_node() {
     cluster.down().unwrap();
 }
 
-/// Changes the first value that the record's node was told, and makes all checksums fit.
+/// Changes a value that the recorded node received, and recomputes all checksums.
 fn falsify(path: &Path, told: &[u8]) {
     let file = std::fs::read(path).unwrap();
     let (header, reader) = Reader::<Raft>::open(&file).unwrap();
@@ -166,11 +166,11 @@ fn falsify(path: &Path, told: &[u8]) {
 }
 
 #[test]
-fn the_command_tells_and_judges_a_record_and_finds_the_one_that_lies() {
+fn replay_prints_a_recording_and_detects_a_falsified_one() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3", "--record"]);
     home.ok(&["put", "greeting", "hello"]);
-    // While it runs.
+    // Replay while the cluster is running.
     for node in ["1", "2", "3"] {
         let ended = home.run(&["replay", node]);
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
@@ -217,7 +217,7 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
     }
     let gaps = json["gaps"].as_array().unwrap();
     assert!(gaps.len() == 3 && gaps.iter().all(|gap| gap["why"] == "the node was killed"));
-    // Between two lives, and before the first, nothing is known.
+    // Nothing is recorded between two incarnations, or before the first.
     let told = home.ok(&["replay", "1"]);
     let gap = told.lines().find_map(|line| line.strip_prefix("nothing is recorded from ")).unwrap();
     let (_, next_life) = gap.split_once(" to ").unwrap();
@@ -230,7 +230,7 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
 }
 
 #[test]
-fn what_cannot_be_replayed_is_said() {
+fn replay_explains_missing_and_unsupported_recordings() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "1"]);
     home.ok(&["cluster", "down"]);
@@ -238,7 +238,7 @@ fn what_cannot_be_replayed_is_said() {
     assert!(said.contains("keeps no record") && said.contains("--record"), "{said}");
     let said = home.fails(2, &["replay", "9"]);
     assert!(said.contains("there is no node 9"), "{said}");
-    // An existing cluster is as it is.
+    // The flag does not change an existing cluster.
     let said = home.fails(2, &["cluster", "up", "--record"]);
     assert!(said.contains("`record = true`"), "{said}");
     let directory = home.path().join("of-another");

@@ -1,4 +1,4 @@
-//! The path of a request, as a collector of OpenTelemetry is told it: `make otel`.
+//! Request traces, as an OpenTelemetry collector receives them: `make otel`.
 
 #![cfg(feature = "otel")]
 
@@ -19,7 +19,7 @@ use kvctl_home::{Home, wait_until};
 use prost::Message;
 use serde_json::Value;
 
-/// `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`, as far as it is looked at.
+/// Relevant fields of `opentelemetry.proto.collector.trace.v1.ExportTraceServiceRequest`.
 #[derive(Clone, PartialEq, Message)]
 struct Export {
     #[prost(message, repeated, tag = "1")]
@@ -88,10 +88,10 @@ impl Span {
     }
 }
 
-/// Who is told: the name of a service, and one of its spans.
+/// Collected spans, each with the name of its service.
 type Told = Arc<Mutex<Vec<(String, Span)>>>;
 
-/// A collector, which ends with the test's process.
+/// Starts a collector that runs until the test's process exits.
 fn collector() -> (SocketAddr, Told) {
     let told = Told::default();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -140,17 +140,17 @@ async fn hear(told: Told, request: Request<Incoming>) -> Result<Response<Answer>
 
 const CLIENTS: &str = "00f067aa0ba902b7";
 
-/// The name of a trace.
+/// Returns a trace id.
 fn trace(digit: u8) -> String {
     format!("{digit}bf92f3577b34da6a3ce929d0e0e4736")
 }
 
-/// A client's part of it.
+/// Returns a client's `traceparent` header for a trace.
 fn trace_parent(digit: u8, flags: &str) -> String {
     format!("00-{}-{CLIENTS}-{flags}", trace(digit))
 }
 
-/// All that was told of it.
+/// Returns all collected spans of a trace.
 fn of_trace(told: &Told, digit: u8) -> Vec<(String, Span)> {
     let told = told.lock().unwrap();
     told.iter().filter(|(_, span)| hex::encode(&span.trace) == trace(digit)).cloned().collect()
@@ -160,7 +160,7 @@ fn named<'s>(spans: &'s [(String, Span)], name: &str) -> Vec<&'s Span> {
     spans.iter().map(|(_, span)| span).filter(|span| span.name == name).collect()
 }
 
-/// Asks a node by etcd's gateway.
+/// Sends a request to a node's JSON gateway.
 fn post(node: &Value, path: &str, trace_parent: &str, body: &str) {
     let mut stream = TcpStream::connect(node["grpc"].as_str().unwrap()).unwrap();
     let length = body.len();
@@ -176,7 +176,7 @@ fn post(node: &Value, path: &str, trace_parent: &str, body: &str) {
 }
 
 #[test]
-fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
+fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     let (address, told) = collector();
     let home = Home::new();
     let run = |arguments: &[&str], trace: &str| {
@@ -192,7 +192,7 @@ fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
     let node = |id: u64| &status["nodes"][id as usize - 1];
     let other = if leader == 1 { 2 } else { 1 };
 
-    // By kvctl, which asks the leader itself.
+    // A write from kvctl, which contacts the leader directly.
     run(&["put", "k", "v"], &trace_parent(4, "01"));
     wait_until("kvctl and the leader say nothing", || {
         let spans = of_trace(&told, 4);
@@ -204,7 +204,7 @@ fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
     let services: Vec<&str> = spans.iter().map(|(service, _)| &service[..]).collect();
     assert!(services.contains(&"kvctl") && services.contains(&"kvnode"), "{services:?}");
 
-    // By a follower, which hands it on.
+    // A write through a follower, which relays it.
     let put = r#"{"key": "aw==", "value": "dg=="}"#;
     post(node(other), "/v3/kv/put", &trace_parent(5, "01"), put);
     wait_until("not both nodes say what they did", || {
@@ -228,14 +228,14 @@ fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
             assert!(second.from <= part.from && part.from <= part.to && part.to <= second.to);
         }
     }
-    // Committed is what a majority has: the leader and one more, or both others.
+    // A commit needs a majority: the leader and one follower, or both followers.
     let commit = named(&spans, "kvraft.commit")[0];
     let disks = [named(&spans, "kvraft.disk"), named(&spans, "kvraft.replicate")].concat();
     assert!(disks.iter().filter(|disk| disk.to <= commit.to).count() >= 2, "{spans:#?}");
     let servers = [first, second].map(|span| span.kind);
     assert_eq!((servers, relay.kind, commit.kind), ([2, 2], 3, 1), "server, client, internal");
 
-    // A read, for which a majority confirms who leads.
+    // A read, for which a majority confirms the leader.
     post(node(other), "/v3/kv/range", &trace_parent(6, "01"), r#"{"key": "aw=="}"#);
     wait_until("nothing is told of a read", || {
         !named(&of_trace(&told, 6), "kvraft.read").is_empty()
@@ -243,7 +243,7 @@ fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
     let spans = of_trace(&told, 6);
     assert_eq!(named(&spans, "kvraft.confirm")[0].parent, named(&spans, "kvraft.read")[0].id);
 
-    // Nobody wants to see the first, and all before the second has been told with it.
+    // The first request is not sampled. Its spans would have arrived by the time of the second's.
     post(node(leader), "/v3/kv/put", &trace_parent(7, "00"), put);
     post(node(leader), "/v3/kv/put", &trace_parent(8, "01"), put);
     wait_until("nothing is told", || !named(&of_trace(&told, 8), "kvraft.write").is_empty());
@@ -251,9 +251,9 @@ fn a_requests_path_is_told_from_its_client_to_the_disks_and_back() {
 }
 
 #[test]
-fn a_collector_that_never_answers_keeps_nothing_from_its_end() {
+fn an_unresponsive_collector_does_not_block_exit() {
     let home = Home::new();
-    // It takes connections, as far as the system does, and says nothing.
+    // The kernel accepts connections to this listener, but nothing answers.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let nobody = silent.local_addr().unwrap();
     for arguments in [&["cluster", "up", "-n", "1"][..], &["put", "k", "v"], &["get", "k"]] {

@@ -1,4 +1,4 @@
-//! Scenarios on living clusters: `kvctl chaos run` and `kvctl chaos lint` as people type them.
+//! Scenarios on running clusters: `kvctl chaos run` and `kvctl chaos lint`.
 
 mod kvctl_home;
 
@@ -13,13 +13,13 @@ fn shipped(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("ops/scenarios").join(name)
 }
 
-/// Runs kvctl, with no cluster but what it starts itself: exit code, standard output and error.
+/// Runs kvctl in an empty home. Returns the exit code, standard output and standard error.
 fn kvctl(arguments: &[&str]) -> (i32, String, String) {
     let ended = Home::new().run(arguments);
     (ended.code, ended.out, ended.err)
 }
 
-/// A scenario that takes four seconds.
+/// Returns a scenario that takes four seconds.
 fn short(expectation: &str, more: &str) -> String {
     format!(
         "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"4s\"\n\
@@ -38,9 +38,9 @@ fn write(text: &str) -> (tempfile::TempDir, String) {
 }
 
 #[test]
-fn what_is_expected_is_seen_and_told() {
+fn expectations_are_evaluated_and_reported() {
     let (_directory, path) = write(&short("a new leader within 30s", ""));
-    // Longer than it lasts: refused, by line.
+    // A deadline after the end of the scenario is refused, with its line number.
     let (code, out, _) = kvctl(&["chaos", "lint", &path]);
     assert!(code == 2 && out.contains("short.toml:11:10: 30s is longer than"), "{out}");
     let (_directory, path) = write(&short("at least 1 election", "then = \"ready within 3s\"\n"));
@@ -55,7 +55,7 @@ fn what_is_expected_is_seen_and_told() {
 }
 
 #[test]
-fn a_wrong_expectation_ends_with_4() {
+fn a_failed_expectation_exits_with_4() {
     let (_directory, path) = write(&short("no election", ""));
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up"]);
     assert_eq!(code, 4, "{out} {err}");
@@ -65,7 +65,7 @@ fn a_wrong_expectation_ends_with_4() {
 }
 
 #[test]
-fn a_scenario_for_other_clusters_is_refused_by_line() {
+fn a_scenario_that_does_not_fit_the_cluster_is_refused_with_its_line() {
     let home = Home::with(3);
     let five = shipped("paused-leader.toml").display().to_string();
     let said = home.fails(2, &["chaos", "run", &five]);
@@ -79,7 +79,7 @@ fn a_scenario_for_other_clusters_is_refused_by_line() {
     assert!(said.contains("there is no node 7") && said.contains("no end"), "{said}");
 }
 
-/// On a cluster that is there: nothing of it is left in force.
+/// Runs on an existing cluster, where no fault may remain active afterwards.
 #[test]
 fn half_dead_leader() {
     let home = Home::with(3);
@@ -96,7 +96,7 @@ fn all_killed() {
     assert_eq!(code, 0, "{out} {err}");
 }
 
-/// Leaders serve reads by a lease, and the leader's clock runs at this rate while it is cut off.
+/// Returns a scenario with lease reads, in which the isolated leader's clock runs at `rate`.
 fn lease(rate: &str) -> String {
     format!(
         "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"6s\"\nlease = true\n\
@@ -109,7 +109,7 @@ fn lease(rate: &str) -> String {
 }
 
 #[test]
-fn a_clock_beyond_the_bound_that_a_lease_allows_for_is_caught() {
+fn clock_drift_beyond_the_lease_bound_is_caught() {
     let (directory, path) = write(&lease("0.1"));
     let history = directory.path().join("history.jsonl").display().to_string();
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up", "--history", &history]);
@@ -117,13 +117,13 @@ fn a_clock_beyond_the_bound_that_a_lease_allows_for_is_caught() {
     assert!(out.contains("linearizability of `scenario/"), "{out}");
     let read = out.lines().find(|line| line.contains("(at node 1) read")).unwrap_or_default();
     assert!(read.contains("and was told"), "the old leader's read is what is stale: {out}");
-    // The cluster is gone, and the evidence is not.
+    // The history outlives the cluster.
     let (code, out, _) = kvctl(&["check", &history]);
     assert_eq!(code, 4, "{out}");
 }
 
 #[test]
-fn a_clock_within_that_bound_does_no_harm() {
+fn clock_drift_within_the_lease_bound_is_harmless() {
     let (_directory, path) = write(&lease("0.98"));
     let home = Home::new();
     let told = home.json(&["chaos", "run", &path, "--up"]);
@@ -133,7 +133,7 @@ fn a_clock_within_that_bound_does_no_harm() {
     home.ok(&["check", history]);
 }
 
-/// A run of this scenario, of which a fault is in force now.
+/// Starts a scenario, and waits until one of its faults is active.
 fn under_way(home: &Home, scenario: &str) -> std::process::Child {
     let mut command = home.command(&["chaos", "run", scenario]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -143,7 +143,7 @@ fn under_way(home: &Home, scenario: &str) -> std::process::Child {
 }
 
 #[test]
-fn a_supervisor_that_is_killed_meanwhile_costs_no_verdict() {
+fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
     let home = Home::with(3);
     let path = shipped("half-dead-leader.toml").display().to_string();
     let child = under_way(&home, &path);
@@ -156,7 +156,7 @@ fn a_supervisor_that_is_killed_meanwhile_costs_no_verdict() {
 }
 
 #[test]
-fn whoever_kills_it_leaves_no_fault() {
+fn killing_the_command_leaves_no_fault() {
     let home = Home::with(3);
     let (_directory, path) = write(&short("at least 1 election", ""));
     let mut child = under_way(&home, &path);
@@ -168,7 +168,7 @@ fn whoever_kills_it_leaves_no_fault() {
 }
 
 #[test]
-fn who_was_stopped_before_takes_no_part() {
+fn a_node_that_was_already_stopped_is_ignored() {
     let home = Home::with(3);
     home.ok(&["node", "stop", "3"]);
     let text = "name = \"short\"\nteaches = \"Something.\"\nnodes = 3\nlasts = \"2s\"\n\

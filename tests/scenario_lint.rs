@@ -1,4 +1,4 @@
-//! Scenarios that make no sense, and what is said about them; and those that are shipped, which do.
+//! Diagnostics for invalid scenarios, and checks of the shipped ones.
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +18,7 @@ fn name(path: &Path) -> String {
     path.file_name().unwrap().to_string_lossy().into_owned()
 }
 
-/// All that is said about a file.
+/// Returns all diagnostics for a file.
 fn lint(path: &Path) -> String {
     let (name, text) = (name(path), std::fs::read_to_string(path).unwrap());
     let source = Source { name: &name, text: &text };
@@ -28,9 +28,9 @@ fn lint(path: &Path) -> String {
     }
 }
 
-/// To take over a change: `UPDATE_GOLDENFILES=1 cargo test --test scenario_lint`.
+/// To update the expected output: `UPDATE_GOLDENFILES=1 cargo test --test scenario_lint`.
 #[test]
-fn each_wrong_file_is_told_what_is_wrong_with_it() {
+fn each_invalid_file_gets_the_expected_diagnostics() {
     let files = files("tests/golden/lint");
     assert!(files.len() > 10, "{files:?}");
     for path in files {
@@ -46,7 +46,7 @@ fn each_wrong_file_is_told_what_is_wrong_with_it() {
 }
 
 #[test]
-fn what_is_shipped_makes_sense_and_teaches_something() {
+fn shipped_scenarios_are_valid_and_documented() {
     let files = files("ops/scenarios");
     assert!(files.len() >= 15, "{}", files.len());
     let table =

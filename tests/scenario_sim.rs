@@ -1,6 +1,6 @@
-//! The scenarios that are shipped, in the simulator: the same files as on a living cluster.
+//! The shipped scenarios in the simulator, from the same files as on a real cluster.
 //!
-//! `make soak` performs each of them with many more seeds.
+//! `make soak` runs each of them with many more seeds.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use kvraft::scenario::{Scenario, Source, read};
 use kvraft::sim::{self, Plan, Report};
 
-/// Enough to see that a scenario still says what it should.
+/// Number of seeds per scenario: enough to check that its expectations still hold.
 const SEEDS: u64 = 1;
 
 fn parse(name: &str, text: &str) -> Scenario {
@@ -43,16 +43,16 @@ fn holds(scenario: Scenario, seeds: u64) {
     }
 }
 
-/// A scenario of three nodes and eight seconds.
+/// Returns a scenario of three nodes and eight seconds.
 fn small(name: &str, steps: &str) -> Scenario {
     let head =
         "teaches = \"Something.\"\nnodes = 3\nlasts = \"8s\"\nexpect = \"the verdict holds\"";
     parse(name, &format!("name = \"{name}\"\n{head}\n{steps}"))
 }
 
-/// As on a living cluster: what a person does to a node ends the faults that hinder it.
+/// As on a real cluster, an operator's action on a node ends the faults that keep it from running.
 #[test]
-fn whoever_is_started_or_killed_by_hand_is_not_hindered_any_more() {
+fn starting_or_killing_a_node_manually_ends_its_faults() {
     for (name, fault, order) in [
         ("started", "kill 2", "node start 2"),
         ("killed", "pause 2", "node kill 2"),
@@ -67,7 +67,7 @@ fn whoever_is_started_or_killed_by_hand_is_not_hindered_any_more() {
 }
 
 #[test]
-fn who_has_just_joined_is_promoted_and_a_learner_is_removed() {
+fn a_new_learner_can_be_promoted_or_removed() {
     let steps = "[[step]]\ndo = \"member add --learner\"\n\
                  [[step]]\ndo = \"member promote 4\"\nexpect = \"4 voters\"\n";
     holds(small("promoted", steps), 5);
@@ -78,9 +78,9 @@ fn who_has_just_joined_is_promoted_and_a_learner_is_removed() {
     holds(small("removed", steps), 5);
 }
 
-/// Who was ready when everybody was killed is not ready for that.
+/// A node does not count as ready just because it was ready before all nodes were killed.
 #[test]
-fn ready_is_who_is_ready_again() {
+fn readiness_from_before_a_kill_does_not_count() {
     let steps = "[[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"node kill all\"\n\
                  expect = \"ready within 1ms\"\n";
     let report = live(&Arc::new(small("at-once", steps)), 0);
@@ -88,13 +88,13 @@ fn ready_is_who_is_ready_again() {
     assert!(broken.how.contains("everybody followed closely after"), "{}", broken.how);
 }
 
-/// A test for each, so that they run side by side.
+/// Declares one test per scenario, so that they run in parallel.
 macro_rules! performed {
     ($($test:ident $file:literal,)*) => {
         $(#[test] fn $test() { perform($file) })*
 
         #[test]
-        fn none_is_forgotten() {
+        fn every_scenario_has_a_test() {
             let here = [$($file,)*];
             let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios");
             for entry in std::fs::read_dir(folder).unwrap() {
@@ -137,9 +137,9 @@ performed! {
     voters_lose_power "voters-lose-power.toml",
 }
 
-/// A test that can fail: what is expected here cannot be.
+/// An impossible expectation shows that a scenario can fail.
 #[test]
-fn a_wrong_expectation_is_broken_and_says_so() {
+fn a_failed_expectation_is_reported_as_a_violation() {
     let text = r#"
 name = "too-much"
 teaches = "That a scenario can fail."
@@ -164,9 +164,9 @@ expect = "writes resume within 100ms"
     assert_eq!((again.digest, again.steps), (report.digest, report.steps), "a seed is a life");
 }
 
-/// A step whose moment never comes is no success either.
+/// A step whose trigger never fires also fails the scenario.
 #[test]
-fn a_step_that_never_begins_is_told() {
+fn a_step_that_never_begins_is_reported() {
     let text = r#"
 name = "waits"
 teaches = "That waiting is not doing."

@@ -1,7 +1,7 @@
-//! The simulator: lives by the hundred in which nothing may break; and lives in which something was
-//! broken on purpose, which must be noticed.
+//! The simulator: a hundred runs that must violate no property, and runs with deliberate bugs that
+//! must be detected.
 //!
-//! `kvctl sim --seed 7 --trace` tells one of them.
+//! `kvctl sim --seed 7 --trace` prints the trace of one run.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use kvraft::sim::saved::SavedLife;
 use kvraft::sim::steering::steering;
 use kvraft::sim::{self, Coverage, Plan, Report, Seen};
 
-/// Lives that a person can wait for; `kvctl sim` and `make soak` live longer ones.
+/// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
 fn short() -> Plan {
     Plan { duration: Duration::from_secs(6), ..Plan::default() }
 }
@@ -28,14 +28,14 @@ fn expect_whole(report: &Report) {
     }
 }
 
-/// What once broke something only where it came together, in one life.
+/// Combinations of events that exposed bugs only when they occurred in the same run.
 const COMBINATIONS: [&[Seen]; 3] = [
     &[Seen::RepairCutShort, Seen::Repaired],
     &[Seen::Waited, Seen::Unknown, Seen::SnapshotTaken],
     &[Seen::Waited, Seen::SnapshotInstalled],
 ];
 
-/// Lived by two threads, because it takes a minute or two.
+/// Simulates a hundred seeds, on two threads because that takes a minute or two.
 fn hundred_lives() -> Vec<Report> {
     let live =
         |seeds: Range<u64>| -> Vec<Report> { seeds.map(|seed| sim::run(seed, &short())).collect() };
@@ -48,7 +48,7 @@ fn hundred_lives() -> Vec<Report> {
 }
 
 #[test]
-fn nothing_breaks_in_hostile_lives() {
+fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
     let mut lives_with = [0; COMBINATIONS.len()];
     for report in hundred_lives() {
@@ -60,7 +60,7 @@ fn nothing_breaks_in_hostile_lives() {
     }
     let is_rare = lives_with.iter().any(|lives| *lives < 3);
     assert!(!is_rare, "of 100 lives, {lives_with:?} have {COMBINATIONS:?}");
-    // Lives this short seldom tear a write just so, or fill a disk long enough: `make soak` counts
+    // Short runs rarely produce a torn tail or keep a disk full for long enough. `make soak` covers
     // those.
     let seldom = |seen: &Seen| matches!(seen, Seen::TornTail | Seen::NoSpace | Seen::Dropped);
     let never: Vec<_> =
@@ -68,8 +68,8 @@ fn nothing_breaks_in_hostile_lives() {
     assert!(never.is_empty(), "a quiet world proves nothing: {never:?} never happened");
 }
 
-/// A follower that has no room for an entry drops it, and gets it again only after an election
-/// time-out: large entries would be replicated at four a second.
+/// A follower drops an entry for which it has no room, and receives it again only after an election
+/// timeout. That would limit replication to four large entries per second.
 #[test]
 fn logs_have_room_for_large_entries_while_they_grow() {
     let plan = Plan { nodes: (3, 3), faults: false, ..short() };
@@ -89,13 +89,13 @@ fn logs_have_room_for_large_entries_while_they_grow() {
         assert!(report.acknowledged > 20, "seed {seed}: {} writes", report.acknowledged);
         dropped += report.coverage.of(Seen::Dropped);
     }
-    // Without room made ahead, these lives drop 45.
+    // Without preallocation, these runs drop 45 entries.
     assert!(dropped < 10, "{dropped} dropped");
 }
 
-/// Lives that once went wrong. Each file says what did: see `kvraft::sim::saved`.
+/// Regression tests from saved runs. Each file describes its failure: see `kvraft::sim::saved`.
 #[test]
-fn lives_that_once_went_wrong_go_right() {
+fn saved_regression_runs_pass() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lives");
     let files = std::fs::read_dir(&directory).expect("there are some");
     let mut files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();
@@ -117,7 +117,7 @@ fn lives_that_once_went_wrong_go_right() {
 }
 
 #[test]
-fn a_seed_is_a_life() {
+fn a_seed_determines_the_run() {
     for seed in [3, 4, 5] {
         let (one, other) = (sim::run(seed, &short()), sim::run(seed, &short()));
         assert_eq!((one.digest, one.steps), (other.digest, other.steps), "seed {seed}");
@@ -127,16 +127,16 @@ fn a_seed_is_a_life() {
 }
 
 #[test]
-fn disks_that_lie_are_noticed() {
+fn disks_that_ignore_syncs_are_detected() {
     let plan = Plan { lying_disks: true, ..short() };
     let caught = (0..30).find(|seed| sim::run(*seed, &plan).broken.is_some());
     assert!(caught.is_some(), "thirty lives without a single sync, and nothing was missed");
 }
 
-/// A sampling of the museum: each of these bugs is caught, within the number of seeds that its
-/// exhibit states. `make soak` hunts all of them.
+/// Each of these known bugs must be caught within its stated number of seeds. `make soak` searches
+/// for all known bugs.
 #[test]
-fn bugs_of_the_museum_are_caught() {
+fn known_bugs_are_caught() {
     for bug in [
         Bug::ReadBeforeNoop,
         Bug::CommitPastMatch,
@@ -149,16 +149,16 @@ fn bugs_of_the_museum_are_caught() {
         let steering = steering(bug);
         let caught = (0..steering.seeds).find_map(|seed| sim::run(seed, &steering.plan).broken);
         assert!(caught.is_some(), "{bug}: {} seeds, and nobody noticed", steering.seeds);
-        // The bias alone breaks nothing.
+        // Without the bug, the biased search must find nothing.
         let honest = Plan { bugs: Bugs::none(), ..steering.plan };
         (0..2).for_each(|seed| expect_whole(&sim::run(seed, &honest)));
     }
 }
 
-/// A failure is made small, and what is left of it fails in the same way.
+/// The shrunk schedule must fail in the same way as the original.
 #[test]
-fn a_failure_is_made_small() {
-    // Each step lives a whole life: small ones are enough here.
+fn a_failure_is_shrunk() {
+    // Each shrinking step is a complete run, so keep the runs small.
     let (nodes, duration) = ((3, 3), Duration::from_secs(10));
     let plan = Plan { nodes, duration, ..steering(Bug::ReadBeforeNoop).plan };
     let seed = (0..500).find(|seed| sim::run(*seed, &plan).broken.is_some());

@@ -1,4 +1,4 @@
-//! `kvctl sim` as a person uses it: a failure kept in a file, and a search that is interrupted.
+//! `kvctl sim`: saving a run to a file, and interrupting a search.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
@@ -20,12 +20,13 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Starts a command, waits for a line that begins with `line`, and sends `signal`; its exit code.
+/// Starts a command, waits for a line that begins with `line`, and sends `signal`. Returns the exit
+/// code.
 fn interrupted(arguments: &[&str], line: &str, signal: Signal) -> Option<i32> {
     let mut command = sim(arguments);
     let mut child: Child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
-    // Reading goes on behind it, or the command would wait for somebody to read.
+    // Keep reading after that line, or the command would block on a full pipe.
     let mut lines = lines.map_while(Result::ok);
     assert!(lines.any(|said| said.starts_with(line)), "{arguments:?} never says `{line}`");
     kill(Pid::from_raw(child.id() as i32), signal).unwrap();
@@ -34,23 +35,23 @@ fn interrupted(arguments: &[&str], line: &str, signal: Signal) -> Option<i32> {
 }
 
 #[test]
-fn a_long_life_ends_with_an_interrupt() {
+fn a_long_run_can_be_interrupted() {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let life = ["--seed", "1", "--duration", "10h", "--trace"];
         assert_eq!(interrupted(&life, "What happens", signal), Some(130), "{signal}");
     }
 }
 
-/// The search has ended by then, and the failure is being made small.
+/// The signal arrives after the search, while the failure is being shrunk.
 #[test]
-fn a_bug_that_is_made_small_ends_with_an_interrupt() {
+fn shrinking_can_be_interrupted() {
     let bug = ["--bug", "wiped-node-returns"];
     assert_eq!(interrupted(&bug, "Caught by seed", Signal::SIGINT), Some(130));
 }
 
-/// Nothing is told while it is searched for.
+/// The search prints nothing, so the test waits for its signal handler instead.
 #[test]
-fn the_search_for_a_bug_ends_with_an_interrupt() {
+fn the_search_for_a_bug_can_be_interrupted() {
     let mut command = sim(&["--bug", "figure-8", "--duration", "10h"]);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     while !catches(child.id(), Signal::SIGINT) {
@@ -61,7 +62,7 @@ fn the_search_for_a_bug_ends_with_an_interrupt() {
     assert_eq!(child.wait().unwrap().code(), Some(130));
 }
 
-/// Whether a process has a handler for `signal` by now.
+/// Returns true if a process has installed a handler for `signal`.
 fn catches(process: u32, signal: Signal) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
@@ -70,7 +71,7 @@ fn catches(process: u32, signal: Signal) -> bool {
 }
 
 #[test]
-fn a_life_is_kept_in_a_file_and_lived_again() {
+fn a_run_is_saved_to_a_file_and_replayed() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("life.json");
     let file = file.to_str().unwrap();

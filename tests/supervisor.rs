@@ -1,10 +1,10 @@
-//! The supervisor and its processes, with a shell script in the place of `kvnode`: it does on
-//! request what a node does only on a bad day.
+//! The supervisor's process management. A shell script replaces `kvnode`, and fails on request in
+//! ways that are rare in a real node.
 //!
-//! The script never answers on a control socket, so its nodes stay `starting`; what is tested here
-//! is who lives, who is started again, and what is left.
+//! The script never answers on a control socket, so its nodes stay `starting`. The tests check
+//! which processes run, which are restarted, and what is left behind.
 //!
-//! Why this file is long: one stand-in, and every bad day that it plays.
+//! Why this file is long: it holds one fake node, and every failure that it simulates.
 
 use std::future::Future;
 use std::os::unix::fs::PermissionsExt;
@@ -25,8 +25,8 @@ use kvraft::types::NodeId;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// It obeys files in its node's directory: `exit` (with what code to end at once), `stubborn` (do
-/// not end on SIGTERM), `no-init` (refuse to be initialised).
+/// Fake node, controlled by files in its directory: `exit` (exit at once with this code),
+/// `stubborn` (ignore SIGTERM), `no-init` (fail to initialise).
 const STAND_IN: &str = r#"#!/bin/sh
 directory=$(dirname "$3")
 if [ "$1" = init ]; then
@@ -95,7 +95,7 @@ impl Cluster {
         cluster
     }
 
-    /// The process is past its traps.
+    /// Returns true if the script has installed its signal handlers.
     fn is_up(&self, node: &NodeState) -> bool {
         node.pid.is_some() && self.directory.node(node.node).path().join("up").exists()
     }
@@ -106,7 +106,7 @@ impl Cluster {
         tokio::task::LocalSet::new().block_on(&runtime, async {
             let end = Instant::now() + PATIENCE;
             loop {
-                // A stale socket of a supervisor that was killed is there before the new one's.
+                // A killed supervisor's stale socket remains until the new one replaces it.
                 match SupervisorClient::connect(&address).await {
                     Ok(client) => return ask(client).await,
                     Err(error) => assert!(Instant::now() < end, "{error}"),
@@ -139,7 +139,7 @@ impl Cluster {
         stopped
     }
 
-    /// SIGKILL, as a bad day has it.
+    /// Kills the supervisor with SIGKILL.
     fn kill_supervisor(&mut self) {
         let mut supervisor = self.supervisor.take().unwrap();
         supervisor.kill().unwrap();
@@ -214,7 +214,7 @@ fn a_new_supervisor_adopts_the_nodes_of_one_that_was_killed() {
     let status = cluster.status();
     assert_eq!(pids(&status), before, "nobody was interrupted");
     assert!(status.nodes.iter().all(|node| node.adopted));
-    // An adopted node is watched like one's own, except that nobody says how it ended.
+    // An adopted node is monitored like a child, except that its exit status is unknown.
     send(before[0], nix::sys::signal::SIGKILL);
     let status = cluster.wait("node 1 to be back", |status| {
         status.nodes[0].pid.is_some_and(|pid| pid != before[0])
@@ -228,11 +228,11 @@ fn a_new_supervisor_adopts_the_nodes_of_one_that_was_killed() {
 }
 
 #[test]
-fn a_node_that_no_file_knows_is_found_and_adopted() {
+fn a_node_missing_from_the_state_file_is_found_and_adopted() {
     let mut cluster = Cluster::up(2);
     let before = pids(&cluster.status());
     cluster.kill_supervisor();
-    // As if it had died between the start of a node and writing that down.
+    // Simulate a supervisor crash between starting a node and recording its process.
     let path = cluster.directory.supervisor_json();
     let mut json: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     json["nodes"]["2"]["process"] = serde_json::Value::Null;
@@ -243,7 +243,7 @@ fn a_node_that_no_file_knows_is_found_and_adopted() {
 }
 
 #[test]
-fn deaths_are_counted_and_kills_on_purpose_are_not() {
+fn crashes_are_counted_and_requested_kills_are_not() {
     let mut cluster = Cluster::up(1);
     for _ in 0..6 {
         let before = cluster.node(1).pid;
@@ -261,7 +261,7 @@ fn deaths_are_counted_and_kills_on_purpose_are_not() {
     let problem = status.nodes[0].problem.clone().unwrap();
     assert!(problem.starts_with("5 deaths within 30s"), "{problem}");
     assert!(problem.ends_with("log/7.seg is corrupt"), "{problem}");
-    // It waits for a person, whoever is its supervisor.
+    // The node stays down until an operator acts, even under a new supervisor.
     let state = || fs::read_to_string(cluster.directory.supervisor_json()).unwrap();
     wait_for("its being given up to be written down", || state().contains("5 deaths within"));
     cluster.kill_supervisor();
@@ -288,7 +288,7 @@ fn a_node_that_cannot_be_initialised_says_why_and_is_initialised_once() {
     let mut cluster = Cluster::create(1);
     cluster.directory.node(NodeId(1)).create().unwrap();
     fs::write(cluster.file(1, "no-init"), "").unwrap();
-    // `nodes/` without `supervisor.json` is no new cluster: nothing is started.
+    // `nodes/` without `supervisor.json` is not a new cluster, so nothing is started.
     let output = cluster.command().stderr(Stdio::piped()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success() && said.contains("is missing although"), "{said}");
@@ -304,7 +304,7 @@ fn a_node_that_cannot_be_initialised_says_why_and_is_initialised_once() {
 
     fs::remove_file(cluster.file(1, "no-init")).unwrap();
     for _ in 0..2 {
-        // The second time it is not initialised again: the stand-in would refuse.
+        // The second start must not initialise the node again: the script would refuse.
         cluster.start();
         cluster.wait("the node", |status| cluster.is_up(&status.nodes[0]));
         cluster.down();
@@ -329,7 +329,7 @@ fn a_stopped_node_stays_down_until_started_or_the_next_up() {
 }
 
 #[test]
-fn a_paused_node_is_known_as_paused_and_ends_with_the_others() {
+fn a_paused_node_is_reported_and_stops_with_the_others() {
     let mut cluster = Cluster::up(2);
     assert_eq!(cluster.act(1, Action::Pause), Ok(NodeId(1)));
     assert_eq!(cluster.node(1).state, State::Paused);
@@ -343,14 +343,14 @@ fn a_paused_node_is_known_as_paused_and_ends_with_the_others() {
 }
 
 #[test]
-fn who_lives_and_does_not_answer_is_reported_and_not_killed() {
+fn an_unresponsive_node_is_reported_and_not_killed() {
     let mut cluster = Cluster::create(1);
     let mut config = ClusterConfig::read(&cluster.directory.cluster_toml()).unwrap();
     config.supervisor.unresponsive_after_millis = 100;
     fs::write(cluster.directory.cluster_toml(), config.to_commented_toml()).unwrap();
     cluster.start();
     let before = cluster.wait("the node", |status| cluster.is_up(&status.nodes[0]));
-    // An adopted node is taken to be well until it shows otherwise.
+    // An adopted node is assumed to be healthy until it fails to answer.
     cluster.kill_supervisor();
     cluster.start();
     let silent = cluster.wait("the report", |status| status.nodes[0].state == State::Unresponsive);
@@ -359,17 +359,17 @@ fn who_lives_and_does_not_answer_is_reported_and_not_killed() {
         silent.nodes[0].problem.as_deref(),
         Some("alive, but without an answer for over 100ms")
     );
-    // Stopped by somebody else it is paused, and that is why it does not answer.
+    // After a SIGSTOP from another process, the node is reported as paused, not unresponsive.
     send(cluster.node(1).pid.unwrap(), nix::sys::signal::SIGSTOP);
     cluster.wait("the pause", |status| status.nodes[0].state == State::Paused);
     cluster.down();
 }
 
 #[test]
-fn who_ignores_sigterm_is_killed_after_the_grace() {
+fn a_node_that_ignores_sigterm_is_killed_after_the_grace_period() {
     let mut cluster = Cluster::create(2);
     cluster.start();
-    // Its first life may be without the file.
+    // The first incarnation may start before the file exists.
     wait_for("node 2's directory", || cluster.directory.node(NodeId(2)).path().exists());
     fs::write(cluster.file(2, "stubborn"), "").unwrap();
     cluster.wait("nodes", |status| status.nodes.iter().all(|node| cluster.is_up(node)));
@@ -393,11 +393,11 @@ fn a_second_supervisor_is_refused_and_harms_nothing() {
 }
 
 #[test]
-fn what_a_power_cut_left_is_recognised_and_nobody_else_is_harmed() {
+fn stale_state_after_a_power_cut_harms_no_other_process() {
     let mut cluster = Cluster::up(2);
     cluster.down();
-    // The file of a machine that lost power: processes of an earlier boot, with numbers that
-    // belong to somebody else by now, and sockets of nobody.
+    // Simulate a power cut: the file lists processes of an earlier boot whose pids have been
+    // reused, and stale sockets remain.
     let path = cluster.directory.supervisor_json();
     let mut json: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     let mut bystander = Command::new("sleep").arg("1000").spawn().unwrap();
@@ -421,12 +421,12 @@ fn what_a_power_cut_left_is_recognised_and_nobody_else_is_harmed() {
 }
 
 #[test]
-fn sigterm_leaves_the_nodes_and_in_the_foreground_takes_them_along() {
+fn a_signal_stops_the_nodes_only_in_the_foreground() {
     let mut cluster = Cluster::up(2);
     let before = pids(&cluster.status());
     send(cluster.supervisor.as_ref().unwrap().id(), nix::sys::signal::SIGTERM);
     assert!(cluster.supervisor.take().unwrap().wait().unwrap().success());
-    // The list of processes may show a moment of the past.
+    // The process list may be briefly out of date.
     wait_for("the two nodes alone", || cluster.processes().len() == 2);
     cluster.start_with(&["--foreground"]);
     assert_eq!(pids(&cluster.status()), before);
@@ -436,7 +436,7 @@ fn sigterm_leaves_the_nodes_and_in_the_foreground_takes_them_along() {
 }
 
 #[test]
-fn a_throw_away_cluster_ends_with_its_owner() {
+fn a_temporary_cluster_stops_when_its_owner_exits() {
     let mut cluster = Cluster::create(2);
     let mut owner = Command::new("sleep").arg("1000").spawn().unwrap();
     cluster.start_with(&["--until-exit-of", &owner.id().to_string(), "--throw-away"]);
@@ -449,7 +449,7 @@ fn a_throw_away_cluster_ends_with_its_owner() {
 }
 
 #[test]
-fn the_history_tells_what_happened_and_can_be_waited_for() {
+fn events_are_recorded_and_can_be_awaited() {
     let mut cluster = Cluster::up(1);
     let last = cluster.events().last().unwrap().sequence;
     let news = thread::scope(|scope| {
@@ -485,7 +485,7 @@ fn the_history_tells_what_happened_and_can_be_waited_for() {
 }
 
 #[test]
-fn without_a_leader_nothing_is_created_for_a_node_that_is_to_join() {
+fn adding_a_member_without_a_leader_creates_nothing() {
     let mut cluster = Cluster::up(2);
     let patience = Duration::from_millis(200);
     let added = cluster.ask(|client| async move { client.member_add(None, false, patience).await });
@@ -501,10 +501,10 @@ fn without_a_leader_nothing_is_created_for_a_node_that_is_to_join() {
 }
 
 #[test]
-fn who_joins_is_started_again_and_who_was_removed_never() {
+fn joining_nodes_are_restarted_and_removed_nodes_are_not() {
     let mut cluster = Cluster::up(2);
     cluster.down();
-    // As a supervisor left it that ended in the middle of adding node 4, after node 3 was removed.
+    // Simulate a supervisor that removed node 3, and then crashed while it was adding node 4.
     let mut state = StateFile::read(&cluster.directory).unwrap().unwrap();
     assert_eq!(state.reserve(&cluster.directory, NodeId(0)).unwrap(), NodeId(3));
     state.nodes.get_mut(&NodeId(3)).unwrap().retired =

@@ -8,7 +8,7 @@ use terminal::Terminal;
 mod kvctl_home;
 mod terminal;
 
-/// The line of a node.
+/// Returns a node's line on the screen.
 fn line(screen: &str, node: u64) -> &str {
     let is = |line: &&str| line.trim_start_matches(['>', ' ']).starts_with(&format!("{node} "));
     screen.lines().find(is).unwrap_or_default()
@@ -37,7 +37,7 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
     terminal.until("it is not degraded", |it| it.contains("degraded: 2 of 3"));
     terminal.press("r");
     terminal.until("it does not go on", |it| line(it, leader).contains("running"));
-    // A fault is seen, and healed with its receipt.
+    // The screen shows a fault, and a summary after it is healed.
     terminal.press("i");
     terminal.until("no fault is seen", |it| it.contains("FAULTS") && it.contains("CUT"));
     terminal.press("h");
@@ -55,7 +55,7 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
 }
 
 #[test]
-fn the_last_two_minutes_are_there_from_the_start() {
+fn the_last_two_minutes_are_shown_from_the_start() {
     let home = Home::with(1);
     home.ok(&["bench", "--duration", "2s", "--clients", "4"]);
     let terminal = Terminal::run(&home, "top", "");
@@ -66,7 +66,7 @@ fn the_last_two_minutes_are_there_from_the_start() {
 }
 
 #[test]
-fn without_colours_or_other_characters_it_says_the_same() {
+fn ascii_mode_without_colours_shows_the_same_information() {
     let home = Home::with(1);
     let terminal = Terminal::run(&home, "top --ascii", "NO_COLOR=1 TERM=vt100");
     let screen = terminal.until("nobody leads", |it| it.contains("node 1 leads"));
@@ -78,7 +78,7 @@ fn without_colours_or_other_characters_it_says_the_same() {
 }
 
 #[test]
-fn a_supervisor_that_does_not_answer_is_told_and_keys_are_heard_meanwhile() {
+fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
     let home = Home::with(1);
     let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap();
     let signal = |signal| kill(Pid::from_raw(pid as i32), signal).unwrap();
@@ -98,7 +98,7 @@ fn a_supervisor_that_does_not_answer_is_told_and_keys_are_heard_meanwhile() {
 }
 
 #[test]
-fn a_guard_can_be_passed_and_what_cannot_be_done_offers_nothing() {
+fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     let home = Home::new();
     home.up_with(1, &["protected = true"]);
     let terminal = Terminal::run(&home, "top", "");
@@ -115,7 +115,7 @@ fn a_guard_can_be_passed_and_what_cannot_be_done_offers_nothing() {
 }
 
 #[test]
-fn it_wants_a_terminal() {
+fn top_requires_a_terminal() {
     let home = Home::with(1);
     let said = home.fails(2, &["top"]);
     assert!(said.contains("wants a terminal") && said.contains("kvctl cluster status"), "{said}");

@@ -1,4 +1,4 @@
-//! `kvctl verify` from end to end, on living clusters: what it says, what it leaves, how it ends.
+//! `kvctl verify` from end to end, on running clusters: output, cleanup and exit codes.
 
 mod kvctl_home;
 
@@ -20,7 +20,7 @@ fn in_force(home: &Home) -> usize {
     home.json(&["chaos", "status"])["faults"].as_array().unwrap().len()
 }
 
-/// A long run with faults of which one is in force now.
+/// Starts a long run, and waits until one of its faults is active.
 fn under_way(home: &Home, arguments: &[&str]) -> Child {
     let mut command = home.command(&[&["verify", "--duration", "5m"], arguments].concat());
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -29,7 +29,7 @@ fn under_way(home: &Home, arguments: &[&str]) -> Child {
 }
 
 #[test]
-fn a_run_is_valid_is_told_on_every_channel_and_leaves_no_fault() {
+fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
     let home = Home::with(5);
     let [history, report, xml] =
         ["history.jsonl", "report.html", "junit.xml"].map(|name| path(&home, name));
@@ -74,7 +74,7 @@ fn a_run_is_valid_is_told_on_every_channel_and_leaves_no_fault() {
 }
 
 #[test]
-fn whoever_interrupts_it_gets_a_verdict_and_whoever_kills_it_leaves_nothing() {
+fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
     let home = Home::with(3);
     let child = under_way(&home, &["--faults", "partition,pause", "-o", "json"]);
     end(child.id(), Signal::SIGINT);
@@ -83,7 +83,7 @@ fn whoever_interrupts_it_gets_a_verdict_and_whoever_kills_it_leaves_nothing() {
     let json: Value = serde_json::from_str(&interrupted.out).unwrap();
     assert_eq!((&json["interrupted"], &json["verdict"]), (&true.into(), &"valid".into()));
     assert_eq!(in_force(&home), 0);
-    // Nobody asked for a history, and it is there all the same.
+    // The history is saved even without `--history`.
     let history = json["history"]["path"].as_str().unwrap();
     assert!(history.starts_with(home.path().join("default/verify").to_str().unwrap()));
     home.ok(&["check", history]);
@@ -96,7 +96,7 @@ fn whoever_interrupts_it_gets_a_verdict_and_whoever_kills_it_leaves_nothing() {
     home.ok(&["put", "a", "b"]);
 }
 
-/// The supervisor's process, looked for without kvctl, which would start another.
+/// Finds the supervisor's process without kvctl, which would start a new one.
 fn supervisor(home: &Home) -> Option<u32> {
     let directory = ClusterDirectory::at(home.path().join("default")).unwrap();
     receipt::supervisor_of(&directory).unwrap().map(|process| process.pid)
@@ -107,7 +107,7 @@ fn end(pid: u32, signal: Signal) {
 }
 
 #[test]
-fn a_supervisor_that_is_killed_meanwhile_costs_no_verdict() {
+fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
     let home = Home::with(3);
     let faults = ["--faults", "partition,pause,kill,delay", "-o", "json"];
     let child = under_way(&home, &faults);
@@ -117,13 +117,13 @@ fn a_supervisor_that_is_killed_meanwhile_costs_no_verdict() {
     let before = supervisor(&home);
     end(before.unwrap(), Signal::SIGKILL);
     another(before);
-    // With every node beside it: a fault may just have killed them all.
+    // Now kill all nodes as well, as a fault might have done at the same time.
     let status = home.json(&["cluster", "status"]);
     let before = supervisor(&home);
     end(before.unwrap(), Signal::SIGKILL);
     for node in status["nodes"].as_array().unwrap() {
         let pid = node["pid"].as_u64().map(|pid| Pid::from_raw(pid as i32));
-        // One that a fault has killed is not there.
+        // A fault may have killed this node already.
         let _ = pid.map(|pid| kill(pid, Signal::SIGKILL));
     }
     another(before);
@@ -138,7 +138,7 @@ fn a_supervisor_that_is_killed_meanwhile_costs_no_verdict() {
 }
 
 #[test]
-fn a_cluster_that_is_taken_down_is_not_called_wrong_and_comes_back_without_faults() {
+fn cluster_down_gives_an_unknown_verdict_and_leaves_no_fault() {
     let home = Home::with(3);
     let child = under_way(&home, &["--faults", "partition,delay,disk", "-o", "json"]);
     home.ok(&["cluster", "down"]);
@@ -152,16 +152,16 @@ fn a_cluster_that_is_taken_down_is_not_called_wrong_and_comes_back_without_fault
     wait_until("what was in force ends in its time", || in_force(&home) == 0);
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "a", "b"]);
-    // What was acknowledged before is there: the history goes on, and is not contradicted.
+    // The history of the operations before the shutdown must still be valid.
     home.ok(&["check", json["history"]["path"].as_str().unwrap()]);
 }
 
 #[test]
-fn a_violation_is_told_and_can_be_checked_again() {
+fn a_violation_is_reported_and_can_be_checked_again() {
     let home = Home::with(3);
     let [history, report, xml] =
         ["history.jsonl", "report.html", "junit.xml"].map(|name| path(&home, name));
-    // Reads of a replica that hears nothing are old, which is no fault of the store: we ask for it.
+    // An isolated replica serves stale reads. That is not a bug: this test requests them.
     let found = home.run(&[
         "verify",
         "--duration",
@@ -192,7 +192,7 @@ fn a_violation_is_told_and_can_be_checked_again() {
 }
 
 #[test]
-fn whoever_writes_meanwhile_breaks_no_promise() {
+fn writes_of_other_clients_cause_no_violation() {
     let home = Home::with(3);
     let mut bench = home.command(&["bench", "--duration", "30s", "--clients", "2"]);
     let mut bench = bench.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -207,7 +207,7 @@ fn whoever_writes_meanwhile_breaks_no_promise() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anything_begins() {
+fn invalid_arguments_are_refused_before_the_run() {
     let home = Home::new();
     let said = home.fails(2, &["verify", "--faults", "earthquake"]);
     assert!(said.contains("`earthquake` is no kind of fault: there are partition"), "{said}");

@@ -1,4 +1,4 @@
-//! Transactions, leases, locks and watches under faults, by etcd's API, on a living cluster.
+//! Transactions, leases, locks and watches under faults, through etcd's API on a running cluster.
 
 mod kvctl_home;
 
@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use kvctl_home::{Home, ended, wait_until};
 use serde_json::Value;
 
-/// With nodes that keep no more of their logs than they must: whoever misses a few seconds is sent
-/// a snapshot.
+/// Starts a cluster that keeps very short logs, so that a node that misses a few seconds needs a
+/// snapshot.
 fn forgetful() -> Home {
     let home = Home::new();
     home.up_with(3, &["snapshot_log_bytes = 65536", "keep_entries = 10"]);
@@ -49,7 +49,7 @@ fn transactions_leases_locks_and_watches_hold_under_faults() {
     let number = |name: &str| json["watches"][name].as_u64().unwrap();
     assert!(number("watches") >= 6 && number("events") > 100, "{json:#}");
     assert!(json["casualties"]["node_starts"].as_u64().unwrap() > 0, "{json:#}");
-    // Locks of the service were got, with tokens.
+    // Clients acquired locks from the lock service, with fencing tokens.
     let history = std::fs::read_to_string(json["history"]["path"].as_str().unwrap()).unwrap();
     let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let got = lines.filter(|line| {
@@ -57,7 +57,7 @@ fn transactions_leases_locks_and_watches_hold_under_faults() {
         is_service && line["f"] == "lock" && line["type"] == "ok" && line["rev"].is_u64()
     });
     assert!(got.count() > 0, "{json:#}");
-    // The same is in the file, and can be judged by itself.
+    // Checking the history file separately gives the same result.
     let again = home.json(&["check", json["history"]["path"].as_str().unwrap()]);
     assert_eq!(again["verdict"], "valid");
     assert_eq!(again["operations"], json["operations"]);
@@ -91,7 +91,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
         assert!(tries < 20, "it is never sent a snapshot");
         tries += 1;
         home.ok(&["chaos", "pause", &node, "--for", "60s"]);
-        // What lies in its sockets by then may be all that it needs: then it is done once more.
+        // The data in the follower's socket buffers may let it catch up; the loop then repeats.
         let last = index(leader, "last_index");
         wait_until("the log is compacted past it, or is kept for a snapshot under way", || {
             home.ok(&["put", "large", &large]);
@@ -116,7 +116,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
 }
 
 #[test]
-fn watches_alone_are_refused_for_there_is_nothing_to_watch() {
+fn the_watch_workload_alone_is_refused() {
     let home = Home::with(1);
     let said = home.fails(2, &["verify", "--workloads", "watch"]);
     assert!(said.contains("name another kind beside them"), "{said}");

@@ -14,22 +14,22 @@ use tokio::task::JoinSet;
 use crate::grpc::{self, Connection};
 use crate::system::System;
 
-/// The longest that anything here waits for a cluster that should work.
+/// Maximum time to wait for a cluster that should be working.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// `make bench` says where it is.
+/// Returns the path of etcd, which `make bench` sets.
 fn binary() -> PathBuf {
     std::env::var_os("ETCD").map_or_else(|| "etcd".into(), PathBuf::from)
 }
 
-/// The version, as the binary tells it.
+/// Returns the version that the binary reports.
 pub fn version() -> Result<String> {
     let output = Command::new(binary()).arg("--version").output().with_context(|| {
-        format!("{} does not run; `make bench` fetches it, or set ETCD", binary().display())
+        format!("cannot run {}; `make bench` fetches it, or set ETCD", binary().display())
     })?;
     let text = String::from_utf8_lossy(&output.stdout);
     let line = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-    Ok(line.context("etcd --version says nothing known")?.to_owned())
+    Ok(line.context("unexpected output of etcd --version")?.to_owned())
 }
 
 /// A running etcd cluster.
@@ -47,7 +47,7 @@ struct Member {
 
 impl Drop for Member {
     fn drop(&mut self) {
-        // It may have ended by itself; then both fail, and that is as good.
+        // Errors are harmless: the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -64,7 +64,7 @@ impl System for Etcd {
     async fn start_keeping(members: usize, place: &Path, kept: Retention) -> Result<Etcd> {
         let (mode, retention) = match kept {
             Retention::All => return Etcd::start(members, place).await,
-            // etcd takes one of the two.
+            // etcd supports only one of the two limits at a time.
             Retention::Revisions(revisions) | Retention::RevisionsAndTime(revisions, _) => {
                 ("revision", revisions.to_string())
             }
@@ -89,7 +89,7 @@ impl System for Etcd {
 
     async fn fail_over(&mut self) -> Result<Duration> {
         let leader = self.leader().await?;
-        // Connected beforehand, as a client would be.
+        // Connect beforehand, as a client would.
         let mut survivors = Vec::new();
         for (n, member) in self.members.iter().enumerate() {
             if n != leader {
@@ -121,7 +121,7 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     listeners.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
-/// Starts a member. It dies with this thread, however that ends.
+/// Starts a member. It is killed when this thread exits, for whatever reason.
 fn spawn(arguments: &[String], directory: &Path) -> Result<Child> {
     let name = &arguments[1];
     let log = directory.join(format!("{name}.log"));
@@ -131,7 +131,7 @@ fn spawn(arguments: &[String], directory: &Path) -> Result<Child> {
         .args(arguments)
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-        // Without it, etcd of this age refuses other processors than x86.
+        // Without this, older etcd versions refuse to run on CPUs other than x86.
         .env("ETCD_UNSUPPORTED_ARCH", "arm64")
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
@@ -157,7 +157,7 @@ impl Member {
 }
 
 impl Etcd {
-    /// The same as [`System::start`], with further options of etcd's.
+    /// Starts a cluster like [`System::start`], with additional etcd options.
     pub async fn start_with(
         members: usize,
         place: &Path,
@@ -198,7 +198,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// Where the members serve clients.
+    /// Returns the client addresses of the members.
     pub fn addresses(&self) -> Vec<String> {
         self.members.iter().map(Member::address).collect()
     }
@@ -218,14 +218,14 @@ impl Etcd {
         Ok(())
     }
 
-    /// The end of a member's log, for an error.
+    /// Returns the tail of a member's log, for an error message.
     fn last_words(&self) -> String {
         let log = fs::read_to_string(self.directory.path().join("m0.log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().rev().take(5).collect();
-        format!("etcd did not start; its first member's last words:\n{}", lines.join("\n"))
+        format!("etcd did not start; the log of its first member ends:\n{}", lines.join("\n"))
     }
 
-    /// Which member leads.
+    /// Returns the index of the leader.
     async fn leader(&self) -> Result<usize> {
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
@@ -240,7 +240,7 @@ impl Etcd {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        bail!("no member leads")
+        bail!("etcd has no leader")
     }
 
     /// Waits until a linearizable read succeeds at every member: each has caught up.
@@ -261,8 +261,8 @@ impl Etcd {
     }
 }
 
-/// Sends a write every 5 ms to the survivors in turn until one of them is acknowledged. Many at
-/// once, because one that was handed to the dead leader is answered only after seconds.
+/// Sends a write to the survivors in turn, every 5 ms, until one is acknowledged. The writes
+/// overlap, because one that was forwarded to the dead leader takes seconds to fail.
 async fn next_write(survivors: &[Connection], killed: Instant) -> Result<Duration> {
     let mut probes = JoinSet::new();
     for n in 0.. {
@@ -284,5 +284,5 @@ async fn next_write(survivors: &[Connection], killed: Instant) -> Result<Duratio
             }
         }
     }
-    unreachable!("the numbers do not end")
+    unreachable!("the range is endless")
 }

@@ -1,7 +1,7 @@
-//! Resident memory of nodes that were written to for long and keep the last 1,000 revisions.
+//! Resident memory after many writes, on nodes that keep the last 1,000 revisions.
 //!
-//! Both are told so at their start. etcd looks only every five minutes; so both are also told,
-//! every 10,000 writes, to compact what is older.
+//! Both systems start with this retention. etcd applies it only every five minutes, so the
+//! benchmark also compacts both explicitly every 10,000 writes.
 
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
@@ -61,12 +61,12 @@ where
             .buffer_unordered(64);
         let mut newest = 0;
         while let Some(written) = writes.next().await {
-            newest = newest.max(written.map_err(|error| anyhow!("a put: {error}"))?);
+            newest = newest.max(written.map_err(|error| anyhow!("a put failed: {error}"))?);
         }
         let kept = newest - KEPT.cast_signed();
         if kept > 0 {
             match connections[0].compact(kept).await {
-                // It compacts by itself as well, and may have been first.
+                // Automatic compaction may have run first.
                 Err(error) if !error.contains("compacted") => return Err(anyhow!(error)),
                 _ => {}
             }

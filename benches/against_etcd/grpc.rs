@@ -1,9 +1,8 @@
-//! etcd's API over gRPC, as a load generator speaks it: the same code and the same kind of
-//! connections to etcd and to kvraft.
+//! The load generator's gRPC client for etcd's API. It uses the same code and the same kind of
+//! connections for etcd and for kvraft.
 //!
-//! It stands right on the HTTP/2 library, without layers for balancing, retrying or a task for each
-//! request: what the generator spends is taken from the machine that is measured, and makes every
-//! ratio smaller.
+//! It calls the HTTP/2 library directly, without load balancing, retries or a task per request. The
+//! generator shares the machine with the servers, so its CPU time reduces every ratio.
 
 use std::time::Duration;
 
@@ -29,28 +28,28 @@ const TRANSACTION: &str = "/etcdserverpb.KV/Txn";
 const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
-/// A call that is not answered by then has failed.
+/// Timeout of a call.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// One byte of "not compressed", four of length.
+/// Length of a message's prefix: a compression flag of one byte, and a length of four.
 const PREFIX: usize = 5;
 
-/// Bytes that a server may send ahead: as much as hyper's clients allow.
+/// Flow-control windows in bytes, the same as in hyper's clients.
 const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 5 * 1024 * 1024;
 
-/// Connections to each member that all clients share: gRPC interleaves their requests.
+/// Number of connections per member. All clients share them; gRPC multiplexes their requests.
 const TO_EACH: usize = 4;
 
-/// An HTTP/2 connection; many requests may be under way in it.
+/// HTTP/2 connection, which can have many requests in flight.
 #[derive(Clone)]
 pub struct Connection {
     requests: SendRequest<Bytes>,
     authority: Authority,
 }
 
-/// Connections for so many clients, to each of `addresses` in turn. The leader's comes first: what
-/// a single client asks then takes the same way in both systems, whoever was elected.
+/// Opens connections for `clients` clients, to each of `addresses` in turn. The leader comes first,
+/// so that a single client's requests take the same path in both systems, whichever member leads.
 pub async fn connections(
     mut addresses: Vec<String>,
     leader: usize,
@@ -65,7 +64,7 @@ pub async fn connections(
 }
 
 impl Connection {
-    /// To `address`, as `127.0.0.1:…`.
+    /// Connects to `address`, such as `127.0.0.1:…`.
     pub async fn open(address: &str) -> Result<Connection> {
         let connect = async {
             let stream = TcpStream::connect(address).await?;
@@ -75,7 +74,7 @@ impl Connection {
                 .initial_connection_window_size(CONNECTION_WINDOW)
                 .handshake(Gather(stream))
                 .await?;
-            // When it breaks, whoever waits for an answer is told.
+            // If the connection fails, the pending calls report the error.
             tokio::spawn(connection);
             anyhow::Ok(Connection { requests, authority: address.parse()? })
         };
@@ -86,7 +85,7 @@ impl Connection {
     pub async fn put_one(&self, key: Bytes, value: Bytes) -> Result<i64, String> {
         let request = pb::PutRequest { key, value, ..Default::default() };
         let response: pb::PutResponse = self.call(PUT, request).await?;
-        revision(response.header).ok_or_else(|| "a write was acknowledged as of nothing".to_owned())
+        revision(response.header).ok_or_else(|| "the put response has no revision".to_owned())
     }
 
     pub async fn get_one(&self, key: Bytes, serializable: bool) -> Result<Option<Bytes>, String> {
@@ -95,7 +94,7 @@ impl Connection {
         Ok(response.kvs.pop().map(|found| found.value))
     }
 
-    /// What was before `revision` may go.
+    /// Compacts the history before `revision`.
     pub async fn compact(&self, revision: i64) -> Result<(), String> {
         let request = pb::CompactionRequest { revision, physical: false };
         self.call::<_, pb::CompactionResponse>(COMPACT, request).await.map(drop)
@@ -125,7 +124,7 @@ impl Connection {
         A::decode(&message[..]).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// Sends a message to a method; what is answered.
+    /// Sends a message to a method and returns the response.
     async fn send(&self, path: &'static str, message: Bytes) -> Result<Response<RecvStream>> {
         let mut parts = uri::Parts::default();
         parts.scheme = Some(Scheme::HTTP);
@@ -142,25 +141,25 @@ impl Connection {
     }
 }
 
-/// The message that an answer carries.
+/// Reads the message in a response.
 async fn received(answer: Response<RecvStream>) -> Result<Bytes> {
     let (head, mut body) = answer.into_parts();
     let mut whole = Bytes::new();
     while let Some(piece) = body.data().await {
         let piece = piece?;
         body.flow_control().release_capacity(piece.len())?;
-        // Nearly all come in one.
+        // Nearly all messages arrive in one piece.
         whole = if whole.is_empty() { piece } else { [whole, piece].concat().into() };
     }
     let trailers = body.trailers().await?;
     if let Some(refused) = refusal(trailers.as_ref().unwrap_or(&head.headers)) {
         bail!(refused);
     }
-    ensure!(whole.len() >= PREFIX, "an answer without a message");
+    ensure!(whole.len() >= PREFIX, "the response has no message");
     Ok(whole.split_off(PREFIX))
 }
 
-/// A message as gRPC puts it into a body.
+/// Encodes a message with gRPC's framing.
 fn framed(message: &impl prost::Message) -> Result<Bytes, String> {
     let length = message.encoded_len();
     let mut bytes = BytesMut::with_capacity(PREFIX + length);
@@ -170,7 +169,7 @@ fn framed(message: &impl prost::Message) -> Result<Bytes, String> {
     Ok(bytes.freeze())
 }
 
-/// Why a call failed, if it did.
+/// Returns the error of a failed call.
 fn refusal(trailers: &HeaderMap) -> Option<String> {
     let text = |name| trailers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("missing");
     match text("grpc-status") {
@@ -192,7 +191,7 @@ impl Target for Connection {
         // A store that answers without the value must not win.
         match self.get_one(key, stale).await? {
             Some(value) if !value.is_empty() => Ok(()),
-            _ => Err("a key that was written is not there".to_owned()),
+            _ => Err("a key that was written is missing".to_owned()),
         }
     }
 }
@@ -215,7 +214,7 @@ impl Swap for Connection {
             failure: operation(request_op::Request::RequestRange(get)),
         };
         let response: pb::TxnResponse = self.call(TRANSACTION, request).await?;
-        let new = revision(response.header).ok_or("a transaction was done at no revision")?;
+        let new = revision(response.header).ok_or("the transaction response has no revision")?;
         if response.succeeded {
             return Ok(Ok(new.cast_unsigned()));
         }
@@ -224,7 +223,7 @@ impl Swap for Connection {
                 let found = found.kvs.pop().map_or(0, |it| it.mod_revision);
                 Ok(Err(found.cast_unsigned()))
             }
-            _ => Err("a transaction that did not hold does not say what is there".to_owned()),
+            _ => Err("a failed transaction did not return the current key".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the machine was, and what a round cost it.
+//! Description of the machine, and the resources that a round used.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use kvraft::observe::Figures;
 use serde::Serialize;
 
-/// What a reader of the figures must know.
+/// Hardware and software needed to interpret the results.
 #[derive(Clone, Debug, Serialize)]
 pub struct Machine {
     pub cores: usize,
@@ -18,7 +18,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// This machine, and the file system that `place` is on.
+    /// Describes this machine, and the file system that holds the given directory.
     pub fn describe(place: &Path) -> Result<Machine> {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
         let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name"));
@@ -29,20 +29,20 @@ impl Machine {
             processor: model.map_or("unknown", |m| m.trim_start_matches([':', '\t', ' '])).into(),
             kernel: kernel.trim().to_owned(),
             file_system: kind.map_or("unknown".to_owned(), |output| {
-                // Under its heading.
+                // The first line is a heading.
                 let text = String::from_utf8_lossy(&output.stdout);
                 text.lines().last().unwrap_or("unknown").trim().to_owned()
             }),
         })
     }
 
-    /// Reads the clocks of the machine and of the processes `pids`.
+    /// Reads the CPU times of the machine and of the processes `pids`.
     pub fn now(pids: &[u32]) -> Result<Reading> {
         let stat = fs::read_to_string("/proc/stat").context("/proc/stat")?;
         let line = stat.lines().next().context("/proc/stat is empty")?;
         let ticks: Vec<u64> =
             line.split_ascii_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
-        // user nice system idle iowait irq softirq steal; what follows is counted in user.
+        // Fields: user nice system idle iowait irq softirq steal. Later ones are included in user.
         let mut cpu_seconds = 0.0;
         let mut resident_bytes = 0;
         for pid in pids {
@@ -52,7 +52,7 @@ impl Machine {
         }
         let total = ticks.iter().take(8).sum();
         let idle: u64 = ticks.iter().skip(3).take(2).sum();
-        let steal = *ticks.get(7).context("/proc/stat knows no steal")?;
+        let steal = *ticks.get(7).context("/proc/stat has no steal field")?;
         Ok(Reading {
             total,
             busy: total - idle - steal,
@@ -70,22 +70,21 @@ pub struct Reading {
     busy: u64,
     steal: u64,
     cpu_seconds: f64,
-    /// Of the benchmark itself.
+    /// CPU time of the benchmark itself.
     own_seconds: f64,
     resident_bytes: u64,
 }
 
-/// Between two readings.
+/// Resource usage between two readings.
 #[derive(Clone, Copy, Debug)]
 pub struct Span {
-    /// Used by the processes, all together.
+    /// Total CPU time of the processes.
     pub cpu_seconds: f64,
-    /// Of the processes together, at the end.
+    /// Total resident memory of the processes at the end.
     pub resident_bytes: u64,
-    /// The share of the machine's time that its host gave to others, 0 to 1.
+    /// Share of CPU time that the host gave to other guests, from 0 to 1.
     pub steal: f64,
-    /// The share that went to processes here which were not measured, 0 to 1; the cluster that
-    /// waits for its turn is one of them.
+    /// Share of CPU time used by other local processes, including the idle cluster, from 0 to 1.
     pub others: f64,
 }
 

@@ -1,25 +1,23 @@
 //! kvraft and etcd, side by side on this machine: `make bench`.
 //!
-//! **The problem.** A benchmark of a consensus store on a shared machine says little: the noise
-//! between identical runs reaches a factor of two, and a figure from another day or disk is no
-//! measure of anything.
+//! **The problem.** A benchmark of a consensus store on a shared machine means little. Identical
+//! runs differ by up to a factor of two, and results from another day or disk are not comparable.
 //!
-//! **The rule.** Only ratios of what was measured together count. Both clusters run at the same
-//! time, on the same disk, with fsync on, with the same number of members; the same loop drives
-//! both, round about (ours, etcd, ours, etcd, …), each client with one request in flight, keys and
-//! values alike. Reported is the median of the rounds, and beside it how much of the machine went
-//! to its host's other guests ("steal") and to other processes here ("others"): where that is more
-//! than a few percent, measure again.
+//! **The rule.** Only ratios of results that were measured together count. Both clusters run at the
+//! same time, on the same disk, with fsync on and the same number of members. One loop drives them
+//! in alternating rounds (kvraft, etcd, kvraft, etcd, …), with the same keys and values and one
+//! request in flight per client. The report shows the median of the rounds, and the share of CPU
+//! time that went to the host's other guests ("steal") and to other local processes ("others"). If
+//! that exceeds a few percent, measure again.
 //!
-//! **Two ways to ours.** `--over native`: by Cap'n Proto on Unix sockets, as programs reach it that
-//! are written for it; etcd is reached over its own gRPC API, since there is no other way. `--over
-//! grpc`: both over etcd's API, by the same code and the same kind of connections. Then there is
-//! also a server that does nothing, to tell what gRPC alone allows.
+//! **Two protocols.** `--over native` reaches kvraft through Cap'n Proto on Unix sockets, as its
+//! own clients do, and etcd through gRPC, its only option. `--over grpc` reaches both through
+//! etcd's API, with the same code and the same kind of connections. It also measures a no-op
+//! server, to show the limit of gRPC itself.
 //!
-//! **The caveats.** The load comes from the same two cores that the nodes run on, and its cost is
-//! part of each figure. The cluster that waits for its turn sends heartbeats meanwhile. etcd runs
-//! with its defaults; its election time-out is 1 s, ours 150–300 ms, and that is most of the
-//! difference in fail-over.
+//! **The caveats.** The load generator shares two cores with the nodes, so every result includes
+//! its cost. The idle cluster keeps sending heartbeats. etcd runs with its defaults: its election
+//! timeout is 1 s and kvraft's is 150–300 ms, which explains most of the difference in failover.
 
 mod etcd;
 mod forgetting;
@@ -50,7 +48,7 @@ use crate::over_grpc::OverGrpc;
 use crate::report::{Report, Times};
 use crate::system::System;
 
-/// As the nodes': what the generator spends is taken from what is measured.
+/// The nodes' allocator. The generator competes with the servers for CPU time.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -58,49 +56,50 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[derive(Parser, Clone, Debug)]
 #[command(name = "make bench ARGS=…", no_binary_name = false)]
 pub struct Options {
-    /// How kvraft is reached.
+    /// Protocol used to reach kvraft.
     #[arg(long, default_value = "native")]
     over: Over,
     /// Sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [3, 5])]
     members: Vec<usize>,
-    /// How many clients, each with one request in flight.
+    /// Numbers of clients, each with one request in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
     clients: Vec<usize>,
-    /// What they do; a stale get reads from whatever member it reaches.
+    /// Operations to measure; a stale get reads from whichever member it reaches.
     #[arg(long, value_delimiter = ',', default_values = ["put", "get"])]
     ops: Vec<Op>,
-    /// Length of a round.
+    /// Length of a round in seconds.
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Rounds for each of the two; the median counts.
+    /// Number of rounds per system; the median is reported.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     #[arg(long, default_value_t = 10_000)]
     keys: u64,
-    /// What both keep of the past while they are driven: `all`, or so many revisions. By default
-    /// each does as it is shipped: etcd keeps all, kvraft 10,000 revisions and the last 5 minutes.
+    /// History that both systems keep under load: `all`, or a number of revisions. By default etcd
+    /// keeps everything, and kvraft keeps 10,000 revisions and the last 5 minutes.
     #[arg(long)]
     keep: Option<Retention>,
     #[arg(long, default_value_t = 256)]
     value_bytes: usize,
-    /// How often to measure from nothing to the first acknowledged write; 0: not at all.
+    /// Number of times to measure from startup to the first acknowledged write; 0 to skip.
     #[arg(long, default_value_t = 10)]
     starts: usize,
-    /// How often to measure from the leader's SIGKILL to the next acknowledged write; 0: not.
+    /// Number of times to measure from the leader's SIGKILL to the next acknowledged write; 0 to
+    /// skip.
     #[arg(long, default_value_t = 10)]
     failovers: usize,
-    /// Over gRPC: watchers of one prefix, and whether every event reaches each of them; 0: not.
+    /// Check that every event reaches this many watchers of one prefix (gRPC only); 0 to skip.
     #[arg(long, default_value_t = 0)]
     watchers: u64,
-    /// Leave out the memory of nodes that hold just the sample data.
+    /// Do not measure the memory of nodes that hold only the sample data.
     #[arg(long)]
     no_memory: bool,
-    /// Over gRPC: writes after which to look at the memory of nodes that keep the last 1,000
-    /// revisions; 0: not.
+    /// Measure memory after this many writes, keeping the last 1,000 revisions (gRPC only); 0 to
+    /// skip.
     #[arg(long, default_value_t = 0)]
     forgetting: u64,
-    /// Over gRPC: keys whose memory to measure, and how soon a node that has them is back; 0: not.
+    /// Measure memory and restart time with this many keys (gRPC only); 0 to skip.
     #[arg(long, default_value_t = 0)]
     many_keys: u64,
     /// Also write everything, round by round, to this file.
@@ -109,17 +108,17 @@ pub struct Options {
     /// Cargo passes it to every benchmark.
     #[arg(long, hide = true)]
     bench: bool,
-    /// Be a server that does nothing but answer values of so many bytes.
+    /// Run as a no-op server that returns values of this many bytes.
     #[arg(long, hide = true)]
     serve_nothing: Option<usize>,
 }
 
-/// How kvraft is reached.
+/// Protocol used to reach kvraft.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub enum Over {
-    /// By its own client, on Unix sockets.
+    /// kvraft's own client, over Unix sockets.
     Native,
-    /// As etcd is.
+    /// etcd's API.
     Grpc,
 }
 
@@ -140,7 +139,7 @@ pub enum Op {
     Get,
     /// etcd calls it serializable.
     StaleGet,
-    /// A transaction that puts if the key was changed last when this client did so.
+    /// A transaction that puts a key if it has not changed since this client last wrote it.
     Swap,
 }
 
@@ -155,16 +154,16 @@ impl Op {
     }
 }
 
-/// Where the sample data lies, from the package's root.
+/// Path of the sample data.
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/packages.jsonl.gz");
 
 fn main() -> ExitCode {
     let options = Options::parse();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("an event loop: the machine is out of descriptors or memory");
+    let runtime = runtime.expect("cannot create the runtime: out of file descriptors or memory");
     let local = tokio::task::LocalSet::new();
     let outcome = local.block_on(&runtime, async {
-        // Whichever ends first drops the other: clusters, directories and all.
+        // The first future to finish drops the other, with its clusters and directories.
         tokio::select! {
             outcome = begin(&options) => outcome.map(|()| ExitCode::SUCCESS),
             signal = interrupted() => signal.map(|()| ExitCode::from(130)),
@@ -193,17 +192,17 @@ async fn begin(options: &Options) -> Result<()> {
     }
     ensure!(options.rounds > 0 && options.seconds > 0.0, "--rounds and --seconds must be positive");
     ensure!(options.keys > 0, "--keys must be positive");
-    ensure!(!options.clients.contains(&0), "--clients: at least one");
-    ensure!(!options.members.contains(&0), "--members: at least one");
+    ensure!(!options.clients.contains(&0), "--clients must be positive");
+    ensure!(!options.members.contains(&0), "--members must be positive");
     let only_grpc = options.forgetting > 0 || options.many_keys > 0 || options.watchers > 0;
     ensure!(
         !only_grpc || options.over == Over::Grpc,
-        "--forgetting, --many-keys and --watchers want --over grpc"
+        "--forgetting, --many-keys and --watchers require --over grpc"
     );
     let place = tempfile::Builder::new()
         .prefix("against-etcd-")
         .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
-        .context("a directory on the disk of the build")?;
+        .context("creating a temporary directory in the build directory")?;
     let mut report = Report::new(options, Machine::describe(place.path())?, etcd::version()?);
     report.print_head();
     match options.over {
@@ -260,7 +259,7 @@ async fn starts<O: System>(
     Ok(times)
 }
 
-/// Fresh clusters that hold the sample data: their memory, and how they get over losing a leader.
+/// Measures memory and failover time of new clusters that hold the sample data.
 async fn loaded<O: System>(
     options: &Options,
     members: usize,
@@ -279,8 +278,8 @@ async fn loaded<O: System>(
         let what = "from kill -9 of the leader to the next acknowledged write";
         let mut times = Times::new(what, members);
         for _ in 0..options.failovers {
-            times.ours.push(ours.fail_over().await.context("kvraft's fail-over")?);
-            times.etcd.push(etcd.fail_over().await.context("etcd's fail-over")?);
+            times.ours.push(ours.fail_over().await.context("kvraft failover")?);
+            times.etcd.push(etcd.fail_over().await.context("etcd failover")?);
         }
         report.times(times);
     }

@@ -1,5 +1,4 @@
-//! Many keys: what one costs in memory beside its own bytes, and how soon a node that holds them
-//! all is back.
+//! Memory overhead per key, and restart time, of nodes that hold many keys.
 
 use std::time::Instant;
 
@@ -40,9 +39,9 @@ pub async fn run(options: &Options, place: &tempfile::TempDir, report: &mut Repo
     println!("\n{members} members, {} keys of {} B", options.many_keys, options.value_bytes);
     println!("  written in                    {:>9.1} s", written.as_secs_f64());
     let shown: Vec<String> = over.iter().map(|bytes| format!("{bytes:.0}")).collect();
-    println!("  memory per key over the data  {} B", shown.join(" "));
-    println!("  a killed node is ready after  {:>9.2} s", one.as_secs_f64());
-    println!("  all, stopped, are ready after {:>9.2} s", all.as_secs_f64());
+    println!("  memory overhead per key       {} B", shown.join(" "));
+    println!("  restart of a killed node      {:>9.2} s", one.as_secs_f64());
+    println!("  restart of all nodes          {:>9.2} s", all.as_secs_f64());
     report.many_keys = json!({
         "members": members, "keys": options.many_keys, "data_bytes_per_key": data,
         "seconds_to_write": written.as_secs_f64(),

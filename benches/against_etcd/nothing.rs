@@ -1,7 +1,7 @@
-//! A gRPC server that does nothing: what HTTP/2 and protobuf cost alone.
+//! No-op gRPC server, which shows the cost of HTTP/2 and protobuf alone.
 //!
-//! It answers every range with the same key and value, on one thread in a process of its own, with
-//! the libraries that a node has. No store can answer faster that speaks gRPC by them.
+//! It answers every range request with the same value. It runs on one thread in a separate process,
+//! and uses the same libraries as a node. No store built on these libraries can be faster.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -24,7 +24,7 @@ use tonic_prost::ProstCodec;
 
 use crate::grpc::{self, Connection};
 
-/// As many of them as a cluster has members.
+/// One no-op server per cluster member.
 pub struct Nothing {
     servers: Vec<Server>,
 }
@@ -36,7 +36,7 @@ struct Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It may have ended by itself; then both fail, and that is as good.
+        // Errors are harmless: the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -46,7 +46,7 @@ impl Nothing {
     pub async fn start(members: usize, value_bytes: usize) -> Result<Nothing> {
         let mut servers = Vec::new();
         for _ in 0..members {
-            servers.push(Server::start(value_bytes).await.context("a server that does nothing")?);
+            servers.push(Server::start(value_bytes).await.context("starting a no-op server")?);
         }
         Ok(Nothing { servers })
     }
@@ -62,7 +62,7 @@ impl Nothing {
 }
 
 impl Server {
-    /// This very program, told to serve. It dies with this thread, however that ends.
+    /// Runs this program as a server. It is killed when this thread exits, for whatever reason.
     async fn start(value_bytes: usize) -> Result<Server> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--serve-nothing", &value_bytes.to_string()]).stdin(Stdio::null());
@@ -75,17 +75,21 @@ impl Server {
             });
         }
         let mut process = command.spawn()?;
-        let said = process.stdout.take().context("its output")?;
+        let said = process.stdout.take().context("the server has no standard output")?;
         let mut server = Server { process, address: String::new() };
         let said = tokio::process::ChildStdout::from_std(said)?;
         BufReader::new(said).read_line(&mut server.address).await?;
         server.address.truncate(server.address.trim_end().len());
-        ensure!(server.address.parse::<SocketAddr>().is_ok(), "it said {:?}", server.address);
+        ensure!(
+            server.address.parse::<SocketAddr>().is_ok(),
+            "invalid address {:?}",
+            server.address
+        );
         Ok(server)
     }
 }
 
-/// Serves until it is killed, and says where on its first line.
+/// Prints the server's address, and serves until it is killed.
 pub async fn serve(value_bytes: usize) -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{}", listener.local_addr()?);

@@ -1,4 +1,4 @@
-//! A kvraft cluster, started and stopped as a person would: by `kvctl`; and its native client.
+//! A kvraft cluster that is started and stopped with `kvctl`, and its native client.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,13 +20,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::system::{Swap, System};
 
 const NAME: &str = "bench";
-/// Built by cargo for this benchmark, in the same profile. `KVCTL` names another one, of a build
-/// that this one is to be compared with.
+/// Returns the kvctl that cargo built for this benchmark, in the same profile. Set `KVCTL` to
+/// compare it with another build.
 fn binary() -> PathBuf {
     let built = || env!("CARGO_BIN_EXE_kvctl").into();
     std::env::var_os("KVCTL").map_or_else(built, PathBuf::from)
 }
-/// The longest that anything here waits for a cluster that should work.
+/// Maximum time to wait for a cluster that should be working.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A running kvraft cluster.
@@ -46,7 +46,7 @@ impl Drop for Ours {
     }
 }
 
-/// Runs kvctl on the cluster under `home`, and shows what it said if it fails.
+/// Runs kvctl on the cluster under `home`. An error includes its standard error.
 fn kvctl(home: &Path, arguments: &[&str]) -> Result<()> {
     let output = Command::new(binary())
         .args(arguments)
@@ -91,7 +91,7 @@ impl System for Ours {
     }
 
     async fn connections(&self, clients: usize) -> Result<Vec<Connection>> {
-        // As many as etcd gets to one member: a client keeps one connection to each.
+        // Each client connects to every member, so members get as many connections as etcd's.
         let mut connections = Vec::new();
         for _ in 0..clients.min(4) {
             connections.push(Connection(self.client().await?));
@@ -107,10 +107,10 @@ impl System for Ours {
         let client = self.client().await?;
         client.put("probe", "before").await.context("before the leader is killed")?;
         let status = self.ready().await?;
-        let leader = status.leader.context("a cluster that is ready has a leader")?;
-        let pid = status.node(leader).and_then(|node| node.pid).context("the leader's process")?;
+        let leader = status.leader.context("the cluster has no leader")?;
+        let pid = status.node(leader).and_then(|node| node.pid).context("the leader has no pid")?;
         let pid =
-            i32::try_from(pid).ok().and_then(Pid::from_raw).context("the leader's process")?;
+            i32::try_from(pid).ok().and_then(Pid::from_raw).context("the leader has no pid")?;
         kill_process(pid, Signal::KILL).context("killing the leader")?;
         let killed = Instant::now();
         client.put("probe", "after").await.context("after the leader was killed")?;
@@ -152,13 +152,13 @@ impl Ours {
         bail!("not every node was ready within {PATIENCE:?}");
     }
 
-    /// Kills a follower, and measures until it is ready again.
+    /// Kills a follower, and measures the time until it is ready again.
     pub async fn bring_back_one(&self) -> Result<Duration> {
         let status = self.ready().await?;
         let follower = status.nodes.iter().find(|node| Some(node.node) != status.leader);
-        let follower = follower.context("a cluster of several has a follower")?;
-        let (node, old) = (follower.node, follower.pid.context("the follower's process")?);
-        let pid = i32::try_from(old).ok().and_then(Pid::from_raw).context("a process id")?;
+        let follower = follower.context("the cluster has no follower")?;
+        let (node, old) = (follower.node, follower.pid.context("the follower has no pid")?);
+        let pid = i32::try_from(old).ok().and_then(Pid::from_raw).context("invalid pid")?;
         kill_process(pid, Signal::KILL).context("killing a follower")?;
         let killed = Instant::now();
         while killed.elapsed() < PATIENCE {
@@ -174,7 +174,7 @@ impl Ours {
         bail!("the follower was not back within {PATIENCE:?}");
     }
 
-    /// Stops all nodes, and measures from their start until all are ready.
+    /// Stops all nodes, and measures the time from their start until all are ready.
     pub async fn bring_back_all(&self) -> Result<Duration> {
         kvctl(self.home.path(), &["cluster", "down"])?;
         let began = Instant::now();
@@ -190,7 +190,7 @@ impl Ours {
     }
 }
 
-/// A client of the native API; many may use it at once.
+/// Client of the native API, which many tasks may use at once.
 pub struct Connection(Client);
 
 impl Target for Connection {
@@ -204,7 +204,7 @@ impl Target for Connection {
         // A store that answers without the value must not win.
         match got.item {
             Some(item) if !item.value.is_empty() => Ok(()),
-            _ => Err("a key that was written is not there".to_owned()),
+            _ => Err("a key that was written is missing".to_owned()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The same kvraft cluster, driven as etcd is.
+//! A kvraft cluster that is driven through etcd's API.
 
 use std::path::Path;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::system::System;
 pub struct OverGrpc(pub Ours);
 
 impl OverGrpc {
-    /// Where the nodes serve etcd's API.
+    /// Returns the addresses at which the nodes serve etcd's API.
     pub async fn addresses(&self) -> Result<Vec<String>> {
         let nodes = self.0.status().await?.nodes;
         let address = |address: Option<std::net::SocketAddr>| Some(address?.to_string());
@@ -42,7 +42,7 @@ impl System for OverGrpc {
     async fn connections(&self, clients: usize) -> Result<Vec<Connection>> {
         let status = self.0.status().await?;
         let leads = status.nodes.iter().position(|node| Some(node.node) == status.leader);
-        let leader = leads.context("a cluster that is ready has a leader")?;
+        let leader = leads.context("the cluster has no leader")?;
         grpc::connections(self.addresses().await?, leader, clients).await
     }
 

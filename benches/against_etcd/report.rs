@@ -1,4 +1,4 @@
-//! What is printed, and what is written as JSON.
+//! Results as text and as JSON.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct Comparison {
     clients: usize,
     pub ours: Vec<(Measured, Span)>,
     pub etcd: Vec<(Measured, Span)>,
-    /// Of a server that does nothing, where that was asked.
+    /// Rounds of the no-op server, if it was measured.
     pub nothing: Vec<(Measured, Span)>,
 }
 
@@ -43,7 +43,7 @@ impl Times {
     }
 }
 
-/// The middle of `values`, or halfway between the two in the middle; NaN of none.
+/// Returns the median of `values`, or NaN if there are none.
 pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
@@ -53,7 +53,7 @@ pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     }
 }
 
-/// The figures of one side: the medians of its rounds, errors summed up.
+/// Results of one system: the medians of its rounds, and the total number of errors.
 struct Medians {
     per_second: f64,
     slowest: f64,
@@ -116,12 +116,12 @@ fn millis(measured: &Measured, quantile: f64) -> f64 {
     measured.latency_at(quantile).as_secs_f64() * 1e3
 }
 
-/// Of all nodes together, for one operation.
+/// Returns the CPU time of all nodes per operation, in microseconds.
 fn cpu_micros(measured: &Measured, span: &Span) -> f64 {
     span.cpu_seconds * 1e6 / measured.operations as f64
 }
 
-/// Prints as it goes, and keeps all of it.
+/// Prints results as they arrive, and collects them for the JSON file.
 pub struct Report {
     machine: Machine,
     etcd_version: String,
@@ -129,7 +129,7 @@ pub struct Report {
     comparisons: Vec<Value>,
     times: Vec<Value>,
     memory: Vec<Value>,
-    /// What other parts tell, in their own form.
+    /// Results of the other measurements, each in its own format.
     pub forgetting: Value,
     pub many_keys: Value,
     pub watchers: Value,
@@ -166,8 +166,8 @@ impl Report {
             options.keys, options.value_bytes, options.rounds, options.seconds
         );
         match options.keep {
-            Some(kept) => println!("of the past both keep {kept}"),
-            None => println!("of the past etcd keeps all, kvraft {}", Retention::default()),
+            Some(kept) => println!("history: both keep {kept}"),
+            None => println!("history: etcd keeps all, kvraft {}", Retention::default()),
         }
     }
 
@@ -191,10 +191,10 @@ impl Report {
         );
         let ceiling = (!nothing.is_empty()).then(|| Medians::of(&nothing));
         if let Some(ceiling) = &ceiling {
-            ceiling.print("nothing");
-            println!("  kvraft's share of it{:>6.2}", a.per_second / ceiling.per_second);
+            ceiling.print("no-op");
+            println!("  kvraft / no-op ratio{:>6.2}", a.per_second / ceiling.per_second);
         }
-        for (name, rounds) in [("kvraft", &ours), ("etcd", &etcd), ("nothing", &nothing)] {
+        for (name, rounds) in [("kvraft", &ours), ("etcd", &etcd), ("no-op", &nothing)] {
             if let Some(error) = rounds.iter().find_map(|(m, _)| m.first_error.as_ref()) {
                 println!("  first error of {name}: {error}");
             }

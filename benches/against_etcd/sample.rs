@@ -1,4 +1,4 @@
-//! The sample data, loaded alike into both.
+//! Sample data, which is loaded into both systems in the same way.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use kvraft::client::load::Target;
 
-/// The records of a compressed file of JSON lines.
+/// Reads the records of a compressed file of JSON lines.
 pub async fn read(path: &Path) -> Result<Vec<(Bytes, Bytes)>> {
     #[derive(serde::Deserialize)]
     struct Record {

@@ -1,4 +1,4 @@
-//! What the two have in common, as far as a benchmark cares.
+//! Common interface of kvraft and etcd for the benchmark.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use bytes::Bytes;
 use kvraft::client::load::Target;
 use kvraft::retention::Retention;
 
-/// A store that also swaps.
+/// Store that supports compare-and-swap.
 pub trait Swap {
-    /// Sets `key` to `value` if it was changed last at the revision `since` (0: if it is not
-    /// there): the new revision, or else the one at which it was changed.
+    /// Sets `key` to `value` if its mod revision is `since` (0: if it does not exist). Returns the
+    /// new revision, or the key's actual mod revision if the comparison fails.
     fn swap(
         &self,
         key: Bytes,
@@ -20,30 +20,30 @@ pub trait Swap {
     ) -> impl Future<Output = Result<Result<u64, u64>, String>>;
 }
 
-/// A running cluster. Dropped, it ends at once and leaves no process; its data goes with the
-/// directory it was started in.
+/// Running cluster. Dropping it stops all its processes at once. Its data is removed with the
+/// directory in which it was started.
 pub trait System: Sized {
     const NAME: &'static str;
     /// One of the connections that clients share.
     type Connection: Target + Swap;
 
-    /// Starts a new cluster under `place`; returns once it has acknowledged a write.
+    /// Starts a new cluster in the given directory, and waits until it has acknowledged a write.
     async fn start(members: usize, place: &Path) -> Result<Self>;
 
-    /// The same, and of the past it keeps so much and no more.
+    /// Starts a cluster like [`System::start`], with a limit on the history that it keeps.
     async fn start_keeping(members: usize, place: &Path, kept: Retention) -> Result<Self>;
 
-    /// How long [`System::start`] took from the first spawned process to the acknowledgement.
+    /// Returns the time from the first process's start to the first acknowledged write.
     fn started_in(&self) -> Duration;
 
-    /// Connections for so many clients, spread over the members.
+    /// Opens connections for `clients` clients, spread over the members.
     async fn connections(&self, clients: usize) -> Result<Vec<Self::Connection>>;
 
-    /// The processes of its nodes.
+    /// Returns the process ids of the nodes.
     async fn pids(&self) -> Result<Vec<u32>>;
 
-    /// Kills the leader with SIGKILL, and measures until a write issued after that is
-    /// acknowledged. Returns when the killed member is back.
+    /// Kills the leader with SIGKILL, and measures the time until a later write is acknowledged.
+    /// Returns when the killed member is back.
     async fn fail_over(&mut self) -> Result<Duration>;
 
     async fn stop(self) -> Result<()>;

@@ -1,4 +1,4 @@
-//! Operations per second, and how long one takes: interleaved rounds on clusters of one size.
+//! Throughput and latency, measured in interleaved rounds on clusters of the same size.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::report::{Comparison, Report};
 use crate::system::{Swap, System};
 use crate::{Op, Options, Over};
 
-/// All operations and numbers of clients on a pair of clusters of one size.
+/// Measures every operation with every number of clients, on two clusters of the same size.
 pub async fn run<O: System>(
     options: &Options,
     members: usize,
@@ -40,7 +40,7 @@ pub async fn run<O: System>(
     fill(&ours, &workload).await?;
     fill(&etcd, &workload).await?;
     for &op in &options.ops {
-        // What does nothing is compared where there is next to nothing to do.
+        // The no-op server is only comparable with stale reads, which need almost no work.
         let nothing = match (options.over, op) {
             (Over::Grpc, Op::StaleGet) => Some(Nothing::start(members, options.value_bytes).await?),
             _ => None,
@@ -81,7 +81,7 @@ async fn fill<S: System>(system: &S, workload: &Workload) -> Result<()> {
     filled.map_err(|error| anyhow!("filling {}: {error}", S::NAME))
 }
 
-/// One round on one cluster, with what it cost the machine.
+/// Runs one round on one cluster. Returns its results and resource usage.
 async fn round<S: System>(
     system: &S,
     connections: &[S::Connection],
@@ -94,7 +94,7 @@ async fn round<S: System>(
         "{} completed nothing in {:?}: {}",
         S::NAME,
         workload.duration,
-        measured.0.first_error.as_deref().unwrap_or("no error either")
+        measured.0.first_error.as_deref().unwrap_or("no error was reported")
     );
     Ok(measured)
 }
@@ -123,7 +123,7 @@ async fn operate<C: Target + Swap>(connections: &[C], workload: &Workload, op: O
     load::run(connections, &Workload { mix, ..workload.clone() }).await
 }
 
-/// Each client swaps the value of a key of its own, which it knows the revision of.
+/// Runs compare-and-swap operations. Each client has its own key and tracks its revision.
 async fn swaps<C: Swap>(connections: &[C], workload: &Workload) -> Measured {
     let value = load::value(workload.value_bytes);
     let known = RefCell::new(vec![0; workload.clients]);
@@ -133,8 +133,8 @@ async fn swaps<C: Swap>(connections: &[C], workload: &Workload) -> Measured {
         let swapped = connection.swap(key.clone(), since, value.clone()).await?;
         let (Ok(revision) | Err(revision)) = swapped;
         known.borrow_mut()[client] = revision;
-        // It may be there from an earlier round: once, a client must hear of it.
-        if swapped.is_ok() || since == 0 { Ok(()) } else { Err("a stranger's write".to_owned()) }
+        // The key may exist from an earlier round, so a client's first swap may fail.
+        if swapped.is_ok() || since == 0 { Ok(()) } else { Err("conflicting write".to_owned()) }
     })
     .await
 }

@@ -1,7 +1,8 @@
-//! Many watchers of one prefix: does every event reach every one of them, in order, and how soon.
+//! Many watchers of one prefix: checks that each receives every event in order, and measures the
+//! latency.
 //!
-//! Each stream carries many watches, as one client of etcd's does. The time of an event counts from
-//! when its put was sent.
+//! Each stream carries many watches, as in etcd's own client. An event's latency is measured from
+//! the time its put was sent.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -32,22 +33,22 @@ use crate::system::System;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
-/// Streams to each member.
+/// Number of streams per member.
 const STREAMS: usize = 10;
 
-/// From one put to the next.
+/// Interval between puts.
 const BETWEEN: Duration = Duration::from_millis(500);
 
-/// What is not there by then is lost.
+/// Time after which an event counts as lost.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 const PREFIX: &str = "watched/";
 
-/// What one system did.
+/// Results of one system.
 struct Seen {
     events: u64,
     missing: u64,
-    /// In microseconds.
+    /// Latencies in microseconds.
     delays: Histogram<u64>,
     span: Span,
 }
@@ -71,7 +72,7 @@ pub async fn run(options: &Options, place: &tempfile::TempDir, report: &mut Repo
     Ok(())
 }
 
-/// What a stream has seen, and what its watches must see next.
+/// Watch stream, and the event that each of its watches expects next.
 struct Stream {
     next: Vec<u64>,
     incoming: Streaming<pb::WatchResponse>,
@@ -102,7 +103,7 @@ async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<
         sent.borrow_mut().push(Instant::now());
         let (key, value) = (format!("{PREFIX}{}", number % 7), number.to_string());
         let written = connection.put_one(key.into(), value.into()).await;
-        written.map_err(|error| anyhow!("a watched put: {error}"))?;
+        written.map_err(|error| anyhow!("a put failed: {error}"))?;
     }
     let mut missing = 0;
     while let Some(read) = readers.join_next().await {
@@ -114,7 +115,7 @@ async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<
 }
 
 impl Stream {
-    /// With so many watches, all of which are there when it returns.
+    /// Opens a stream, and waits until all its watches are created.
     async fn open(address: &str, watches: usize) -> Result<Stream> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
         let mut grpc = Grpc::new(endpoint.connect().await?);
@@ -150,8 +151,8 @@ impl Stream {
         Ok(stream)
     }
 
-    /// Reads until every watch has seen all puts, or nothing comes any more: how many events are
-    /// missing then.
+    /// Reads until every watch has seen all puts, or until a timeout. Returns the number of missing
+    /// events.
     async fn read(
         mut self,
         puts: u64,
@@ -162,14 +163,14 @@ impl Stream {
         while left > 0 {
             let message = tokio::time::timeout(PATIENCE, self.incoming.message()).await;
             let Ok(message) = message else { break };
-            let message = message?.context("a stream of watches ended")?;
+            let message = message?.context("a watch stream ended")?;
             let place = usize::try_from(message.watch_id).unwrap_or(usize::MAX);
-            let next = self.next.get_mut(place).context("a watch that nobody asked for")?;
+            let next = self.next.get_mut(place).context("received an unknown watch id")?;
             for event in &message.events {
                 let value = event.kv.as_ref().context("an event without a key")?;
                 let number: u64 = std::str::from_utf8(&value.value)?.parse()?;
                 if number != *next {
-                    bail!("watch {place} saw event {number}, and had to see {next}");
+                    bail!("watch {place} saw event {number}, but expected {next}");
                 }
                 *next += 1;
                 left -= 1;

@@ -1,16 +1,17 @@
-//! A follower that comes back: how fast it catches up, and what that costs the clients.
+//! Speed at which a restarted follower catches up, and the cost to clients.
 //!
-//! **The measure.** Among the entries that it misses stand ten marks, evenly spread. Once it runs,
-//! a client of this node alone counts how many of them it has applied. Its speed is that from the
-//! first mark to the last; beside it stands the time from the node's start on, which is also that
-//! of a process that starts and reads its log. The load counts its own acknowledgements.
+//! **The method.** Ten marker keys are spread evenly over the entries that the follower misses.
+//! After its restart, a client connected only to it counts the markers that it has applied. The
+//! speed is measured from the first marker to the last. The report also shows the total time, which
+//! includes starting the process and reading its log. The load generator counts its own
+//! acknowledged writes.
 //!
-//! **Beside what.** The disk gives one writer so many bytes a second, a megabyte and a sync at a
-//! time. The link gives so many when nobody else wants it: the same follower, without a load.
+//! **The baselines.** The disk's baseline is the throughput of one writer that syncs after each
+//! megabyte. The link's baseline is the speed of the same follower without load.
 //!
-//! **The caveat.** The follower takes cores and the disk from the leader and the clients, as it
-//! would not on a machine of its own. One that got a snapshot has all marks at once; its speed then
-//! counts from its start.
+//! **The caveats.** The follower competes with the leader and the clients for cores and the disk,
+//! which it would not do on its own machine. A snapshot delivers all markers at once; the speed is
+//! then measured from the follower's start.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -31,10 +32,10 @@ use kvraft::types::NodeId;
 
 use crate::{Options, workload};
 
-/// An entry on the disk, and about as much on the wire: its value, its key, and what belongs to it.
+/// Bytes of an entry on disk, and roughly on the wire: value, key and metadata.
 const ENTRY: u64 = 380;
 const MARKS: u64 = 10;
-/// The load is in full swing by then.
+/// Time until the load is steady.
 const SWING: Duration = Duration::from_secs(2);
 const GLANCE: Duration = Duration::from_millis(2);
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -54,14 +55,14 @@ impl Target for Counted {
     }
 }
 
-/// What was seen of a follower that comes back.
+/// Measurements of a follower that catches up.
 #[derive(Debug, Default)]
 struct Return {
-    /// From its start until it was level.
+    /// Time from its start until it had caught up.
     took: Duration,
-    /// Between the first mark that was seen and the last.
+    /// Speed between the first observed marker and the last.
     bytes_a_second: f64,
-    /// Acknowledged writes a second: before its start, until it was level, and then.
+    /// Acknowledged writes per second: before its start, while it caught up, and afterwards.
     puts: [f64; 3],
 }
 
@@ -70,7 +71,7 @@ pub fn measure(options: &Options) -> Result<()> {
         let cluster = Cluster::start(3)?;
         let leader = cluster.leader()?;
         let nodes = cluster.nodes();
-        let place = nodes.iter().position(|id| *id != leader).context("a follower")?;
+        let place = nodes.iter().position(|id| *id != leader).context("no follower")?;
         let follower = (nodes[place], cluster.endpoints()?[place].clone());
         let disk = disk_speed(&cluster)?;
 
@@ -84,10 +85,10 @@ pub fn measure(options: &Options) -> Result<()> {
 
         let [before, meanwhile, after] = loaded.puts;
         println!(
-            "catch-up, round {round}: {} entries. Without a load {:.0} MB/s, level {:.2?} after \
+            "catch-up, round {round}: {} entries. Without load {:.0} MB/s, done {:.2?} after \
              its start; under load {:.0} MB/s ({:.2}; the disk gives one writer {:.0} MB/s), \
-             level after {:.2?}. Puts/s: {:.0} with three nodes, {before:.0} with two, \
-             {meanwhile:.0} meanwhile ({:.2} and {:.2}), then {after:.0}",
+             done after {:.2?}. Puts/s: {:.0} with three nodes, {before:.0} with two, \
+             {meanwhile:.0} during catch-up ({:.2} and {:.2}), then {after:.0}",
             options.missed,
             alone.bytes_a_second / 1e6,
             alone.took,
@@ -103,7 +104,7 @@ pub fn measure(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Bytes a second that one writer gets from the disk, a megabyte and a sync at a time.
+/// Measures the bytes per second of one writer that syncs after each megabyte.
 fn disk_speed(cluster: &Cluster) -> Result<f64> {
     let path = cluster.home().join("disk-speed");
     let mut file = File::create(&path)?;
@@ -120,7 +121,7 @@ fn disk_speed(cluster: &Cluster) -> Result<f64> {
     Ok(speed)
 }
 
-/// Stops `follower`, and writes what it will have missed, with the marks in it.
+/// Stops `follower`, and writes the entries that it will miss, including the markers.
 fn miss(cluster: &Cluster, follower: NodeId, marks: &str, options: &Options) -> Result<()> {
     cluster.stop(follower)?;
     let targets = [cluster.client()?];
@@ -156,7 +157,7 @@ fn under_load(
     seen
 }
 
-/// Starts the follower, and looks on until it is level. `puts` counts what is acknowledged.
+/// Starts the follower, and polls it until it has caught up. `puts` counts acknowledged writes.
 async fn come_back(
     cluster: &Cluster,
     (node, address): &(NodeId, Address),
@@ -175,7 +176,7 @@ async fn come_back(
     let (began, had) = (Instant::now(), puts.get());
     supervisor.act(Some(*node), Action::Start, true).await?;
     let client = loop {
-        ensure!(began.elapsed() < DEADLINE, "it does not start");
+        ensure!(began.elapsed() < DEADLINE, "the follower did not start");
         let address = std::slice::from_ref(address);
         match Client::connect(address, ClientOptions::default()).await {
             Ok(client) => break client,
@@ -184,7 +185,7 @@ async fn come_back(
     };
     let mut first: Option<(Instant, u64)> = None;
     loop {
-        ensure!(began.elapsed() < DEADLINE, "it does not catch up");
+        ensure!(began.elapsed() < DEADLINE, "the follower did not catch up");
         let range = Range { count_only: true, ..Range::prefix(marks.to_owned()) };
         let applied = client.range(range, Consistency::Stale).await?.answer.count;
         let now = Instant::now();

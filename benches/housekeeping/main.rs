@@ -1,22 +1,22 @@
-//! What keeping house costs: snapshots, followers that come back, followers that do not, and being
-//! watched.
+//! Cost of housekeeping: snapshots, followers that catch up or stay down, and monitoring.
 //!
-//! **The problem.** A store that is fast on an empty disk may stand still for a second whenever it
-//! writes its state down, or starve everyone while one follower catches up.
+//! **The problem.** A store that is fast on an empty disk may stall for a second whenever it writes
+//! a snapshot, or starve its clients while a follower catches up.
 //!
-//! **The rule.** Each figure is a ratio within one run: the same cluster, the same load, first
-//! undisturbed and then while the house is kept. Three nodes, fsync on.
+//! **The rule.** Each result is a ratio within one run: the same cluster and load, first
+//! undisturbed and then during housekeeping. Clusters have three nodes (five for *watched*), with
+//! fsync on.
 //!
-//! - *snapshot*: a state of `--state-mib`; puts without and with snapshots taken on all nodes
-//!   meanwhile. The silence between two acknowledgements (99.9 %, and the longest).
+//! - *snapshot*: puts to a state of `--state-mib`, without and with snapshots on all nodes. Reports
+//!   the gap between two acknowledgements (99.9th percentile and maximum).
 //! - *catch-up*: a follower is down for `--missed` entries and comes back under load: see
 //!   [`catch_up`].
-//! - *dead follower*: `--dead` entries with one follower down; the leader's resident memory, and
-//!   its log.
-//! - *watched*: puts without and with those who ask for metrics and look at pages: see [`watched`].
+//! - *dead follower*: `--dead` entries with one follower down. Reports the leader's resident memory
+//!   and log size.
+//! - *watched*: puts without and with metric scrapes and open console pages: see [`watched`].
 //!
-//! **The caveats.** Load and nodes share the machine's cores. The disk's speed is that of one
-//! writer of 1 MiB with a sync each, through the same file system.
+//! **The caveats.** The load generator and the nodes share the machine's cores. The disk's speed is
+//! measured on the same file system, with one writer that syncs after each MiB.
 
 mod catch_up;
 mod watched;
@@ -39,11 +39,11 @@ const KVCTL: &str = env!("CARGO_BIN_EXE_kvctl");
 #[derive(Parser, Debug)]
 #[command(name = "make bench-housekeeping ARGS=…")]
 struct Options {
-    /// Which parts: snapshot, catch-up, dead-follower, watched.
+    /// Parts to run: snapshot, catch-up, dead-follower, watched.
     #[arg(long, value_delimiter = ',',
           default_values = ["snapshot", "catch-up", "dead-follower", "watched"])]
     parts: Vec<String>,
-    /// State in the store while snapshots are taken.
+    /// Size of the state while snapshots are taken, in MiB.
     #[arg(long, default_value_t = 1024)]
     state_mib: u64,
     /// Entries that a follower misses.
@@ -52,16 +52,16 @@ struct Options {
     /// Entries written while a follower is dead.
     #[arg(long, default_value_t = 10_000_000)]
     dead: u64,
-    /// Pages of the console that are open while the cluster is watched.
+    /// Number of open console pages while the cluster is monitored.
     #[arg(long, default_value_t = 3)]
     pages: usize,
-    /// How many clients, each with one put under way.
+    /// Number of clients, each with one put in flight.
     #[arg(long, default_value_t = 64)]
     clients: usize,
-    /// Rounds of which the median counts.
+    /// Number of rounds; use their median.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Seconds of a measurement.
+    /// Length of a measurement in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// Cargo passes it to every benchmark.
@@ -69,7 +69,7 @@ struct Options {
     bench: bool,
 }
 
-/// The native client as the load generator wants it.
+/// Adapter between the native client and the load generator.
 struct Connection(Client);
 
 impl Target for Connection {
@@ -91,7 +91,7 @@ fn main() -> Result<()> {
             "catch-up" => catch_up::measure(&options)?,
             "dead-follower" => dead_follower(&options)?,
             "watched" => watched::measure_pairs(&options)?,
-            other => bail!("there is no part {other}"),
+            other => bail!("unknown part `{other}`"),
         }
     }
     Ok(())
@@ -137,7 +137,7 @@ fn snapshot(options: &Options) -> Result<()> {
     let targets = connections(&cluster)?;
     let fill = Workload { mix: Mix::Get, ..workload(options, keys, VALUE, 0) };
     cluster.block_on(load::fill(&targets, &fill)).map_err(|error| anyhow!(error))?;
-    println!("snapshot: {keys} keys of {VALUE} B are in");
+    println!("snapshot: loaded {keys} keys of {VALUE} B");
     let load = workload(options, keys, 256, options.seconds);
     for round in 1..=options.rounds {
         let plain = measure(&cluster, &load)?;
@@ -164,7 +164,7 @@ fn snapshot(options: &Options) -> Result<()> {
 fn commit_index(cluster: &Cluster) -> Result<LogIndex> {
     let status = cluster.status()?;
     let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
-    reports.map(|report| report.commit_index).max().context("nobody reports")
+    reports.map(|report| report.commit_index).max().context("no node reports its status")
 }
 
 fn applied_index(cluster: &Cluster, node: NodeId) -> Result<LogIndex> {
@@ -173,7 +173,7 @@ fn applied_index(cluster: &Cluster, node: NodeId) -> Result<LogIndex> {
     Ok(report.map(|report| report.applied_index).unwrap_or_default())
 }
 
-/// Writes until the log has grown by so many entries.
+/// Writes until the log has grown by `entries`.
 fn write_entries(cluster: &Cluster, options: &Options, entries: u64) -> Result<()> {
     let goal = commit_index(cluster)? + entries;
     while commit_index(cluster)? < goal {
@@ -186,7 +186,7 @@ fn write_entries(cluster: &Cluster, options: &Options, entries: u64) -> Result<(
 fn dead_follower(options: &Options) -> Result<()> {
     let cluster = Cluster::start(3)?;
     let leader = cluster.leader()?;
-    let follower = *cluster.nodes().iter().find(|id| **id != leader).context("a follower")?;
+    let follower = *cluster.nodes().iter().find(|id| **id != leader).context("no follower")?;
     write_entries(&cluster, options, 50_000)?;
     cluster.stop(follower)?;
     let mut written = 0;
@@ -195,11 +195,11 @@ fn dead_follower(options: &Options) -> Result<()> {
         write_entries(&cluster, options, step)?;
         written += step;
         let status = cluster.status()?;
-        let node = status.leader.and_then(|id| status.node(id)).context("a leader")?;
-        let pid = node.pid.context("the leader runs")?;
-        let report = node.report.as_ref().context("the leader reports")?;
+        let node = status.leader.and_then(|id| status.node(id)).context("no leader")?;
+        let pid = node.pid.context("the leader is not running")?;
+        let report = node.report.as_ref().context("the leader reports no status")?;
         println!(
-            "dead follower: {written} entries, the leader takes {:.0} MiB of memory, its log {:.0} \
+            "dead follower: {written} entries, the leader uses {:.0} MiB of memory, its log {:.0} \
              MiB in {} segments",
             Figures::of_process(pid)?.resident_bytes as f64 / f64::from(1 << 20),
             report.log_bytes as f64 / f64::from(1 << 20),
@@ -210,10 +210,10 @@ fn dead_follower(options: &Options) -> Result<()> {
     cluster.start_node(follower)?;
     let began = Instant::now();
     while applied_index(&cluster, follower)? < goal {
-        ensure!(began.elapsed() < Duration::from_secs(120), "it does not catch up");
+        ensure!(began.elapsed() < Duration::from_secs(120), "the follower did not catch up");
         std::thread::sleep(Duration::from_millis(20));
     }
-    println!("dead follower: back, and level after {:.2?}", began.elapsed());
+    println!("dead follower: restarted, and caught up after {:.2?}", began.elapsed());
     cluster.down()?;
     Ok(())
 }

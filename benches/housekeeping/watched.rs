@@ -1,8 +1,8 @@
-//! What it costs to be watched: metrics asked for every second, and open pages of the console.
+//! Cost of monitoring: a metrics scrape every second, and open console pages.
 //!
-//! Pairs of rounds under the same load, one with nobody and one with everybody watching, by turns
-//! first. What counts is the processor's time that nodes and supervisor spend for a put, because
-//! throughput also depends on who else wants the cores: those who watch do, too.
+//! Rounds run in pairs under the same load, one without and one with monitoring, in alternating
+//! order. The result is the CPU time of the nodes and the supervisor per put. Throughput would be
+//! misleading, because the monitoring clients also compete for the cores.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -18,12 +18,12 @@ use kvraft::testing::Cluster;
 
 use crate::{Options, measure, workload};
 
-const UNHARMED: &str = "who watches does not panic";
+const UNHARMED: &str = "monitoring threads do not panic";
 
-/// Who watches: everybody's metrics once a second, and so many pages.
+/// Threads that scrape all metrics once a second, and simulate open console pages.
 struct Watchers {
     over: Arc<AtomicBool>,
-    /// What each took, in seconds.
+    /// Duration of each scrape in seconds.
     scrapes: Arc<Mutex<Vec<f64>>>,
     frames: Arc<AtomicU64>,
     threads: Vec<JoinHandle<Result<()>>>,
@@ -35,7 +35,7 @@ impl Watchers {
         let mut metrics: Vec<SocketAddr> = status.nodes.iter().map(|node| node.http).collect();
         metrics.push(status.http_address);
         let token = std::fs::read_to_string(status.directory.join("console.token"));
-        let token = token.context("the console's token")?.trim().to_owned();
+        let token = token.context("reading the console token")?.trim().to_owned();
         let (over, scrapes, frames) = Default::default();
         let mut watchers = Watchers { over, scrapes, frames, threads: Vec::new() };
         let (over, took) = (Arc::clone(&watchers.over), Arc::clone(&watchers.scrapes));
@@ -61,7 +61,8 @@ impl Watchers {
         Ok(watchers)
     }
 
-    /// What the scrapes took, the fastest first, and how many states the pages were sent.
+    /// Stops the threads. Returns the sorted scrape durations, and the number of states that the
+    /// pages received.
     fn end(self) -> Result<(Vec<f64>, u64)> {
         self.over.store(true, Ordering::Relaxed);
         for thread in self.threads {
@@ -86,7 +87,7 @@ fn scrape(address: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// Reads all that a page is sent.
+/// Reads the event stream of one console page.
 fn page(address: SocketAddr, token: &str, over: &AtomicBool, frames: &AtomicU64) -> Result<()> {
     let authorization = format!("Authorization: Bearer {token}\r\n");
     let mut lines = BufReader::new(ask(address, "/console/stream", &authorization)?);
@@ -101,7 +102,7 @@ fn page(address: SocketAddr, token: &str, over: &AtomicBool, frames: &AtomicU64)
     Ok(())
 }
 
-/// The processor's time of nodes and supervisor until now, in seconds.
+/// Returns the CPU time of the nodes and the supervisor so far, in seconds.
 fn spent(cluster: &Cluster) -> Result<f64> {
     let status = cluster.status()?;
     let nodes = status.nodes.iter().filter_map(|node| node.pid);
@@ -109,7 +110,7 @@ fn spent(cluster: &Cluster) -> Result<f64> {
     all.map(|pid| Ok(Figures::of_process(pid)?.cpu_seconds)).sum()
 }
 
-/// Microseconds of the processor for each put.
+/// Measures the CPU time per put, in microseconds.
 fn cost(cluster: &Cluster, load: &Workload) -> Result<f64> {
     let before = spent(cluster)?;
     let report = measure(cluster, load)?;
@@ -118,7 +119,7 @@ fn cost(cluster: &Cluster, load: &Workload) -> Result<f64> {
 
 pub fn measure_pairs(options: &Options) -> Result<()> {
     let cluster = Cluster::start(5)?;
-    // Each put of the time that is measured is counted: none is for warming up.
+    // No warm-up: every put that uses CPU time must be counted.
     let load =
         Workload { warm_up: Duration::ZERO, ..workload(options, 10_000, 256, options.seconds) };
     cost(&cluster, &load)?;
@@ -140,7 +141,7 @@ pub fn measure_pairs(options: &Options) -> Result<()> {
         let ratio = costs[1] / costs[0];
         ratios.push(ratio);
         println!(
-            "watched: round {round}: {:.2} µs of the processor a put alone, {:.2} µs with a scrape \
+            "watched: round {round}: {:.2} µs of CPU per put unmonitored, {:.2} µs with a scrape \
              a second and {} pages ({} frames); ratio {ratio:.3}; a scrape {:.1} ms, at most {:.1}",
             costs[0],
             costs[1],
@@ -153,7 +154,7 @@ pub fn measure_pairs(options: &Options) -> Result<()> {
     ratios.sort_by(f64::total_cmp);
     let supervisor = Figures::of_process(cluster.status()?.supervisor_pid)?;
     println!(
-        "watched: middle ratio {:.3}, mean {:.3} of {} pairs; the supervisor takes {:.1} MiB",
+        "watched: median ratio {:.3}, mean {:.3} of {} pairs; the supervisor uses {:.1} MiB",
         ratios[ratios.len() / 2],
         ratios.iter().sum::<f64>() / ratios.len() as f64,
         ratios.len(),

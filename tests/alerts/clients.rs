@@ -1,4 +1,4 @@
-//! Clients that wait, and too many of them.
+//! Alerts about pending requests and too many connections.
 
 use std::os::unix::net::UnixStream;
 
@@ -6,10 +6,10 @@ use crate::kvctl_home::{Home, ended};
 use crate::watched::Watched;
 
 #[test]
-fn requests_that_pile_up() {
+fn pending_requests_fire_an_alert() {
     let it = Watched::of(3);
-    // Requests wait for slow disks at a leader that stays. Without a leader, clients would be
-    // refused at once, and spend the machine on trying again.
+    // Slow disks make requests queue at a stable leader. Without a leader, clients would be refused
+    // at once, and their retries would overload the machine.
     let load = it.patient_load(4000, "10s");
     it.wait_for_writes();
     it.ok("chaos disk slow all 1s");
@@ -20,7 +20,7 @@ fn requests_that_pile_up() {
 }
 
 #[test]
-fn descriptors_that_run_out() {
+fn running_out_of_file_descriptors_fires_an_alert() {
     let home = Home::new();
     let up = home.command(&["cluster", "up", "-n", "1"]);
     let mut limited = std::process::Command::new("sh");

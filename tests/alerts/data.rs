@@ -1,26 +1,26 @@
-//! Data that is not as it was written.
+//! Alerts about corrupt or inconsistent data.
 
 use crate::watched::Watched;
 
 #[test]
-fn a_log_that_rots() {
+fn a_corrupt_log_fires_alerts() {
     let it = Watched::of(3);
     it.ok("bench --clients 4 --duration 1s --warm-up 0s");
     let victim = it.follower();
-    // Nobody can help it before the second fault ends.
+    // No peer can repair the log while the node is isolated.
     it.ok(&format!("chaos isolate {victim}"));
     it.ok(&format!("chaos corrupt {victim}"));
     it.ok("chaos heal 2");
     it.fire(&["Corruption", "RepairStuck"]);
     it.ok("chaos heal");
     it.ok("cluster wait");
-    // What was found stays on show until somebody has looked.
+    // The corruption alert keeps firing until an operator restarts the node.
     it.ok(&format!("node restart {victim}"));
     it.clear();
 }
 
 #[test]
-fn a_trial_that_finds_a_violation() {
+fn a_violation_in_a_trial_fires_an_alert() {
     let it = Watched::of(3);
     let tried = (1..=5).any(|seed| {
         let seed = seed.to_string();

@@ -1,14 +1,15 @@
-//! Disks that are slow or full, and what is stored.
+//! Alerts about slow or full disks, and about the quota.
 
 use crate::kvctl_home::{Home, wait_until};
 use crate::watched::Watched;
 
-/// When etcd's own `etcdDatabaseQuotaLowSpace` fires, but for its ten minutes: its threshold is 95.
+/// etcd's alert `etcdDatabaseQuotaLowSpace`, without its ten-minute delay and with a threshold of
+/// 80 instead of 95.
 const ETCD_QUOTA_LOW: &str = "(last_over_time(etcd_mvcc_db_total_size_in_bytes[5m]) \
      / last_over_time(etcd_server_quota_backend_bytes[5m])) * 100 > 80";
 
 #[test]
-fn disks_that_are_slow() {
+fn slow_disks_fire_alerts() {
     let it = Watched::of(3);
     let _load = it.load(4);
     it.ok("chaos disk slow all 400ms");
@@ -18,13 +19,13 @@ fn disks_that_are_slow() {
 }
 
 #[test]
-fn a_disk_that_is_full() {
+fn a_full_disk_fires_alerts() {
     let it = Watched::of(3);
     let victim = it.follower();
     let _load = it.load(4);
     it.ok(&format!("chaos disk full {victim}"));
     for _ in 0..4 {
-        // It fails on the node whose disk is full, and that is wanted.
+        // The snapshot is expected to fail on the node whose disk is full.
         it.home.run(&["snapshot", "now"]);
     }
     it.fire(&["DiskFull", "SnapshotFailing"]);
@@ -33,7 +34,7 @@ fn a_disk_that_is_full() {
 }
 
 #[test]
-fn a_quota_that_is_nearly_used() {
+fn a_nearly_exhausted_quota_fires_an_alert() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);
     let it = Watched::cluster(home, 1);

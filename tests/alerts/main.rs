@@ -1,5 +1,5 @@
-//! Each alert is made to fire on a living cluster by a real fault, and is over when that is mended.
-//! Prometheus beside the cluster looks at seconds here where it otherwise looks at minutes.
+//! Each test triggers alerts with a real fault on a running cluster, and checks that they clear
+//! after the repair. Prometheus uses windows of seconds instead of minutes here.
 
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
@@ -16,7 +16,7 @@ mod replication;
 mod rolled_back;
 
 #[test]
-fn no_alert_is_left_out() {
+fn every_alert_has_a_test() {
     let alerts = include_str!("../../ops/prometheus/alerts.yml");
     let sources = [
         include_str!("clients.rs"),

@@ -1,4 +1,4 @@
-//! Processes that die, and the one that looks after them.
+//! Alerts about crashes of nodes and of the supervisor.
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -7,7 +7,7 @@ use crate::kvctl_home::wait_until;
 use crate::watched::Watched;
 
 #[test]
-fn a_node_that_dies_again_and_again_is_given_up_and_started_by_hand() {
+fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
     let it = Watched::of(3);
     let victim = it.follower();
     let state = || {
@@ -27,13 +27,13 @@ fn a_node_that_dies_again_and_again_is_given_up_and_started_by_hand() {
 }
 
 #[test]
-fn a_supervisor_that_dies() {
+fn a_dead_supervisor_fires_an_alert() {
     let it = Watched::of(1);
     let status = it.home.json(&["cluster", "status"]);
     let supervisor = status["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(supervisor), Signal::SIGKILL).unwrap();
     it.fire(&["SupervisorDown"]);
-    // The next command starts another one.
+    // The next command starts a new supervisor.
     it.ok("cluster status");
     it.clear();
 }

@@ -1,10 +1,10 @@
-//! Leaders and majorities.
+//! Alerts about leaders and quorums.
 
 use crate::kvctl_home::wait_until;
 use crate::watched::Watched;
 
 #[test]
-fn one_member_after_the_other() {
+fn losing_members_one_by_one_fires_quorum_alerts() {
     let it = Watched::of(3);
     let first = it.follower();
     it.ok(&format!("chaos kill {first}"));
@@ -18,9 +18,9 @@ fn one_member_after_the_other() {
 }
 
 #[test]
-fn elections_without_end() {
+fn repeated_elections_fire_an_alert() {
     let it = Watched::of(3);
-    // Whoever leads stands still until somebody else does, again and again.
+    // Pause each leader until another one is elected.
     for _ in 0..8 {
         let leader = it.leader();
         it.ok(&format!("chaos pause {leader}"));

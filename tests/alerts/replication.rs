@@ -1,4 +1,4 @@
-//! Followers that do not follow, and messages that nobody should send.
+//! Alerts about lagging followers and malformed peer messages.
 
 use kvraft::config::Address;
 use kvraft::rpc::{Connection, Limits, connect, peer};
@@ -8,7 +8,7 @@ use kvraft::types::{ClusterId, NodeId};
 use crate::watched::Watched;
 
 #[test]
-fn a_follower_that_is_cut_off() {
+fn an_isolated_follower_fires_alerts() {
     let it = Watched::of(3);
     let victim = it.follower();
     let load = it.load(64);
@@ -20,7 +20,7 @@ fn a_follower_that_is_cut_off() {
 }
 
 #[test]
-fn a_peer_whose_socket_somebody_removed() {
+fn a_missing_peer_socket_fires_an_alert() {
     let it = Watched::of(3);
     let victim = it.follower();
     let node = it.home.path().join(format!("default/nodes/{victim}"));
@@ -33,7 +33,7 @@ fn a_peer_whose_socket_somebody_removed() {
 }
 
 #[test]
-fn somebody_else_speaks_to_a_node() {
+fn a_message_from_another_cluster_fires_an_alert() {
     let it = Watched::of(1);
     let address = Address::Unix(it.home.path().join("default/nodes/1/peer.sock"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

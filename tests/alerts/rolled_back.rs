@@ -1,12 +1,12 @@
-//! What consensus excludes, where disks break what it demands of them: to keep what was synced.
+//! Alerts about states that Raft rules out, unless disks lose synced data.
 //!
-//! 1. S1 leads term T with the votes of S2 and S3, and has a write committed by them.
-//! 2. The disks of S2 and S3 are put back to a copy of before T, as whoever restores machines from
-//!    snapshots does. They have forgotten their votes, and the write.
-//! 3. S1 is cut off, and believes for a while longer that it leads. S2 stands for election: in T.
+//! 1. S1 wins term T with the votes of S2 and S3, and commits a write with them.
+//! 2. The disks of S2 and S3 are rolled back to before T, as when machines are restored from
+//!    snapshots. Both lose their votes and the write.
+//! 3. S1 is cut off, and still believes that it leads. S2 starts an election for term T.
 //!
-//! Two leaders of one term; and the same index of the same term holds another write on each side,
-//! which the log matching property (paper §5.3) excludes, so that nobody notices when they meet.
+//! Term T now has two leaders, and each side has a different write at the same index and term. The
+//! Log Matching property (paper §5.3) rules this out, so Raft notices nothing when they reconnect.
 
 use std::fs;
 use std::path::Path;
@@ -15,7 +15,7 @@ use std::process::Command;
 use crate::kvctl_home::{Home, wait_until};
 use crate::watched::Watched;
 
-/// Who is to lead first believes in it for long, and of the others one always stands first.
+/// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
 const TIMEOUTS: &str = "
 [node.1]
 election_timeout_min_millis = 15000
@@ -31,7 +31,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn disks_that_are_put_back_make_two_leaders_and_replicas_that_differ() {
+fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3"]);
     home.ok(&["cluster", "down"]);
@@ -78,12 +78,12 @@ fn disks_that_are_put_back_make_two_leaders_and_replicas_that_differ() {
     it.clear();
     wait_until("the history does not tell that the alert is over", || told("alert-over"));
 
-    // Of three, a majority would be right, and the third would end. Of two, nobody knows.
+    // With three nodes, the one in the minority would exit. Two cannot tell which is right.
     it.ok("member remove 3");
     let load = it.load(8);
     it.fire(&["ReplicaDisagreement"]);
     drop(load);
-    // Somebody decides who is right.
+    // The operator decides which node is right.
     it.ok("cluster down");
     it.ok("cluster recover --from 2 --yes");
     it.ok("cluster up");

@@ -1,4 +1,4 @@
-//! A cluster with Prometheus beside it, whose alerts are waited for.
+//! Cluster with Prometheus, and helpers that wait for its alerts.
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ pub struct Watched {
     pub prometheus: Prometheus,
 }
 
-/// Clients that go on until this is dropped.
+/// Clients that run until this value is dropped.
 pub struct Load(Child);
 
 impl Drop for Load {
@@ -49,12 +49,12 @@ impl Watched {
         (1..).find(|id| *id != leader).unwrap()
     }
 
-    /// So many clients, who put.
+    /// Starts clients that put keys.
     pub fn load(&self, clients: u32) -> Load {
         self.patient_load(clients, "1s")
     }
 
-    /// Of clients that wait so long for an answer.
+    /// Starts clients that put keys, with the given request timeout.
     pub fn patient_load(&self, clients: u32, patience: &str) -> Load {
         let clients = clients.to_string();
         let bench = ["bench", "--clients", &clients, "--duration", "10m"];
@@ -72,7 +72,7 @@ impl Watched {
         });
     }
 
-    /// Waits until all of these fire.
+    /// Waits until all of these alerts fire.
     pub fn fire(&self, names: &[&str]) {
         let full = |name: &&str| format!("Kvraft{name}");
         self.wait(|firing| {
@@ -82,7 +82,7 @@ impl Watched {
         });
     }
 
-    /// Waits until none fires.
+    /// Waits until no alert fires.
     pub fn clear(&self) {
         self.wait(|firing| (!firing.is_empty()).then(|| "these do not clear".to_owned()));
     }

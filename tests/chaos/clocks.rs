@@ -1,4 +1,4 @@
-//! Faults of clocks: what elections make of them.
+//! Clock faults and their effect on elections.
 
 use kvraft::chaos::{ClockFault, NodeFault, Who};
 use kvraft::testing::Cluster;
@@ -14,7 +14,7 @@ fn clock(who: Who, fault: ClockFault) -> kvraft::chaos::Wish {
     on(who, NodeFault::Clock(fault))
 }
 
-/// A leader whose clock does this is succeeded by another, and all is well when it is healed.
+/// Checks that a leader with this clock fault is replaced, and that the cluster recovers.
 fn costs_the_leadership(cluster: &Cluster, fault: ClockFault) {
     let (leader, before) = (cluster.leader().unwrap(), term(cluster));
     cluster.inject(clock(Who::Node(leader), fault)).unwrap();
@@ -28,9 +28,9 @@ fn costs_the_leadership(cluster: &Cluster, fault: ClockFault) {
 }
 
 #[test]
-fn a_leader_whose_clock_is_too_slow_is_succeeded() {
+fn a_leader_with_a_slow_clock_is_replaced() {
     let cluster = Cluster::start(5).unwrap();
-    // It sends no heartbeats while the time between two of them does not pass.
+    // The leader sends no heartbeats, because their interval does not elapse on its clock.
     costs_the_leadership(&cluster, ClockFault::Stop);
     costs_the_leadership(&cluster, ClockFault::Drift { rate: 0.02 });
     costs_the_leadership(&cluster, ClockFault::Jump { millis: -5_000 });
@@ -38,10 +38,10 @@ fn a_leader_whose_clock_is_too_slow_is_succeeded() {
 }
 
 #[test]
-fn a_leader_whose_clock_jumps_ahead_thinks_that_all_have_been_silent() {
+fn forward_clock_jumps_cause_an_election() {
     let cluster = Cluster::start(5).unwrap();
     let before = term(&cluster);
-    // One jump may come just after everybody has answered; a strobe does not miss.
+    // A single jump may come just after all followers have answered; a strobe cannot miss.
     let strobe = ClockFault::Strobe { millis: 5_000, every_millis: 60 };
     cluster.inject(clock(Who::All, strobe)).unwrap();
     until("somebody stands for election", || term(&cluster) > before);
@@ -51,18 +51,18 @@ fn a_leader_whose_clock_jumps_ahead_thinks_that_all_have_been_silent() {
 }
 
 #[test]
-fn a_jump_is_made_once_and_not_again_by_a_node_that_starts() {
+fn a_clock_jump_is_not_repeated_after_a_restart() {
     let cluster = Cluster::start(5).unwrap();
     let jumps = |cluster: &Cluster| {
         cluster.inject(clock(Who::All, ClockFault::Jump { millis: 60_000 })).unwrap().fault
     };
-    // A minute has passed for everybody: who followed has heard nothing for a minute.
+    // After the jump, each follower believes that its leader has been silent for a minute.
     let before = term(&cluster);
     until("somebody stands for election", || {
         jumps(&cluster);
         term(&cluster) > before
     });
-    // It is over by itself.
+    // The fault expires by itself.
     until("no fault is left", || cluster.faults().unwrap().is_empty());
     let follower = cluster.nodes().into_iter().find(|id| *id != cluster.leader().unwrap()).unwrap();
     let fault = jumps(&cluster);

@@ -1,4 +1,4 @@
-//! Faults of disks.
+//! Disk faults.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ fn follower(cluster: &Cluster) -> NodeId {
     cluster.nodes().into_iter().find(|id| *id != leader).unwrap()
 }
 
-/// What is in the log of a node that does not run.
+/// Inspects the log of a stopped node.
 fn look(cluster: &Cluster, id: NodeId) -> Inspection {
     let view = FileView::open(&cluster.directory().node(id).log_directory()).unwrap();
     inspect(view, &mut |_| {}).unwrap()
@@ -62,18 +62,18 @@ fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
 }
 
 #[test]
-fn a_disk_that_fails_ends_its_node_which_comes_back_when_it_is_healed() {
+fn a_node_with_a_failing_disk_exits_and_returns_after_healing() {
     let cluster = Cluster::start(5).unwrap();
     let exit = |id: NodeId| cluster.status().unwrap().node(id).unwrap().last_exit.clone();
     for (trouble, again) in [
         (Trouble { write_errors: 1.0, ..well() }, false),
-        // It reads when it starts.
+        // The node reads its log at startup.
         (Trouble { read_errors: 1.0, ..well() }, true),
     ] {
         let victim = follower(&cluster);
         cluster.inject(disk(Who::Node(victim), trouble)).unwrap();
         if again {
-            // It does not come up: what is refused is that it runs.
+            // The restart fails because the node does not come up.
             cluster.restart(victim).unwrap_err();
         }
         until("it was given up", || {
@@ -89,7 +89,7 @@ fn a_disk_that_fails_ends_its_node_which_comes_back_when_it_is_healed() {
 }
 
 #[test]
-fn one_failed_sync_ends_a_node_once() {
+fn one_failed_sync_crashes_a_node_once() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
     let lives = || cluster.status().unwrap().node(leader).unwrap().restarts;
@@ -99,7 +99,7 @@ fn one_failed_sync_ends_a_node_once() {
         cluster.put("a", "b").unwrap();
         lives() > before && state(&cluster, leader) == State::Running
     });
-    // It is in force still, and has had its effect.
+    // The fault is still active, but fires only once.
     assert_eq!(cluster.faults().unwrap()[0].spent, [leader].into());
     for _ in 0..20 {
         cluster.put("a", "c").unwrap();
@@ -110,8 +110,8 @@ fn one_failed_sync_ends_a_node_once() {
     cluster.down().unwrap();
 }
 
-/// What is in the log of a leader that is killed while it syncs an entry. Its disk is in `trouble`,
-/// and syncs take `delay_millis`; `written`: whether what must be in its file is there.
+/// Kills a leader while it syncs an entry, and checks its log. Its disk has the given fault, and
+/// syncs take `delay_millis`. `written` returns true if the file has the expected content.
 fn killed_before_the_sync(
     trouble: Trouble,
     delay_millis: u64,
@@ -145,13 +145,13 @@ fn killed_before_the_sync(
 }
 
 #[test]
-fn a_killed_node_has_what_it_wrote_for_a_kill_is_no_power_cut() {
-    // The cluster may have had something of its own to write, behind it.
+fn a_killed_node_keeps_its_unsynced_writes() {
+    // The cluster may have appended entries of its own after it.
     killed_before_the_sync(well(), 2_000, |recovered, had| recovered.last_index >= had);
 }
 
 #[test]
-fn a_killed_node_loses_what_its_disk_forgets() {
+fn a_killed_node_loses_unsynced_writes_if_its_disk_drops_them() {
     let forgets = Trouble { lose_unsynced: true, ..well() };
     killed_before_the_sync(forgets, 60_000, |recovered, had| recovered.last_index < had);
 }

@@ -1,7 +1,7 @@
-//! Faults of links.
+//! Link faults.
 //!
-//! What one does is seen in two ways: by what clients are told, and by what the nodes count on each
-//! of their links (`/metrics`).
+//! The tests observe a fault in two ways: in the responses to clients, and in the nodes' counters
+//! for each link (`/metrics`).
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ fn everywhere(policy: Policy) -> Wish {
     Wish::Link { links: Links::All, policy }
 }
 
-/// A client that reaches these nodes only, and does not wait for ever.
+/// Returns a client with a timeout that connects only to these nodes.
 fn client_of(cluster: &Cluster, nodes: &[NodeId], timeout: Duration) -> Client {
     let states = cluster.status().unwrap().nodes;
     let here = states.iter().filter(|state| nodes.contains(&state.node));
@@ -34,7 +34,7 @@ fn client_of(cluster: &Cluster, nodes: &[NodeId], timeout: Duration) -> Client {
     cluster.block_on(Client::connect(&endpoints, options)).unwrap()
 }
 
-/// Every shape cuts what it says and nothing else, and is gone when it is healed.
+/// Checks that each kind of partition cuts exactly its links, and that healing restores them.
 fn shapes(transport: Transport) {
     let cluster = Cluster::builder(5).transport(transport).start().unwrap();
     let node = |id| Who::Node(NodeId(id));
@@ -50,7 +50,7 @@ fn shapes(transport: Transport) {
     for wish in wishes {
         let told = format!("{wish}");
         let before = Metrics::of(&cluster).met("cut");
-        // Two that follow have nothing to say to each other; and the bridge may be the leader.
+        // Two followers exchange no messages, and the bridge may be the leader.
         let speaks = !matches!(wish, Wish::Link { .. } | Wish::Bridge { .. });
         let injected = cluster.inject(wish).unwrap();
         assert_eq!(injected.unheard, [], "{told}");
@@ -67,17 +67,17 @@ fn shapes(transport: Transport) {
 }
 
 #[test]
-fn every_shape_cuts_what_it_says_over_unix_sockets() {
+fn partitions_cut_exactly_their_links_over_unix_sockets() {
     shapes(Transport::Unix);
 }
 
 #[test]
-fn every_shape_cuts_what_it_says_over_tcp() {
+fn partitions_cut_exactly_their_links_over_tcp() {
     shapes(Transport::Tcp);
 }
 
 #[test]
-fn a_minority_refuses_writes_and_the_majority_goes_on() {
+fn a_minority_refuses_writes_while_the_majority_serves() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
     let other = all().into_iter().find(|id| *id != leader).unwrap();
@@ -101,7 +101,7 @@ fn a_minority_refuses_writes_and_the_majority_goes_on() {
     assert_eq!(got.item.map(|item| item.value), Some("three".into()));
     nothing_is_left(&cluster);
 
-    // Three parts, none of them a majority: the one who does it is told.
+    // None of three groups has a majority, so the injection returns a warning.
     let groups = vec![who(&[NodeId(1), NodeId(2)]), who(&[NodeId(3), NodeId(4)])];
     let injected = cluster.inject(Wish::Partition { groups }).unwrap();
     assert!(injected.warning.unwrap().contains("no majority"));
@@ -111,7 +111,7 @@ fn a_minority_refuses_writes_and_the_majority_goes_on() {
 }
 
 #[test]
-fn what_is_less_than_a_cut_does_what_it_says() {
+fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
     let cluster = Cluster::start(5).unwrap();
     let client = client_of(&cluster, &all(), PATIENCE);
     let healthy = Policy::default;
@@ -122,13 +122,13 @@ fn what_is_less_than_a_cut_does_what_it_says() {
     };
     put("warm", 1);
 
-    // There and back again.
+    // The delay applies in both directions.
     cluster.inject(everywhere(Policy { delay: Duration::from_millis(40), ..healthy() })).unwrap();
     let took = put("late", 1);
     assert!(took >= Duration::from_millis(80), "a round trip of twice 40 ms took {took:?}");
     cluster.heal(&[]).unwrap();
 
-    // It goes on leading: heartbeats do not wait behind bulk.
+    // The leader keeps its role, because heartbeats do not queue behind bulk data.
     cluster.inject(everywhere(Policy { rate: Some(100 << 10), ..healthy() })).unwrap();
     let took = put("thin", 20 << 10);
     assert!(took >= Duration::from_millis(200), "20 KiB at 100 KiB/s took {took:?}");
@@ -151,7 +151,7 @@ fn what_is_less_than_a_cut_does_what_it_says() {
             Metrics::of(&cluster).met(effect) >= before + 5
         });
         cluster.heal(&[]).unwrap();
-        // Healed: the same traffic, and nothing is met any more.
+        // After healing, the same traffic is not affected.
         until("no fault is left", || Metrics::of(&cluster).faulty().is_empty());
         let healed = Metrics::of(&cluster).met(effect);
         for number in 0..20 {
@@ -164,7 +164,7 @@ fn what_is_less_than_a_cut_does_what_it_says() {
 }
 
 #[test]
-fn a_stalled_link_keeps_what_it_holds_until_it_is_healed() {
+fn a_stalled_link_holds_messages_until_it_is_healed() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
     let behind = all().into_iter().find(|id| *id != leader).unwrap();
@@ -212,7 +212,7 @@ fn a_node_comes_up_inside_its_partition() {
 }
 
 #[test]
-fn a_fault_ends_in_time_without_the_supervisor_and_stays_across_it_without_an_end() {
+fn without_a_supervisor_timed_faults_expire_and_others_persist() {
     let cluster = Cluster::start(5).unwrap();
     let isolate = |id| Wish::Isolate { nodes: vec![Who::Node(NodeId(id))] };
     let lasting = cluster.inject(isolate(1)).unwrap().fault;
@@ -220,7 +220,7 @@ fn a_fault_ends_in_time_without_the_supervisor_and_stays_across_it_without_an_en
     let sockets: Vec<_> =
         cluster.status().unwrap().nodes.iter().map(|it| (it.node, it.control.clone())).collect();
     cluster.kill_supervisor().unwrap();
-    // Asked themselves: asking the supervisor would start a new one.
+    // Query the nodes directly: a call to the supervisor would start a new one.
     let count = || {
         sockets
             .iter()
@@ -246,7 +246,7 @@ fn a_fault_ends_in_time_without_the_supervisor_and_stays_across_it_without_an_en
 }
 
 #[test]
-fn a_paused_node_hears_of_it_when_it_goes_on() {
+fn a_paused_node_receives_fault_changes_when_it_resumes() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
     let asleep = all().into_iter().find(|id| *id != leader).unwrap();
@@ -293,7 +293,7 @@ fn a_flapping_fault_comes_and_goes() {
 }
 
 #[test]
-fn down_takes_the_faults_with_it() {
+fn cluster_down_removes_all_faults() {
     let cluster = Cluster::start(5).unwrap();
     cluster.inject(Wish::Rings).unwrap();
     let files: Vec<_> =

@@ -1,8 +1,7 @@
-//! Every fault that people can inject, on a living cluster: its effect is seen, and that nothing of
-//! it is left when it was healed.
+//! Every injectable fault, on a running cluster. Each test checks the fault's effect, and that
+//! healing leaves no trace of it.
 //!
-//! That a fault makes things slow is asserted as "no faster than", never as "no slower than": the
-//! machine that runs this test may be busy.
+//! Tests of delays assert only lower bounds on durations, because the machine may be busy.
 
 mod clocks;
 mod disks;

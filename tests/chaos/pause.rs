@@ -1,4 +1,4 @@
-//! Pauses, and who ends them.
+//! Pause faults, and the ways in which they end.
 
 use std::time::Duration;
 
@@ -21,14 +21,15 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     cluster.put("without", "the old leader").unwrap();
     let control = cluster.status().unwrap().node(leader).unwrap().control.clone();
     cluster.kill_supervisor().unwrap();
-    // It answers again, and nobody but the guard can have done that.
+    // The node answers again, and only the guard can have resumed it.
     cluster.block_on(async {
         let client = NodeClient::connect(leader, &control).await.unwrap();
         client.status(PATIENCE).await.unwrap();
     });
     assert_eq!(cluster.faults().unwrap(), []);
 
-    // The supervisor's own: healed early, and the guard is gone; and one that somebody else ends.
+    // With a supervisor: healing a pause early removes its guard, and resuming the node ends the
+    // fault.
     cluster.inject_for(pause(vec![Who::Node(leader)]), Duration::from_secs(3600)).unwrap();
     assert_eq!(cluster.heal(&[]).unwrap().healed.len(), 1);
     until("it goes on", || state(&cluster) == State::Running);
@@ -37,7 +38,7 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     until("it is seen that it goes on", || cluster.faults().unwrap().is_empty());
     nothing_is_left(&cluster);
 
-    // One of them is down: none is paused, and nobody guards what is not.
+    // If one of the nodes is down, none is paused and no guard remains.
     let other = all().into_iter().rfind(|id| *id != leader).unwrap();
     cluster.stop(other).unwrap();
     let both = pause(vec![Who::All]);

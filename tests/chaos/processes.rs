@@ -1,4 +1,4 @@
-//! Faults of processes: dead, dying again and again, starved.
+//! Process faults: kills, crash loops, and limits on CPU and memory.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn pid(cluster: &Cluster, id: NodeId) -> Option<u32> {
     cluster.status().unwrap().node(id).unwrap().pid
 }
 
-/// A node that a fault keeps down is down until it ends, and the others go on.
+/// Checks that a node stays down until the fault ends, while the others keep serving.
 fn keeps_down(cluster: &Cluster, kind: NodeFault) {
     let leader = cluster.leader().unwrap();
     let fault = cluster.inject(on(Who::Leader, kind.clone())).unwrap().fault;
@@ -23,9 +23,9 @@ fn keeps_down(cluster: &Cluster, kind: NodeFault) {
     assert_eq!((state(cluster, leader), pid(cluster, leader)), (State::Stopped, None), "{kind}");
     cluster.put("without", "the old leader").unwrap();
     assert_ne!(cluster.leader().unwrap(), leader);
-    // A second one wants the same: the node stays down until that is healed, too.
+    // With a second fault, the node stays down until both are healed.
     let second = cluster.inject(on(Who::Node(leader), NodeFault::Kill)).unwrap().fault;
-    // A new supervisor knows that it is meant to be down.
+    // A new supervisor knows that the node must stay down.
     cluster.kill_supervisor().unwrap();
     let receipt = cluster.heal(&[fault.id]).unwrap();
     assert_eq!((receipt.healed.len(), receipt.healed[0].at_begin.leader), (1, Some(leader)));
@@ -36,31 +36,31 @@ fn keeps_down(cluster: &Cluster, kind: NodeFault) {
 }
 
 #[test]
-fn who_is_killed_or_terminated_stays_away_until_it_is_healed() {
+fn a_killed_or_terminated_node_stays_down_until_healed() {
     let cluster = Cluster::start(5).unwrap();
     keeps_down(&cluster, NodeFault::Kill);
     keeps_down(&cluster, NodeFault::Terminate);
 
-    // Its time is over although nobody was there to see it.
+    // The fault expires although its supervisor is gone.
     let victim = cluster.leader().unwrap();
     cluster.inject_for(on(Who::Leader, NodeFault::Kill), Duration::from_millis(300)).unwrap();
     cluster.kill_supervisor().unwrap();
     until("it runs again", || state(&cluster, victim) == State::Running);
     assert_eq!(cluster.faults().unwrap(), []);
 
-    // Somebody starts what a fault stopped: then there is no such fault any more.
+    // Starting the node manually ends the fault.
     cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap();
     cluster.start_node(victim).unwrap();
     until("it is seen that it runs", || cluster.faults().unwrap().is_empty());
 
-    // What a person stopped is nobody's to kill, and nobody's to start.
+    // A fault neither kills nor starts a node that an operator has stopped.
     cluster.stop(victim).unwrap();
     let refused = cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap_err().to_string();
     assert!(refused.contains("no process"), "{refused}");
     assert_eq!(state(&cluster, victim), State::Stopped);
     cluster.start_node(victim).unwrap();
 
-    // Not even what a fault had stopped before.
+    // That holds even if a fault had stopped the node first.
     cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap();
     cluster.stop(victim).unwrap();
     cluster.heal(&[]).unwrap();
@@ -75,7 +75,7 @@ fn who_is_killed_or_terminated_stays_away_until_it_is_healed() {
 }
 
 #[test]
-fn a_crash_loop_kills_again_and_again_and_is_not_given_up() {
+fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
     let cluster = Cluster::start(5).unwrap();
     let victim = NodeId(3);
     let fault = NodeFault::CrashLoop { every_millis: 100 };
@@ -104,19 +104,19 @@ fn a_crash_loop_kills_again_and_again_and_is_not_given_up() {
     cluster.down().unwrap();
 }
 
-/// The letter that the system shows for what a process is doing; `T` for one that stands still.
+/// Returns the state letter of a process; `T` if it is paused.
 fn does(pid: u32) -> char {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     stat.rsplit_once(") ").unwrap().1.chars().next().unwrap()
 }
 
-/// What the supervisor has written down.
+/// Reads the supervisor's state file.
 fn state_file(cluster: &Cluster) -> serde_json::Value {
     let text = std::fs::read_to_string(cluster.directory().supervisor_json()).unwrap();
     serde_json::from_str(&text).unwrap()
 }
 
-/// The guards that the supervisor knows of.
+/// Returns the guards in the supervisor's state file.
 fn guards(cluster: &Cluster) -> Vec<Identity> {
     let state = state_file(cluster);
     let guards = state["chaos"]["guards"].as_array().unwrap();
@@ -124,7 +124,7 @@ fn guards(cluster: &Cluster) -> Vec<Identity> {
 }
 
 #[test]
-fn a_slow_node_stands_still_for_a_part_of_its_time() {
+fn a_slow_node_is_paused_part_of_the_time() {
     let cluster = Cluster::start(5).unwrap();
     let victim = NodeId(2);
     cluster.inject(on(Who::Node(victim), NodeFault::SlowCpu { share: 0.4 })).unwrap();
@@ -136,12 +136,12 @@ fn a_slow_node_stands_still_for_a_part_of_its_time() {
         }
     };
     comes_and_goes(&cluster);
-    // It is not paused: it answers.
+    // The node still answers, so it does not count as paused.
     cluster.put("a", "b").unwrap();
     assert_ne!(state(&cluster, victim), State::Paused);
     let refused = cluster.inject(on(Who::Node(victim), NodeFault::Pause)).unwrap_err();
     assert!(refused.to_string().contains("slowed down"), "{refused}");
-    // So is its next life, and the next supervisor knows.
+    // The fault survives restarts of the node and of the supervisor.
     cluster.kill(victim).unwrap();
     until("it runs", || state(&cluster, victim) == State::Running);
     comes_and_goes(&cluster);
@@ -149,8 +149,8 @@ fn a_slow_node_stands_still_for_a_part_of_its_time() {
     until("it is known to run", || state(&cluster, victim) == State::Running);
     comes_and_goes(&cluster);
 
-    // Its guard is killed while it stands still: another supervisor's, whose end is heard all the
-    // same.
+    // Kill the guard while the node is paused. The supervisor must notice, although its predecessor
+    // started that guard.
     let guard = guards(&cluster).into_iter().find(|guard| guard.is_alive().unwrap()).unwrap();
     until("it stands still", || does(pid(&cluster, victim).unwrap()) == 'T');
     let number = nix::unistd::Pid::from_raw(guard.pid as i32);
@@ -169,9 +169,9 @@ fn a_slow_node_stands_still_for_a_part_of_its_time() {
     cluster.down().unwrap();
 }
 
-/// The first leaves the node to the second, and the second has to take it over.
+/// The first fault must hand the node over to the second.
 #[test]
-fn one_fault_ends_while_another_begins_that_wants_the_same() {
+fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
     let cluster = Cluster::start(5).unwrap();
     let victim = NodeId(2);
     for (kind, held) in [
@@ -188,8 +188,8 @@ fn one_fault_ends_while_another_begins_that_wants_the_same() {
             by: "a test".to_owned(),
             blind: false,
         };
-        // Asked for one right after the other: the second is written down, not yet done, when the
-        // first is ended.
+        // Send both requests at once, so that the second fault is recorded but not yet applied when
+        // the first is healed.
         let (second, healed) = cluster.block_on(async {
             let supervisor = cluster.supervisor().await.unwrap();
             let (first, ids) = (supervisor.inject(&injection, true), [first.id]);
@@ -206,9 +206,9 @@ fn one_fault_ends_while_another_begins_that_wants_the_same() {
     cluster.down().unwrap();
 }
 
-/// A fault is written down before it is done, and a supervisor may die in between.
+/// The supervisor records a fault before it applies it, and may crash in between.
 #[test]
-fn what_was_written_down_and_not_done_is_done_later_or_over() {
+fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     let cluster = Cluster::start(5).unwrap();
     let (slow, spared) = (NodeId(2), NodeId(3));
     let killed = cluster.inject(on(Who::Node(spared), NodeFault::Kill)).unwrap().fault;
@@ -228,7 +228,7 @@ fn what_was_written_down_and_not_done_is_done_later_or_over() {
     let path = cluster.directory().supervisor_json();
     std::fs::write(path, serde_json::to_vec(&state_of_old).unwrap()).unwrap();
 
-    // What was to be killed lives: that fault is over. What was to be slow is slow.
+    // The kill fault ends because its node is running. The slow-CPU fault is applied.
     until("only one is in force", || cluster.faults().unwrap().len() == 1);
     assert_eq!(cluster.faults().unwrap()[0].nodes, [slow].into());
     assert_eq!((state(&cluster, spared), pid(&cluster, spared)), (State::Running, before));
@@ -243,7 +243,7 @@ fn what_was_written_down_and_not_done_is_done_later_or_over() {
     cluster.down().unwrap();
 }
 
-/// How much memory the data of a process may take.
+/// Returns the limit on the data size of a process.
 fn limit(pid: u32) -> String {
     let limits = std::fs::read_to_string(format!("/proc/{pid}/limits")).unwrap();
     let line = limits.lines().find(|line| line.starts_with("Max data size")).unwrap();
@@ -251,7 +251,7 @@ fn limit(pid: u32) -> String {
 }
 
 #[test]
-fn a_node_that_needs_more_memory_than_it_may_have_ends_and_comes_back() {
+fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     let cluster = Cluster::start(5).unwrap();
     let victim = cluster.nodes().into_iter().find(|id| *id != cluster.leader().unwrap()).unwrap();
     let before = limit(pid(&cluster, victim).unwrap());
@@ -260,7 +260,7 @@ fn a_node_that_needs_more_memory_than_it_may_have_ends_and_comes_back() {
     assert_eq!(limit(pid(&cluster, victim).unwrap()), (1 << 30).to_string());
     let first = pid(&cluster, victim);
     cluster.inject(of(1 << 20)).unwrap();
-    // The smaller one holds, for this process and for the next.
+    // The lower limit applies, to this process and to the next.
     until("it has ended", || {
         for _ in 0..4 {
             cluster.put("large", vec![7; 256 << 10]).unwrap();
@@ -278,7 +278,7 @@ fn a_node_that_needs_more_memory_than_it_may_have_ends_and_comes_back() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_breaks_nothing() {
+fn invalid_faults_are_refused_without_effect() {
     let cluster = Cluster::start(3).unwrap();
     for (wrong, why) in [
         (NodeFault::SlowCpu { share: 1.5 }, "1 % to 99 %"),

@@ -1,4 +1,4 @@
-//! What is looked at before, during and after a fault.
+//! Helpers that inspect a cluster before, during and after a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use kvraft::types::NodeId;
 
 pub type Directed = (NodeId, NodeId);
 
-/// What each node says of its links.
+/// Metrics of each node, for inspecting its links.
 pub struct Metrics(BTreeMap<NodeId, String>);
 
 pub fn scrape(address: SocketAddr) -> String {
@@ -30,7 +30,7 @@ impl Metrics {
         Metrics(nodes.iter().map(|node| (node.node, scrape(node.http))).collect())
     }
 
-    /// The links on which a fault is in force.
+    /// Returns the links that have an active fault.
     pub fn faulty(&self) -> BTreeSet<Directed> {
         let mut links = BTreeSet::new();
         for (node, text) in &self.0 {
@@ -47,7 +47,7 @@ impl Metrics {
         links
     }
 
-    /// Messages that faults met, by what they did, on all links.
+    /// Returns the number of messages on all links on which faults had this effect.
     pub fn met(&self, effect: &str) -> u64 {
         let wanted = format!("effect=\"{effect}\"");
         let lines = self.0.values().flat_map(|text| text.lines());
@@ -70,7 +70,8 @@ pub fn all() -> Vec<NodeId> {
     (1..=5).map(NodeId).collect()
 }
 
-/// Nothing is left: no fault at the supervisor, none in any node, no file; and everybody agrees.
+/// Checks that no fault remains in the supervisor, the nodes or their files, and that all replicas
+/// agree.
 pub fn nothing_is_left(cluster: &Cluster) {
     assert_eq!(cluster.faults().unwrap(), []);
     until("every node forgets its faults", || Metrics::of(cluster).faulty().is_empty());
@@ -94,12 +95,12 @@ pub fn nothing_is_left(cluster: &Cluster) {
         .unwrap();
 }
 
-/// The wish that something is wrong with one node, or with all that are something.
+/// Returns the spec of a fault on the selected nodes.
 pub fn on(who: Who, fault: NodeFault) -> Wish {
     Wish::Node { nodes: vec![who], fault }
 }
 
-/// What the supervisor says that a node is doing.
+/// Returns a node's state according to the supervisor.
 pub fn state(cluster: &Cluster, id: NodeId) -> State {
     cluster.status().unwrap().node(id).unwrap().state
 }

@@ -41,7 +41,7 @@ fn focused(page: &mut Browser) -> (String, bool) {
 }
 
 #[test]
-fn a_screen_reader_is_told_roles_states_and_who_leads() {
+fn a_screen_reader_gets_roles_states_and_the_leader() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));
     page.command("Accessibility.enable", json!({}));
@@ -94,7 +94,7 @@ fn a_screen_reader_is_told_roles_states_and_who_leads() {
 }
 
 #[test]
-fn the_keyboard_reaches_everything_and_shows_where_it_is() {
+fn the_keyboard_reaches_everything_with_visible_focus() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));
     home.ok(&["chaos", "cut", "1-2"]);
@@ -171,7 +171,7 @@ const TOO_SMALL: &str = "(() => { \
     return found; })()";
 
 #[test]
-fn on_a_telephone_nothing_is_too_small_to_read_or_to_touch() {
+fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
     let home = Home::with(5);
     let mut page = open(&home, (390, 844));
     let narrow = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
@@ -196,7 +196,7 @@ fn on_a_telephone_nothing_is_too_small_to_read_or_to_touch() {
 }
 
 #[test]
-fn nothing_moves_for_those_who_do_not_want_it() {
+fn reduced_motion_disables_all_animations() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));
     page.until("document.getAnimations().length > 0");

@@ -7,7 +7,7 @@ use crate::kvctl_home::Home;
 type Case<'c> = (u16, &'c str, &'c [(&'c str, &'c str)]);
 
 #[test]
-fn only_the_own_page_with_its_token_may_use_the_console() {
+fn the_console_requires_its_own_origin_and_token() {
     let home = Home::with(1);
     let console = Console::of(&home);
     let own = console.address.as_str();
@@ -68,7 +68,7 @@ fn only_the_own_page_with_its_token_may_use_the_console() {
 }
 
 #[test]
-fn the_token_is_for_its_owner_and_outlives_the_supervisor() {
+fn the_token_is_private_and_outlives_the_supervisor() {
     use std::os::unix::fs::PermissionsExt;
     let home = Home::with(1);
     let before = Console::of(&home);

@@ -35,7 +35,7 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
     page.click("[data-act=resume]");
     page.until(&format!("document.querySelector('#node-{shows}').dataset.state === 'running'"));
 
-    // No fault is in force, but a paused node can still be healed.
+    // No fault is active, but a paused node can still be healed.
     page.click(&format!("#node-{shows}"));
     page.click("[data-act=pause]");
     page.until("!document.querySelector('#heal-all').disabled");
@@ -44,7 +44,7 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
 }
 
 #[test]
-fn the_charts_of_a_new_page_show_what_was_before_it() {
+fn the_charts_of_a_new_page_include_earlier_samples() {
     let home = Home::with(3);
     home.ok(&["bench", "--duration", "3s", "--clients", "4"]);
     let mut page = Browser::open(&url(&home), (1400, 900));
@@ -54,7 +54,7 @@ fn the_charts_of_a_new_page_show_what_was_before_it() {
 }
 
 #[test]
-fn a_fault_is_drawn_and_its_end_comes_with_a_receipt() {
+fn a_fault_is_drawn_and_summarised_when_it_ends() {
     let home = Home::with(3);
     let mut page = Browser::open(&url(&home), (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
@@ -77,7 +77,7 @@ fn a_fault_is_drawn_and_its_end_comes_with_a_receipt() {
 }
 
 #[test]
-fn a_fault_that_comes_and_goes_is_drawn_as_it_is_at_the_moment() {
+fn a_flapping_fault_is_drawn_in_its_current_state() {
     let home = Home::with(3);
     let mut page = Browser::open(&url(&home), (1400, 900));
     page.until("document.querySelectorAll('[data-role=leader]').length === 1");
@@ -99,7 +99,7 @@ fn a_fault_that_comes_and_goes_is_drawn_as_it_is_at_the_moment() {
 }
 
 #[test]
-fn what_a_guard_refuses_can_be_done_anyway_and_nothing_else() {
+fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     let home = Home::new();
     home.up_with(1, &["protected = true"]);
     let mut page = Browser::open(&url(&home), (1400, 900));

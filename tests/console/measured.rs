@@ -1,4 +1,4 @@
-//! Cost of the page: `cargo test --release --test console measured -- --ignored --nocapture`.
+//! Page cost: `cargo test --release --test console performance -- --ignored --nocapture`.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn counted(page: &mut Browser) -> impl Fn(&str) -> f64 + use<> {
 
 #[test]
 #[ignore = "it measures, which wants a quiet machine"]
-fn measured() {
+fn measure_page_performance() {
     let home = Home::with(5);
     let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();
     let paint = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? null";

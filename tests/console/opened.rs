@@ -21,7 +21,7 @@ fn opener(place: &Path, then: &str) -> String {
 }
 
 #[test]
-fn the_page_is_opened_and_no_argument_of_a_program_holds_its_token() {
+fn the_page_is_opened_without_the_token_in_process_arguments() {
     let home = Home::with(1);
     let console = Console::of(&home);
     let place = TempDir::new().unwrap();
@@ -41,7 +41,7 @@ fn the_page_is_opened_and_no_argument_of_a_program_holds_its_token() {
 }
 
 #[test]
-fn where_no_browser_can_be_opened_it_says_why_and_what_to_do() {
+fn a_failure_to_open_the_browser_is_reported_with_a_hint() {
     let home = Home::with(1);
     let place = TempDir::new().unwrap();
     let terminal = Terminal::run(&home, "console", &opener(place.path(), "exit 4"));

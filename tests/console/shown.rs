@@ -64,7 +64,7 @@ fn a_page_can_begin_with_the_last_two_minutes() {
 }
 
 #[test]
-fn nodes_are_acted_upon_and_what_cannot_be_done_is_told() {
+fn node_actions_work_and_impossible_ones_are_refused() {
     let home = Home::with(3);
     let console = Console::of(&home);
     let mut page = console.stream();
@@ -90,7 +90,7 @@ fn nodes_are_acted_upon_and_what_cannot_be_done_is_told() {
 }
 
 #[test]
-fn a_guard_can_be_overruled_and_says_so() {
+fn overriding_the_quorum_guard_returns_a_warning() {
     let home = Home::new();
     home.up_with(3, &["protected = true"]);
     let console = Console::of(&home);
@@ -122,7 +122,7 @@ fn history_can_be_read_back_to_its_beginning() {
 }
 
 #[test]
-fn a_state_is_the_same_for_all_pages() {
+fn all_pages_receive_the_same_state() {
     let home = Home::with(1);
     let console = Console::of(&home);
     let (mut one, mut other) = (console.stream(), console.stream());
@@ -141,7 +141,7 @@ fn a_state_is_the_same_for_all_pages() {
 }
 
 #[test]
-fn pages_that_do_not_read_harm_nobody() {
+fn stalled_pages_do_not_block_the_supervisor() {
     let home = Home::with(1);
     let console = Console::of(&home);
     // As many streams as allowed, none of which is read any further.

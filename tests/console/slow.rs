@@ -34,7 +34,7 @@ fn chapters(page: &mut Browser, step: &str) -> Value {
 }
 
 #[test]
-fn an_election_and_a_write_are_told_step_by_step() {
+fn an_election_and_a_write_are_explained_step_by_step() {
     let (home, mut page) = slow_page(3);
     page.until("document.querySelector('#slow').textContent === 'slow motion 20x'");
     // A message is drawn for as long as it takes: a fifth of the heartbeat interval, which is a

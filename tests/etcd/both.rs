@@ -316,7 +316,7 @@ impl Following<'_> {
         self.children.each_ref().map(|child| child.line(&self.what))
     }
 
-    /// Ends the command as Ctrl-C does. Both sides must end with the same code.
+    /// Interrupts the command as Ctrl-C does. Both sides must exit with the same code.
     pub fn interrupt(mut self) -> Option<i32> {
         let [theirs, ours] = self.children.each_mut().map(|follower| {
             let pid = nix::unistd::Pid::from_raw(follower.child.id() as i32);
@@ -327,7 +327,7 @@ impl Following<'_> {
         ours
     }
 
-    /// Waits until the command ends by itself. Both sides must end alike.
+    /// Waits until the command exits. Both sides must have the same result.
     pub fn end(mut self) -> (Option<i32>, Vec<String>) {
         let ends = [0, 1].map(|number: usize| {
             let follower = &mut self.children[number];

@@ -1,6 +1,6 @@
-//! etcdctl's performance check, against both clusters. It takes a minute but little processor time.
-//! Tests start in alphabetical order, so this one is among the first and runs beside the others.
-//! Its measurements are therefore meaningless; the test only requires that it reaches a verdict.
+//! etcdctl's performance check, against both clusters. It takes a minute but little CPU time. Tests
+//! start in alphabetical order, so this one is among the first and runs beside the others. Its
+//! measurements are therefore meaningless; the test only requires that it reaches a verdict.
 
 use crate::etcdctl::both;
 

@@ -211,7 +211,7 @@ fn members(both: &Both) -> Vec<String> {
 }
 
 #[test]
-fn members_come_and_go() {
+fn members_are_added_updated_and_removed() {
     let (_etcd, _home, both) = both(5);
     let all_started = |told: &Told| told.out.iter().filter(|it| it.contains(", started,")).count();
     both.until("all are started", |told| all_started(told) == 5, &["member", "list"]);

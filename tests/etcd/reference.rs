@@ -118,7 +118,7 @@ fn start(command: &mut Command, log: &Path) -> Child {
     command
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
-        // Without this, etcd versions of this age refuse to run on processors other than x86.
+        // Without this, older etcd versions refuse to run on CPUs other than x86.
         .env("ETCD_UNSUPPORTED_ARCH", "arm64")
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())

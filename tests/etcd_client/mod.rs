@@ -1,6 +1,6 @@
-//! A client of etcd's API that hides nothing, and clusters for it.
+//! Low-level client of etcd's API, and helpers that start clusters for it.
 
-// Each test uses a part of it.
+// Each test binary uses only a part of this module.
 #![allow(dead_code)]
 
 pub mod watching;
@@ -19,14 +19,14 @@ use tonic_prost::ProstCodec;
 
 use crate::kvctl_home::{Home, wait_until};
 
-/// What a test waits for comes within this, or never.
+/// Maximum time that a test waits for anything.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A connection to one node. Its clones share it.
 #[derive(Clone)]
 pub struct Client {
     grpc: Grpc<Channel>,
-    /// How long the server may take for a call, if not as long as it likes.
+    /// Timeout of each call, if any.
     timeout: Option<Duration>,
 }
 
@@ -73,7 +73,7 @@ impl Client {
         grpc.streaming(requests, path, codec).await.map(|it| it.into_inner())
     }
 
-    /// Says one thing on a stream, and no more.
+    /// Opens a stream with a single request.
     pub async fn ask<Q, A>(&self, path: &'static str, request: Q) -> Result<Streaming<A>, Status>
     where
         Q: prost::Message + Send + Sync + 'static,
@@ -92,12 +92,12 @@ impl Client {
         self.call("/etcdserverpb.KV/Put", request).await
     }
 
-    /// Puts, which must succeed; the revision that it made.
+    /// Puts a key and returns the new revision. Panics on failure.
     pub async fn set(&self, key: &str, value: &str) -> i64 {
         self.put(put(key, value)).await.unwrap().header.unwrap().revision
     }
 
-    /// Deletes, which must succeed; the revision that it made.
+    /// Deletes a key and returns the new revision. Panics on failure.
     pub async fn delete(&self, key: &str) -> i64 {
         let key = Bytes::from(key.to_owned());
         let request = pb::DeleteRangeRequest { key, ..Default::default() };
@@ -148,12 +148,12 @@ pub fn get(key: &str) -> pb::RangeRequest {
     pb::RangeRequest { key: Bytes::from(key.to_owned()), ..Default::default() }
 }
 
-/// All that begin with it.
+/// Returns a request for all keys with this prefix.
 pub fn prefix(key: &str) -> pb::RangeRequest {
     pb::RangeRequest { range_end: end_of_prefix(key), ..get(key) }
 }
 
-/// The first key behind all that begin with it.
+/// Returns the first key after all keys with this prefix.
 pub fn end_of_prefix(key: &str) -> Bytes {
     let mut end = key.to_owned().into_bytes();
     *end.last_mut().unwrap() += 1;
@@ -164,14 +164,14 @@ pub fn text(bytes: &Bytes) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// What is expected of an error.
+/// Asserts that a call failed with this code and message.
 #[track_caller]
 pub fn says<A: std::fmt::Debug>(refused: Result<A, Status>, code: Code, text: &str) {
     let status = refused.unwrap_err();
     assert_eq!((status.code(), status.message()), (code, text));
 }
 
-/// Asks again and again until what is told is as expected.
+/// Retries until the closure returns a value.
 pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -187,7 +187,7 @@ pub fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
 }
 
-/// A new cluster, and where its nodes serve.
+/// Starts a cluster, and returns it with the addresses of its nodes.
 pub fn cluster(nodes: u32) -> (Home, Vec<String>) {
     let home = Home::with(nodes);
     let addresses = addresses(&home);
@@ -195,8 +195,8 @@ pub fn cluster(nodes: u32) -> (Home, Vec<String>) {
     (home, addresses)
 }
 
-/// Where the nodes of a cluster serve that knows all that this version does, its members by name
-/// too.
+/// Waits until the cluster has the latest version and knows its members' names. Returns the
+/// addresses of its nodes.
 pub fn addresses(home: &Home) -> Vec<String> {
     let addresses: Vec<String> =
         home.ok(&["env", "-o", "name"]).lines().map(str::to_owned).collect();
@@ -214,7 +214,8 @@ pub fn addresses(home: &Home) -> Vec<String> {
     addresses
 }
 
-/// Alarms came with the names: this one is nobody's, and nothing changes.
+/// Checks that a node supports alarms and member names, which came in the same version. The alarm
+/// belongs to no member, so deactivating it changes nothing.
 async fn knows_all(client: &Client, count: usize) -> bool {
     let alarms = client.alarm(AlarmAction::Deactivate, 77, pb::AlarmType::Nospace).await.is_ok();
     let members = client.members(true).await.unwrap_or_default();

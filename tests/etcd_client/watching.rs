@@ -1,4 +1,4 @@
-//! Watches, and all that comes of them in its order.
+//! Client for watch streams.
 
 use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
@@ -10,9 +10,9 @@ use tonic::{Request, Status, Streaming};
 
 use super::{Client, PATIENCE, end_of_prefix};
 
-/// A stream, and all that came of it is taken in its order.
+/// Watch stream whose responses are read in order.
 pub struct Watching {
-    /// Without it, the client's half is closed.
+    /// Set to `None` to close the client's half of the stream.
     pub requests: Option<UnboundedSender<pb::WatchRequest>>,
     answers: Streaming<pb::WatchResponse>,
 }
@@ -39,7 +39,7 @@ impl Watching {
         self.ask(RequestUnion::CreateRequest(request));
     }
 
-    /// Creates a watch, and waits until it is there; the revision in its header.
+    /// Creates a watch and waits for the confirmation. Returns the revision in its header.
     pub async fn created(&mut self, request: pb::WatchCreateRequest) -> i64 {
         self.create(request);
         let created = self.next().await.unwrap();
@@ -47,14 +47,14 @@ impl Watching {
         created.header.unwrap().revision
     }
 
-    /// The next message, or how the stream ended.
+    /// Returns the next message, or the status with which the stream ended.
     pub async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
         let next = tokio::time::timeout(PATIENCE, self.answers.message());
         let next = next.await.expect("a message in time")?;
         next.ok_or_else(|| Status::ok("the end"))
     }
 
-    /// So many events, and which watch each is for.
+    /// Returns the next `count` events, each with its watch id.
     pub async fn events(&mut self, count: usize) -> Vec<(i64, mvccpb::Event)> {
         let mut events = Vec::new();
         while events.len() < count {
@@ -67,7 +67,7 @@ impl Watching {
         events
     }
 
-    /// The revisions of so many events, which must be of one watch.
+    /// Returns the revisions of the next `count` events, which must belong to one watch.
     pub async fn revisions(&mut self, count: usize) -> Vec<i64> {
         let revision = |(_, event): (i64, mvccpb::Event)| event.kv.unwrap().mod_revision;
         self.events(count).await.into_iter().map(revision).collect()
@@ -78,7 +78,7 @@ pub fn key(key: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: Bytes::from(key.to_owned()), ..Default::default() }
 }
 
-/// All that begin with it.
+/// Returns a request to watch all keys with this prefix.
 pub fn prefix(start: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { range_end: end_of_prefix(start), ..key(start) }
 }

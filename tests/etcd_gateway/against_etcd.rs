@@ -1,4 +1,4 @@
-//! The same requests to a real etcd and to a node, answer by answer.
+//! Sends the same requests to a real etcd and to a node, and compares the responses.
 
 use http::Method;
 use serde_json::Value;
@@ -7,14 +7,14 @@ use super::cases::{CASES, Same};
 use super::client::{Answer, Web};
 use super::reference::Reference;
 
-/// The store's revision.
+/// Returns the store's revision.
 fn revision(web: &Web) -> u64 {
     let answer = web.post("/v3/kv/range", r#"{"key":"AA=="}"#);
     let answer: Value = serde_json::from_str(&answer.text).unwrap();
     answer["header"]["revision"].as_str().unwrap().parse().unwrap()
 }
 
-/// With revisions counted from `base`, and without what is each cluster's own.
+/// Makes revisions relative to `base`, and masks the values that differ between clusters.
 fn common(text: &str, base: u64) -> String {
     let mut common = String::new();
     let mut rest = text;
@@ -35,14 +35,14 @@ fn common(text: &str, base: u64) -> String {
     common + rest
 }
 
-/// `@3` becomes the third revision after `base`.
+/// Replaces relative revisions: `@3` becomes the third revision after `base`.
 fn placed(text: &str, base: u64) -> String {
     (1..=9).fold(text.to_owned(), |text, number: u64| {
         text.replace(&format!("@{number}"), &(base + number).to_string())
     })
 }
 
-/// Not among them: how an answer is cut. etcd's errors come in chunks.
+/// Headers to compare. Framing headers are excluded, because etcd sends its errors in chunks.
 const HEADERS: [&str; 5] = [
     "content-type",
     "allow",
@@ -92,7 +92,7 @@ fn a_node_answers_as_etcd_does() {
 }
 
 #[test]
-fn the_comparison_sees_what_differs() {
+fn the_comparison_detects_differences() {
     let ours =
         r#"{"header":{"cluster_id":"7","revision":"12"},"kvs":[{"key":"7","mod_revision":"11"}]}"#;
     let theirs =

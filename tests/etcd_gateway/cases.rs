@@ -1,13 +1,13 @@
-//! What both are asked: each request in its place, since each builds on those before it.
+//! Requests for both servers. Their order matters, because each depends on earlier ones.
 //!
-//! Revisions count from where the store was: `@1` is that of the first put.
+//! Revisions are relative to the store's initial one: `@1` is the revision of the first put.
 
-/// How much of two answers must be the same, beside status and type.
+/// Part of two responses that must match, in addition to the status and content type.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Same {
-    /// Every byte, but for names and numbers of the cluster.
+    /// Every byte, except for the cluster's ids and term.
     All,
-    /// The error's code; of a syntax error, each parser speaks in its own words.
+    /// Only the error code, because each parser words syntax errors differently.
     Code,
 }
 

@@ -1,4 +1,4 @@
-//! A client of HTTP, and no more than that.
+//! Minimal HTTP client.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 
-/// Where a server is, and what every request to it says.
+/// Address of a server, and the headers of every request to it.
 #[derive(Clone)]
 pub struct Web {
     pub address: String,

@@ -1,8 +1,8 @@
-//! The gateway on a living cluster, as `curl` would see it, and beside a real etcd.
+//! The JSON gateway of a running cluster, tested over plain HTTP and compared with a real etcd.
 
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
-// Others use more of it.
+// Other test binaries use more of this module.
 #[allow(dead_code)]
 #[path = "../etcd/reference.rs"]
 mod reference;
@@ -18,7 +18,7 @@ use client::{Answer, Web, base64};
 use kvctl_home::{Home, wait_until};
 use serde_json::{Value, json};
 
-/// A cluster whose nodes know everything that this version does.
+/// Starts a cluster, and waits until its version supports transactions.
 fn cluster(nodes: u32) -> (Home, Vec<Web>) {
     let home = Home::with(nodes);
     let ports = home.ok(&["env", "-o", "name"]);
@@ -64,7 +64,7 @@ fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
         let unknown = web.post("/v3/maintenance/downgrade", "{}");
         assert!([501, 400].contains(&unknown.status), "{unknown:?}");
     }
-    // Each port's own: this one is for whoever asks whether the process lives.
+    // `/health` differs between the ports: on this one it is a liveness probe.
     assert_eq!(http[0].get("/health").text, "live\n");
     assert_eq!(http[0].get("/nope").status, 404);
     let members = value(&http[1].post("/v3/cluster/member/list", ""));
@@ -73,7 +73,7 @@ fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
     let large = "x".repeat(1 << 20);
     for number in 0..4 {
         let put = json!({ "key": base64(&format!("big/{number}")), "value": base64(&large) });
-        // Its leader may just be another's.
+        // The leader may just have changed.
         wait_until("it is put", || ports[1].post("/v3/kv/put", &put.to_string()).status == 200);
     }
     let all = json!({ "key": base64("big/"), "range_end": base64("big0") }).to_string();

@@ -38,7 +38,7 @@ fn a_browser_watches_over_a_websocket() {
         say(&mut socket, &json!({ "create_request": { "key": base64(key), "watch_id": id } }));
         assert_eq!(next(&mut socket)["result"]["created"], true);
     }
-    // The second is longer than a piece of an answer: it must come as one message all the same.
+    // The second value is longer than one chunk of a response, but must arrive as one message.
     for value in ["1".to_owned(), "x".repeat(1 << 20)] {
         let put = json!({ "key": base64("b"), "value": base64(&value) });
         assert_eq!(web.post("/v3/kv/put", &put.to_string()).status, 200);
@@ -49,7 +49,7 @@ fn a_browser_watches_over_a_websocket() {
     say(&mut socket, &json!({ "cancel_request": { "watch_id": 1 } }));
     assert_eq!(next(&mut socket)["result"]["canceled"], true);
     socket.close(None).unwrap();
-    // A call with one answer, under the older path; then the socket closes.
+    // A unary call under the older path. The socket closes after the response.
     let mut socket = open(web, "/v3beta/kv/range").unwrap();
     say(&mut socket, &json!({ "key": base64("b"), "count_only": true }));
     assert_eq!(next(&mut socket)["count"], "1");

@@ -1,4 +1,4 @@
-//! Clients of etcd's API that wait for their answers, and clusters for them.
+//! Blocking client of etcd's API, and helpers that start clusters for it.
 
 use futures::StreamExt;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -8,7 +8,7 @@ use tonic::{Status, Streaming};
 use crate::etcd_client::{self, addresses, get, put, runtime};
 use crate::kvctl_home::{Home, wait_until};
 
-/// A connection to one node, and what waits for its answers.
+/// Connection to one node, with the runtime that drives it.
 pub struct Client {
     client: etcd_client::Client,
     runtime: tokio::runtime::Runtime,
@@ -28,7 +28,7 @@ impl Client {
         self.runtime.block_on(self.client.call(path, request))
     }
 
-    /// The answers to a question that has several, until they end or there are so many.
+    /// Returns the responses of a streaming call, up to `most`.
     pub fn answers<Q, A>(&self, path: &'static str, request: Q, most: usize) -> Vec<A>
     where
         Q: prost::Message + Send + Sync + 'static,
@@ -98,7 +98,7 @@ impl Client {
     }
 }
 
-/// A cluster, and a client of each node.
+/// Starts a cluster, and connects a client to each node.
 pub fn cluster(nodes: u32) -> (Home, Vec<Client>) {
     let home = Home::with(nodes);
     let clients = clients(&home);

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::process::{Command, Output, Stdio};
 
-/// `make test` says where it is.
+/// Returns the program that `variable` names, as `make test` sets it, or the default.
 pub fn named(variable: &str, otherwise: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| otherwise.into())
 }

@@ -1,4 +1,5 @@
-//! Members, maintenance and the rest of etcd's API on living clusters, in etcd's own words.
+//! Membership, maintenance and the rest of etcd's API on running clusters, including etcd's error
+//! messages.
 
 #[path = "../etcd_client/mod.rs"]
 mod etcd_client;

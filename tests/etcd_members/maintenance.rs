@@ -1,4 +1,4 @@
-//! Alarms, hashes, snapshots, who leads; and what else is on the port.
+//! Alarms, hashes, snapshots, leadership transfer, and the other services on the gRPC port.
 
 use bytes::Bytes;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -14,7 +14,7 @@ use crate::etcd_client::says;
 use crate::kvctl_home::{Home, wait_until};
 
 #[test]
-fn without_room_writes_are_refused_until_the_alarm_is_off() {
+fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     let home = Home::new();
     home.up_with(3, &["quota = \"256KiB\""]);
     let clients = clients(&home);
@@ -49,7 +49,8 @@ fn without_room_writes_are_refused_until_the_alarm_is_off() {
     let compact = pb::CompactionRequest { revision, physical: true };
     let compacted: Result<pb::CompactionResponse, _> =
         follower.call("/etcdserverpb.KV/Compact", compact);
-    // The cluster may have come first: what was deleted takes more than a past may.
+    // Automatic compaction may have run first, because the deleted values exceed the size limit of
+    // the history.
     if let Err(error) = compacted {
         assert_eq!(error.message(), "etcdserver: mvcc: required revision has been compacted");
     }
@@ -109,7 +110,7 @@ fn members_that_agree_have_the_same_hash_at_every_revision() {
 }
 
 #[test]
-fn the_leadership_is_moved_by_who_has_it() {
+fn only_the_leader_transfers_the_leadership() {
     let (_home, clients) = cluster(3);
     let leader = of_leader(&clients);
     let (own, to) = (leader as u64 + 1, (leader as u64 + 1) % 3 + 1);
@@ -129,7 +130,7 @@ fn the_leadership_is_moved_by_who_has_it() {
 }
 
 #[test]
-fn a_snapshot_is_what_etcdctl_wants_and_kvctl_restores_it() {
+fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
     use sha2::Digest;
     let (home, clients) = cluster(1);
     let large = "y".repeat(100 << 10);
@@ -166,7 +167,7 @@ fn a_snapshot_is_what_etcdctl_wants_and_kvctl_restores_it() {
 }
 
 #[test]
-fn users_are_not_kept_and_the_server_tells_what_it_serves() {
+fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
     let (_home, clients) = cluster(1);
     let client = &clients[0];
     let enable = client.call::<_, pb::AuthEnableResponse>(

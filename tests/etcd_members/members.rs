@@ -1,4 +1,4 @@
-//! Who the members are, at any of them.
+//! Listing and changing the membership through any member.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -26,7 +26,7 @@ fn every_member_knows_where_the_others_serve() {
     }
 }
 
-/// They say it of themselves when they have begun: whoever asks so early waits for that.
+/// Members publish their names after they start. An early request waits for them.
 #[test]
 fn a_new_cluster_knows_its_members_from_the_first_answer() {
     let home = Home::with(3);
@@ -43,7 +43,7 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     let leader = of_leader(&clients);
     let (follower, other) = (&clients[(leader + 1) % 3], &clients[(leader + 2) % 3]);
     let (first, second) = ("http://127.0.0.1:1", "http://127.0.0.1:2");
-    // The leader has not yet seen the others for five seconds.
+    // The cluster is unhealthy until the leader has been connected to the others for five seconds.
     let unhealthy = "etcdserver: unhealthy cluster";
     wait_until("the cluster is healthy", || match follower.add(first, false) {
         Ok(done) => {
@@ -59,7 +59,7 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     let new = &members[3];
     assert_eq!((new.id, new.name.as_str(), new.is_learner), (4, "", false), "it is to vote");
     assert_eq!((&new.peer_ur_ls[..], new.client_ur_ls.len()), (&[first.to_owned()][..], 0));
-    // Three of five would be in reach, and three of six are too few.
+    // Three running members are a quorum of five, but not of six.
     let third = follower.add("http://127.0.0.1:3", false).unwrap().member.unwrap();
     let unstarted = "etcdserver: re-configuration failed due to not enough started members";
     says(follower.add(second, false), Code::Unknown, unstarted);
@@ -93,7 +93,7 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     }
 }
 
-/// A process that goes with its test.
+/// Process that is killed when dropped.
 pub struct Process(pub Child);
 
 impl Drop for Process {
@@ -103,7 +103,7 @@ impl Drop for Process {
     }
 }
 
-/// `node.toml` of another node than the first, for whoever starts it by hand.
+/// Writes `node.toml` for a manually started node, based on that of node 1.
 pub fn node_toml(home: &Home, id: u64, ports: [u16; 3]) -> PathBuf {
     let nodes = home.path().join("default/nodes");
     let text = std::fs::read_to_string(nodes.join("1/node.toml")).unwrap();
@@ -141,9 +141,9 @@ pub fn kvnode(arguments: &[&str], config: &std::path::Path) -> Command {
     command
 }
 
-/// As with etcd: first it is added, then somebody starts it, wherever that is.
+/// As with etcd, the member is added first, and an operator then starts it on any machine.
 #[test]
-fn a_member_that_was_added_is_started_by_hand_and_gets_its_vote() {
+fn an_added_member_is_started_manually_and_becomes_a_voter() {
     let (home, clients) = cluster(3);
     let ports = [free_port(), free_port(), free_port()];
     let url = format!("http://127.0.0.1:{}", ports[0]);
@@ -167,7 +167,7 @@ fn a_member_that_was_added_is_started_by_hand_and_gets_its_vote() {
 }
 
 #[test]
-fn a_learner_answers_only_what_etcds_does_until_it_is_promoted() {
+fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     let (home, clients) = cluster(3);
     let ports = [free_port(), free_port(), free_port()];
     let url = format!("http://127.0.0.1:{}", ports[0]);
@@ -197,8 +197,8 @@ fn a_learner_answers_only_what_etcds_does_until_it_is_promoted() {
     assert!(!own.status().is_learner);
 }
 
-/// Whoever replaces one dead member of five may add first and remove later; of three, the dead one
-/// is removed first.
+/// With five members, the replacement may be added before the dead one is removed. With three, the
+/// dead one must be removed first.
 #[test]
 fn a_dead_member_is_replaced_as_with_etcd() {
     let (home, clients) = cluster(5);
@@ -208,7 +208,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     let other = &clients[leader];
     let url = "http://127.0.0.1:1";
     wait_until("one is added beside a dead one", || other.add(url, false).is_ok());
-    // So does the supervisor.
+    // The supervisor can add a member too.
     assert_eq!(home.ok(&["member", "add", "-o", "name"]).trim(), "7");
     other.remove(dead as u64 + 1).unwrap();
     other.remove(6).unwrap();
@@ -230,10 +230,10 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     other.add(url, false).unwrap();
 }
 
-/// Removed by a client, a node of the supervisor's is stopped by it; and a node that is added by
-/// the supervisor gets a number that no client's member had.
+/// The supervisor stops a node that a client has removed. It does not reuse the ids of members that
+/// clients have added.
 #[test]
-fn the_supervisor_follows_what_clients_do_to_its_members() {
+fn the_supervisor_follows_membership_changes_by_clients() {
     let (home, clients) = cluster(3);
     let leader = of_leader(&clients);
     let removed = (leader + 1) % 3;

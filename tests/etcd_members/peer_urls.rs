@@ -1,4 +1,4 @@
-//! Peer URLs that name hosts, and several of one member, as etcd's own client gives them.
+//! Peer URLs from etcdctl: host names, and several URLs for one member.
 
 use crate::client::cluster;
 use crate::etcd_client::addresses;
@@ -12,7 +12,7 @@ fn a_member_is_reached_at_one_of_the_urls_that_etcdctl_gave() {
     let address = addresses(&home).remove(0);
     let etcdctl = |arguments: &[&str]| etcdctl_at(&address, arguments);
     let ports = [free_port(), free_port(), free_port()];
-    // Nobody listens at the first.
+    // No server listens at the first URL.
     let urls = ["http://127.0.0.1:1".to_owned(), format!("http://localhost:{}", ports[0])];
     let (both, second) = (urls.join(","), urls[1].as_str());
     let add = ["member", "add", "node-4", "--peer-urls", &both];

@@ -1,4 +1,4 @@
-//! A snapshot of ours in the hands of etcd's own programs.
+//! Restoring a kvraft snapshot with etcd's own programs.
 
 use std::process::{Child, Command, Stdio};
 
@@ -27,7 +27,7 @@ fn restored(home: &Home, snapshot: &str) -> (Process, String) {
         .arg(&directory)
         .args(["--listen-peer-urls", &peer, "--listen-client-urls", &client])
         .args(["--advertise-client-urls", &client])
-        // Without it, etcd of this age refuses other processors than x86.
+        // Without this, older etcd versions refuse to run on CPUs other than x86.
         .env("ETCD_UNSUPPORTED_ARCH", "arm64")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
@@ -38,7 +38,7 @@ fn restored(home: &Home, snapshot: &str) -> (Process, String) {
 }
 
 #[test]
-fn etcd_goes_on_from_a_converted_snapshot() {
+fn etcd_starts_from_a_converted_snapshot() {
     let (home, clients) = cluster(1);
     let lease = home.ok(&["lease", "grant", "1h", "-o", "name"]);
     home.ok(&["put", "leased", "x", "--lease", lease.trim()]);

@@ -31,7 +31,7 @@ const GENERATED: u64 = 3000;
 const LONGEST: usize = 2048;
 
 #[test]
-fn no_target_panics_on_its_corpus_and_on_made_up_inputs() {
+fn no_target_panics_on_its_corpus_or_on_generated_inputs() {
     for target in ALL {
         let mut known = (target.samples)();
         assert!(!known.is_empty());
@@ -47,7 +47,7 @@ fn no_target_panics_on_its_corpus_and_on_made_up_inputs() {
 /// A target that reaches nothing would never fail. The corpus of this one must lead a node through
 /// everything that a node does.
 #[test]
-fn lives_among_liars_get_somewhere() {
+fn the_raft_step_corpus_reaches_every_milestone() {
     let lives: Vec<_> = corpus("raft_step").iter().map(|life| targets::step::live(life)).collect();
     let lives_that = |does: fn(&targets::step::Reached) -> bool| lives.iter().any(does);
     assert!(lives_that(|life| life.led), "win an election");

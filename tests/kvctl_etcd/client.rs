@@ -36,7 +36,7 @@ fn nowhere() -> String {
 }
 
 #[test]
-fn whoever_is_not_there_is_passed_over_also_by_writes() {
+fn writes_also_skip_unreachable_endpoints() {
     let etcd = Reference::start(1, &[]);
     let nowhere = nowhere();
     block_on(async {
@@ -54,7 +54,7 @@ fn whoever_is_not_there_is_passed_over_also_by_writes() {
 }
 
 #[test]
-fn a_write_without_an_answer_is_in_doubt_and_is_not_sent_again_and_a_read_is() {
+fn unanswered_reads_are_retried_but_writes_are_not() {
     let etcd = Reference::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
     block_on(async {
@@ -77,7 +77,7 @@ fn a_write_without_an_answer_is_in_doubt_and_is_not_sent_again_and_a_read_is() {
 }
 
 #[test]
-fn a_refusal_keeps_the_servers_code_and_words() {
+fn a_refusal_keeps_the_code_and_message_of_the_server() {
     let etcd = Reference::start(1, &[]);
     block_on(async {
         let client = client(&[&etcd.addresses[0]], 5_000);

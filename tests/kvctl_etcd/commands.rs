@@ -11,16 +11,16 @@ use crate::process::Running;
 use crate::proxy::Proxy;
 
 at_each! {
-    a_watch_prints_a_line_an_event_and_ends_with_ctrl_c,
-    a_watch_goes_on_elsewhere_and_says_so,
-    leases_from_their_beginning_to_their_end,
-    who_waits_for_a_lock_gets_it_next_and_with_a_higher_token,
-    a_command_whose_lock_is_lost_is_ended,
-    one_is_elected_and_others_see_who,
-    upkeep,
+    a_watch_prints_one_line_per_event_until_ctrl_c,
+    a_watch_fails_over_with_a_warning,
+    leases_are_granted_renewed_and_revoked,
+    the_next_waiter_gets_the_lock_with_a_higher_token,
+    a_command_is_terminated_when_its_lock_is_lost,
+    listeners_see_each_elected_leader,
+    defrag_and_alarm_commands_work,
 }
 
-fn a_watch_prints_a_line_an_event_and_ends_with_ctrl_c(place: &Place) {
+fn a_watch_prints_one_line_per_event_until_ctrl_c(place: &Place) {
     place.etcdctl(&["put", "k/1", "a"]);
     let watch = place.start(&["watch", "k/", "--prefix", "--rev", "2", "--prev-kv"]);
     assert_eq!(watch.line(), "2\tput\tk/1\ta");
@@ -52,7 +52,7 @@ fn a_watch_prints_a_line_an_event_and_ends_with_ctrl_c(place: &Place) {
     place.fails(2, &["watch", "b", "a"]);
 }
 
-fn a_watch_goes_on_elsewhere_and_says_so(place: &Place) {
+fn a_watch_fails_over_with_a_warning(place: &Place) {
     let (first, second) = (Proxy::to(place.address()), Proxy::to(place.address()));
     let endpoints = format!("{},{}", first.address, second.address);
     place.etcdctl(&["put", "k", "1"]);
@@ -70,7 +70,7 @@ fn a_watch_goes_on_elsewhere_and_says_so(place: &Place) {
     assert!(ended.err.contains(&says), "{}", ended.err);
 }
 
-fn leases_from_their_beginning_to_their_end(place: &Place) {
+fn leases_are_granted_renewed_and_revoked(place: &Place) {
     let granted = place.json(&["lease", "grant", "60"]);
     let id = granted["id"].as_str().unwrap().to_owned();
     assert_eq!(granted["ttl_seconds"], 60);
@@ -112,7 +112,7 @@ fn leases_from_their_beginning_to_their_end(place: &Place) {
     assert!(ended.err.contains("lease 000000000000001a is lost: its lease has ended"));
 }
 
-fn who_waits_for_a_lock_gets_it_next_and_with_a_higher_token(place: &Place) {
+fn the_next_waiter_gets_the_lock_with_a_higher_token(place: &Place) {
     let script = "echo $KVRAFT_FENCING_TOKEN $KVRAFT_LOCK_KEY; cat; exit 7";
     let mut first = place.start(&["lock", "m", "--", "sh", "-c", script]);
     let line = first.line();
@@ -149,7 +149,7 @@ fn who_waits_for_a_lock_gets_it_next_and_with_a_higher_token(place: &Place) {
     place.fails(2, &["lock", "m", "--ttl", "0", "--", "true"]);
 }
 
-fn a_command_whose_lock_is_lost_is_ended(place: &Place) {
+fn a_command_is_terminated_when_its_lock_is_lost(place: &Place) {
     let lease = || place.leases().trim().to_owned();
     let polite = "trap 'echo asked; exit 3' TERM; echo up; while :; do sleep 0.05; done";
     let locked = place.start(&["lock", "m", "--ttl", "3", "--", "sh", "-c", polite]);
@@ -167,7 +167,7 @@ fn a_command_whose_lock_is_lost_is_ended(place: &Place) {
     place.ok(&["lease", "revoke", &lease()]);
     assert_eq!(locked.end().code, Some(1));
 
-    // kvctl passes SIGTERM to the command, and releases the lock when that ends.
+    // kvctl passes SIGTERM to the command, and releases the lock when that exits.
     let locked = place.start(&["lock", "m", "--", "sh", "-c", polite]);
     assert_eq!(locked.line(), "up");
     locked.signal(Signal::TERM);
@@ -176,7 +176,7 @@ fn a_command_whose_lock_is_lost_is_ended(place: &Place) {
     assert_eq!(place.count("m/"), 0);
 }
 
-fn one_is_elected_and_others_see_who(place: &Place) {
+fn listeners_see_each_elected_leader(place: &Place) {
     let listening = place.start(&["elect", "e", "--listen"]);
     let first = place.start(&["elect", "e", "one"]);
     let line = first.line();
@@ -197,7 +197,7 @@ fn one_is_elected_and_others_see_who(place: &Place) {
     place.fails(2, &["elect", "e"]);
 }
 
-fn upkeep(place: &Place) {
+fn defrag_and_alarm_commands_work(place: &Place) {
     let done = place.ok(&["defrag"]);
     assert_eq!(done.lines().count(), place.addresses.len());
     for (line, address) in done.lines().zip(&place.addresses) {
@@ -226,7 +226,7 @@ fn upkeep(place: &Place) {
 }
 
 #[test]
-fn where_nobody_answers_is_said() {
+fn errors_name_unreachable_and_invalid_endpoints() {
     let home = Home::new();
     let err = home.fails(1, &["watch", "k"]);
     assert!(err.contains("there is no cluster `default`"), "{err}");
@@ -239,7 +239,7 @@ fn where_nobody_answers_is_said() {
 
 /// kvctl finds its own cluster without being given an endpoint.
 #[test]
-fn our_own_cluster_is_found_and_missed() {
+fn the_local_cluster_is_found_and_reported_when_down() {
     let home = Home::with(3);
     let served = home.ok(&["env", "-o", "name"]);
     crate::block_on(async {

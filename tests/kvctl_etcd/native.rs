@@ -17,7 +17,7 @@ fn put(home: &Home, key: &str, value: &str) -> String {
 }
 
 #[test]
-fn ranges_come_in_every_order_and_as_they_were() {
+fn ranges_support_sort_orders_and_old_revisions() {
     let home = cluster();
     put(&home, "u/1", "z");
     put(&home, "u/2", "x");
@@ -80,7 +80,7 @@ fn a_compaction_without_a_revision_goes_up_to_the_newest() {
 }
 
 #[test]
-fn a_range_of_several_pages_is_of_one_revision_in_any_order() {
+fn a_paginated_range_is_consistent_in_any_order() {
     let home = cluster();
     // More than three pages.
     let large = "x".repeat(100 << 10);
@@ -109,7 +109,7 @@ fn a_range_of_several_pages_is_of_one_revision_in_any_order() {
 }
 
 #[test]
-fn puts_and_deletions_with_what_was_there_before() {
+fn puts_return_previous_values_and_deletes_take_ranges() {
     let home = cluster();
     let put = home.json(&["put", "k", "1", "--prev-kv"]);
     assert_eq!((&put["existed"], &put["prev"]), (&false.into(), &Value::Null));
@@ -134,7 +134,7 @@ fn puts_and_deletions_with_what_was_there_before() {
 }
 
 #[test]
-fn transactions_from_a_file_decide_and_tell() {
+fn transactions_from_a_file_branch_and_print_their_results() {
     let home = cluster();
     home.ok(&["put", "alice", "100"]);
     home.ok(&["put", "bob", "0"]);

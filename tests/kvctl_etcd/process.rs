@@ -71,7 +71,7 @@ impl Running {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Waits for the command to end.
+    /// Waits for the command to exit.
     pub fn end(mut self) -> Ended {
         let mut rest = Vec::new();
         loop {

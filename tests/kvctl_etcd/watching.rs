@@ -35,7 +35,7 @@ async fn standing(watcher: &mut Watcher) -> Revision {
 }
 
 #[test]
-fn nothing_is_skipped_or_told_twice_however_often_the_connection_breaks() {
+fn reconnects_neither_skip_nor_repeat_events() {
     const WRITES: u64 = 600;
     let etcd = Reference::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
@@ -91,7 +91,7 @@ fn nothing_is_skipped_or_told_twice_however_often_the_connection_breaks() {
 }
 
 #[test]
-fn a_stalled_server_is_left_for_another() {
+fn a_watch_fails_over_from_a_stalled_server() {
     let etcd = Reference::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
     block_on(async {
@@ -108,7 +108,7 @@ fn a_stalled_server_is_left_for_another() {
 }
 
 #[test]
-fn what_was_compacted_meanwhile_is_said() {
+fn a_compaction_during_a_disconnect_is_reported() {
     let etcd = Reference::start(1, &[]);
     let proxy = Proxy::to(&etcd.addresses[0]);
     block_on(async {

@@ -1,6 +1,6 @@
-//! A home for clusters, and kvctl in it.
+//! Temporary `KVRAFT_HOME`, and helpers that run kvctl in it.
 
-// Each test uses a part of it.
+// Each test binary uses only a part of this module.
 #![allow(dead_code)]
 
 use std::io::Write;
@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// A home for clusters, in which nothing is left running when it goes.
+/// Home directory for clusters. Dropping it stops them all.
 pub struct Home {
     directory: TempDir,
 }
 
-/// How a command ended.
+/// Exit code and output of a command.
 pub struct Ended {
     pub code: i32,
     pub out: String,
@@ -28,20 +28,20 @@ impl Home {
         Home { directory: TempDir::new().unwrap() }
     }
 
-    /// In a directory that somebody has chosen.
+    /// Creates a home in the given directory.
     pub fn within(directory: TempDir) -> Home {
         Home { directory }
     }
 
-    /// With a cluster of `nodes` nodes.
+    /// Creates a home with a running cluster of `nodes` nodes.
     pub fn with(nodes: u32) -> Home {
         let home = Home::new();
         home.ok(&["cluster", "up", "-n", &nodes.to_string()]);
         home
     }
 
-    /// Starts a cluster of `nodes` nodes whose `cluster.toml` has these lines, each in the place of
-    /// the one of the same name.
+    /// Starts a cluster of `nodes` nodes. Each of `lines` replaces the setting of the same name in
+    /// its `cluster.toml`.
     pub fn up_with(&self, nodes: u32, lines: &[&str]) {
         self.ok(&["cluster", "up", "-n", &nodes.to_string()]);
         self.ok(&["cluster", "down"]);
@@ -64,7 +64,7 @@ impl Home {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kvctl"));
         command.args(arguments).env("KVRAFT_HOME", self.path());
-        // What whoever runs the tests has set is not for them.
+        // The developer's own settings must not affect the tests.
         for (name, _) in std::env::vars_os() {
             let name = name.to_string_lossy();
             let is_ours = ["KVRAFT_NAME", "KVRAFT_ENDPOINTS", "KVRAFT_LOG", "TRACEPARENT"];
@@ -86,14 +86,14 @@ impl Home {
         let mut child = command.spawn().unwrap();
         let mut stdin = child.stdin.take().unwrap();
         let input = input.to_vec();
-        // A command that stops reading is tested too: a broken pipe is no failure here.
+        // Ignore a broken pipe: some tested commands stop reading early.
         let feed = std::thread::spawn(move || drop(stdin.write_all(&input)));
         let output = child.wait_with_output().unwrap();
         feed.join().unwrap();
         ended(output)
     }
 
-    /// Runs what must succeed, and returns what it printed.
+    /// Runs a command that must succeed, and returns its standard output.
     pub fn ok(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!(ended.code, 0, "{arguments:?}: {}{}", ended.out, ended.err);
@@ -107,14 +107,14 @@ impl Home {
         json
     }
 
-    /// Who leads; on a busy machine there may be an election under way.
+    /// Waits for a leader and returns its id. On a busy machine an election may be in progress.
     pub fn leader(&self) -> u64 {
         let leader = || self.json(&["cluster", "status"])["leader"].as_u64();
         wait_until("nobody leads", || leader().is_some());
         leader().unwrap_or_else(|| self.leader())
     }
 
-    /// Runs what must fail with `code`, and returns what it said of it.
+    /// Runs a command that must fail with `code`, and returns its standard error.
     pub fn fails(&self, code: i32, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!(ended.code, code, "{arguments:?}: {}{}", ended.out, ended.err);

@@ -1,4 +1,4 @@
-//! Real node processes for tests, and a client no larger than they need.
+//! Real node processes for tests, and a minimal client.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-/// Long enough for anything here on any machine; only a failure waits for it.
+/// Timeout that is long enough on any machine. Only a failing test reaches it.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
 pub const KVNODE: &str = env!("CARGO_BIN_EXE_kvnode");
 
-/// Runs `test` where Cap'n Proto can live.
+/// Runs `test` on a `LocalSet`, which Cap'n Proto needs.
 pub fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -31,14 +31,14 @@ pub fn local<F: Future>(test: F) -> F::Output {
     })
 }
 
-/// Node directories under a temporary one, and the processes that run in them; all gone on drop.
+/// Temporary node directories and their processes. Dropping it removes both.
 pub struct Cluster {
     pub root: TempDir,
     nodes: Vec<Option<Child>>,
 }
 
 impl Cluster {
-    /// `count` nodes, initialised and not started.
+    /// Initialises `count` nodes without starting them.
     pub fn initialised(count: u64) -> Cluster {
         let cluster = Cluster::configured(count);
         for id in 1..=count {
@@ -48,14 +48,14 @@ impl Cluster {
         cluster
     }
 
-    /// `count` running nodes.
+    /// Starts `count` nodes.
     pub fn started(count: u64) -> Cluster {
         let mut cluster = Cluster::initialised(count);
         (1..=count).for_each(|id| cluster.start(id));
         cluster
     }
 
-    /// `count` nodes whose files are written and no more.
+    /// Writes only the configuration files of `count` nodes.
     pub fn configured(count: u64) -> Cluster {
         let root = tempfile::tempdir().unwrap();
         let members = Members {
@@ -109,7 +109,7 @@ impl Cluster {
         command
     }
 
-    /// Runs the node to its end; for starts that are refused.
+    /// Runs the node until it exits, for tests in which it must refuse to start.
     pub fn run(&self, id: u64) -> Output {
         self.run_command(id).output().unwrap()
     }
@@ -124,7 +124,7 @@ impl Cluster {
         kill(Pid::from_raw(child.id() as i32), signal).unwrap();
     }
 
-    /// Waits for the process to end; its exit code, if it has one.
+    /// Waits for the process to exit. Returns its exit code, if it has one.
     pub fn ended(&mut self, id: u64) -> Option<i32> {
         let mut child = self.nodes[id as usize - 1].take().unwrap();
         let deadline = Instant::now() + PATIENCE;
@@ -141,7 +141,7 @@ impl Cluster {
         std::fs::read_to_string(self.directory(id).join("node.log")).unwrap_or_default()
     }
 
-    /// A client of the node, once it answers.
+    /// Waits until the node accepts connections, and returns a client.
     pub async fn client(&self, id: u64) -> Client {
         let address = self.address(id, "client");
         let stream = eventually("connect", async || connect(&address).await.ok()).await;
@@ -171,7 +171,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until all of `ids` have applied the same, and checks that it is the same state.
+    /// Waits until all of `ids` have applied the same entries, and checks that their states match.
     pub async fn converged(&self, ids: &[u64]) -> NodeStatus {
         eventually("converge", async || {
             let mut all = Vec::new();
@@ -196,7 +196,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for child in self.nodes.iter_mut().flatten() {
-            // It may have ended by itself.
+            // The process may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
@@ -216,7 +216,7 @@ fn free_port() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
-/// Tries again until there is an answer.
+/// Retries until the closure returns a value.
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -256,7 +256,7 @@ impl Client {
         self.execute(&put(key, value), Duration::from_secs(5)).await.unwrap()
     }
 
-    /// Puts until it is acknowledged.
+    /// Retries a put until it is acknowledged.
     pub async fn put_surely(&self, key: &str, value: &str) {
         eventually("acknowledge a write", async || match self.put(key, value).await {
             Response::Written(outcome) => Some(kv::Outcome::decode(&outcome).unwrap()),
@@ -265,7 +265,7 @@ impl Client {
         .await;
     }
 
-    /// The value, as the cluster knows it (linearizable).
+    /// Reads a value linearizably.
     pub async fn get(&self, key: &str) -> Option<String> {
         eventually("answer a read", async || {
             let query = kv::Query::Get { key: Bytes::copy_from_slice(key.as_bytes()) }.encode();
@@ -282,7 +282,7 @@ impl Client {
     }
 }
 
-/// A write without a session.
+/// Returns a write without a session.
 pub fn put(key: &str, value: &str) -> Request {
     let operation = kv::Operation::Put {
         key: Bytes::copy_from_slice(key.as_bytes()),
@@ -291,5 +291,5 @@ pub fn put(key: &str, value: &str) -> Request {
     Request::Write { command: kv::Command { session: None, operation }.encode() }
 }
 
-/// The id of the cluster that all of these are.
+/// Id of every cluster in these tests.
 pub const CLUSTER: ClusterId = ClusterId(77);

@@ -1,4 +1,4 @@
-//! Nodes elect, replicate, relay, fail, come back and stop.
+//! Lifecycle of nodes: elections, replication, relaying, crashes, restarts and shutdown.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ async fn http(cluster: &Cluster, id: u64, path: &str) -> String {
 }
 
 #[test]
-fn any_node_serves_and_all_hold_the_same() {
+fn every_node_serves_and_all_states_match() {
     let cluster = Cluster::started(3);
     local(async {
         cluster.leader(&ALL).await;
@@ -45,7 +45,7 @@ fn any_node_serves_and_all_hold_the_same() {
 }
 
 #[test]
-fn figures_health_and_readiness_are_served() {
+fn metrics_health_and_readiness_are_served() {
     let cluster = Cluster::started(3);
     local(async {
         let leader = cluster.leader(&ALL).await;
@@ -67,7 +67,7 @@ fn figures_health_and_readiness_are_served() {
         for line in expected {
             assert!(metrics.contains(line), "no {line} in:\n{metrics}");
         }
-        // What nodes propose of themselves counts, too.
+        // These metrics also count the nodes' own proposals.
         for name in [
             "kvraft_proposals_total{outcome=\"accepted\"} ",
             "kvraft_commit_duration_seconds_count ",
@@ -102,7 +102,7 @@ fn a_killed_leader_is_replaced_and_catches_up_when_it_returns() {
 }
 
 #[test]
-fn all_killed_in_the_middle_of_writes_nothing_acknowledged_is_lost() {
+fn killing_all_nodes_during_writes_loses_no_acknowledged_write() {
     let mut cluster = Cluster::started(3);
     local(async {
         let leader = cluster.leader(&ALL).await;
@@ -157,7 +157,7 @@ fn a_paused_follower_is_brought_up_to_date() {
 }
 
 #[test]
-fn sigterm_answers_what_is_under_way_and_leaves_no_socket() {
+fn sigterm_answers_requests_in_flight_and_removes_the_sockets() {
     let mut cluster = Cluster::started(3);
     local(async {
         let leader = cluster.leader(&ALL).await;
@@ -173,7 +173,7 @@ fn sigterm_answers_what_is_under_way_and_leaves_no_socket() {
         assert_eq!(responses.len(), 199);
         for response in responses {
             let response = response.expect("it was answered before the connection ended");
-            // A leader that stops hands over first: what came in between may have gone nowhere.
+            // A stopping leader first transfers its role, and may refuse requests in the meantime.
             let expected = matches!(
                 response,
                 Response::Written(_)

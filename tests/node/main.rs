@@ -1,4 +1,4 @@
-//! Real `kvnode` processes, spoken to over their sockets.
+//! Real `kvnode` processes, tested through their sockets.
 
 mod cluster;
 mod life;

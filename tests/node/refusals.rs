@@ -1,4 +1,4 @@
-//! Starts that must not succeed, and requests that must not either: each says why.
+//! Starts and requests that a node must refuse, each with a reason.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use kvraft::replica::{Refused, Request, Response};
 
 use crate::cluster::{Cluster, local};
 
-/// Asserts an exit code, and that standard error says `words`.
+/// Asserts an exit code, and that standard error contains `words`.
 fn refused(output: &std::process::Output, code: i32, words: &str) {
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{error}");
@@ -38,7 +38,7 @@ fn a_node_is_initialised_once() {
 }
 
 #[test]
-fn a_node_that_is_no_member_is_not_initialised() {
+fn a_non_member_is_not_initialised() {
     let cluster = Cluster::configured(2);
     let members = "[[member]]\nid = 2\naddress = \"unix:/tmp/x\"\n";
     std::fs::write(cluster.root.path().join("members.toml"), members).unwrap();
@@ -46,7 +46,7 @@ fn a_node_that_is_no_member_is_not_initialised() {
 }
 
 #[test]
-fn two_processes_never_run_one_directory() {
+fn two_processes_cannot_use_the_same_directory() {
     let mut cluster = Cluster::initialised(1);
     cluster.start(1);
     local(cluster.leader(&[1]));
@@ -71,7 +71,7 @@ fn wrong_usage_is_exit_code_two() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused_and_harm_nobody() {
+fn invalid_requests_are_refused_and_the_node_keeps_serving() {
     let cluster = Cluster::started(1);
     local(async {
         cluster.leader(&[1]).await;

@@ -1,4 +1,4 @@
-//! Whatever is thrown at a node's sockets, it lives and serves.
+//! A node must keep serving, whatever data its sockets receive.
 
 use kvraft::rpc::{Connection, connect, peer};
 use kvraft::schema::peer_capnp;
@@ -25,7 +25,7 @@ fn random_bytes_on_every_socket() {
                     let words = (length / 8) as u32;
                     bytes = [&[0; 4], &words.to_le_bytes()[..], &bytes].concat();
                 }
-                // It may close while we still write.
+                // The node may close the connection during the write.
                 let _ = stream.write_all(&bytes).await;
                 let _ = stream.shutdown().await;
                 let _ = stream.read_to_end(&mut Vec::new()).await;

@@ -33,7 +33,7 @@ fn a_transfer_holds_requests_and_waits_for_the_target() {
 /// immediately. Its request is marked, so that servers that still hear the leader vote as well
 /// (§4.2.3).
 #[test]
-fn the_target_stands_at_once_and_is_not_ignored() {
+fn the_target_campaigns_at_once_and_is_not_ignored() {
     let mut server = server();
     server.receive(2, append(2, (1, 1), vec![entry(2, 2)], 2));
     let said = server.receive(2, Message::TimeoutNow { term: Term(2) });
@@ -50,7 +50,7 @@ fn the_target_stands_at_once_and_is_not_ignored() {
 /// §3.10: "if leadership transfer does not complete after about an election timeout, the prior
 /// leader aborts the transfer and resumes accepting client requests".
 #[test]
-fn a_transfer_that_leads_nowhere_is_abandoned() {
+fn a_transfer_is_aborted_after_a_timeout() {
     let mut server = server();
     server.lead_with(2);
     server.transfer(3);
@@ -91,7 +91,7 @@ fn a_learner_is_promoted_after_a_short_round() {
 /// §4.2.2: "a server that is not part of its own latest configuration should still start new
 /// elections, as it might still be needed until the C_new entry is committed (as in Figure 4.6)".
 #[test]
-fn a_server_whose_removal_is_not_committed_still_stands() {
+fn a_server_whose_removal_is_not_committed_still_campaigns() {
     let mut server = server();
     server.receive(2, append(2, (1, 1), vec![configuration(2, 2, voters([2, 3]))], 0));
     server.elapse(300);

@@ -9,7 +9,7 @@ use crate::server::{append, entry, request_vote, server, vote};
 /// §5.1: "each server stores a current term number, which increases monotonically". It is stored on
 /// disk.
 #[test]
-fn a_newer_term_is_adopted_and_written_down() {
+fn a_newer_term_is_adopted_and_persisted() {
     let mut server = server();
     server.receive(2, append(5, (1, 1), vec![], 0));
     assert_eq!((server.term(), server.hard_state.term), (5, Term(5)));

@@ -36,7 +36,7 @@ fn a_leader_sends_heartbeats_to_all() {
 /// "increments its current term and transitions to candidate state"; it "votes for itself and
 /// issues RequestVote RPCs in parallel". (Before that, it asks for pre-votes: dissertation §9.6.)
 #[test]
-fn a_follower_that_hears_nothing_stands_for_election() {
+fn a_follower_starts_an_election_after_its_timeout() {
     let mut server = server();
     assert!(server.elapse(149).is_empty(), "not before its time");
     let said = server.elapse(151);
@@ -51,7 +51,7 @@ fn a_follower_that_hears_nothing_stands_for_election() {
 /// "A candidate wins an election if it receives votes from a majority of the servers in the full
 /// cluster for the same term."
 #[test]
-fn a_majority_of_all_wins_and_no_less() {
+fn winning_requires_a_majority_of_all_servers() {
     for (size, needed) in [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)] {
         let mut server = Server::new(size, &[]);
         server.elapse(300);
@@ -89,7 +89,7 @@ fn a_server_votes_once_a_term() {
 /// large" returns to follower state; otherwise it "rejects the RPC and continues in candidate
 /// state".
 #[test]
-fn a_candidate_yields_to_a_leader_of_its_term_and_not_of_an_older() {
+fn a_candidate_yields_only_to_a_leader_of_a_current_term() {
     for (older, role) in [(0, Role::Follower), (1, Role::Candidate)] {
         let mut server = Server::new(3, &[2]);
         server.stand();
@@ -116,7 +116,7 @@ fn a_split_vote_leads_to_a_new_election() {
 /// "Raft uses randomized election timeouts to ensure that split votes are rare": "chosen randomly
 /// from a fixed interval (e.g., 150–300ms)".
 #[test]
-fn time_outs_are_random_within_the_interval() {
+fn timeouts_are_random_within_the_interval() {
     let deadline = |seed| {
         let log = vec![crate::server::configuration(1, 1, crate::server::voters(1..=3))];
         let config = Config::new(NodeId(1), seed);

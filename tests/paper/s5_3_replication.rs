@@ -63,7 +63,7 @@ fn followers_learn_what_is_committed() {
 /// "If the follower does not find an entry in its log with the same index and term, then it refuses
 /// the new entries."
 #[test]
-fn a_follower_refuses_what_does_not_follow() {
+fn a_follower_refuses_entries_if_the_previous_one_does_not_match() {
     for (previous, agrees) in
         [((1, 1), true), ((2, 2), true), ((3, 2), false), ((2, 1), false), ((2, 3), false)]
     {
@@ -99,7 +99,7 @@ fn a_follower_removes_conflicts_and_nothing_else() {
 /// "Set commitIndex = min(leaderCommit, index of last new entry)" (figure 2, AppendEntries, 5):
 /// later entries may differ from the leader's.
 #[test]
-fn a_follower_commits_no_further_than_it_agrees() {
+fn a_follower_commits_only_entries_that_match_the_leader() {
     let mut server = Server::new(3, &[2, 2]);
     server.receive(2, append(3, (1, 1), vec![], 9));
     assert_eq!(server.commit(), 1);
@@ -150,7 +150,7 @@ fn a_leader_only_appends() {
 /// "If followers crash or run slowly, or if network packets are lost, the leader retries
 /// AppendEntries RPCs indefinitely … until all followers eventually store all log entries."
 #[test]
-fn a_leader_asks_again_without_end() {
+fn a_leader_retries_indefinitely() {
     let mut server = server();
     server.lead_with(2);
     for _ in 0..20 {

@@ -42,7 +42,7 @@ fn old_entries_are_not_committed_by_counting() {
 /// §5.4.2: "once an entry from the current term has been committed in this way, then all prior
 /// entries are committed indirectly because of the Log Matching Property".
 #[test]
-fn what_came_before_is_committed_with_it() {
+fn earlier_entries_are_committed_indirectly() {
     let mut server = Server::new(3, &[2, 2]);
     server.lead_with(2);
     let indexes: Vec<_> = server.applied.iter().map(|entry| entry.index.0).collect();

@@ -20,7 +20,7 @@ fn the_same_request_twice_does_no_harm() {
 /// "If a follower or candidate crashes, then future RequestVote and AppendEntries RPCs sent to it
 /// will fail. Raft handles these failures by retrying indefinitely."
 #[test]
-fn a_candidate_asks_again_who_has_not_answered() {
+fn a_candidate_retries_unanswered_requests() {
     let mut server = crate::server::Server::new(5, &[]);
     server.stand();
     server.receive(2, crate::server::vote(server.term()));
@@ -31,7 +31,7 @@ fn a_candidate_asks_again_who_has_not_answered() {
 /// A server restarts as a follower with its term, vote and log (figure 2, persistent state). It
 /// does not know yet which entries are committed.
 #[test]
-fn what_must_survive_a_crash_does() {
+fn term_vote_and_log_survive_a_crash() {
     let mut before = server();
     before.receive(2, append(5, (1, 1), vec![entry(2, 5)], 2));
     before.elapse(300);

@@ -7,14 +7,14 @@ use crate::server::{append, server};
 
 /// "broadcastTime ≪ electionTimeout": the shortest election timeout is several heartbeats long.
 #[test]
-fn several_heartbeats_fit_in_a_time_out() {
+fn several_heartbeats_fit_in_an_election_timeout() {
     let config = Config::new(NodeId(1), 1);
     assert!(config.heartbeat_interval * 3 <= config.election_timeout.start);
 }
 
 /// §5.2, §5.6: leaders "send heartbeat messages … to keep followers from starting elections".
 #[test]
-fn heartbeats_keep_followers_from_standing() {
+fn heartbeats_prevent_elections() {
     let mut server = server();
     for _ in 0..200 {
         server.receive(2, append(2, (1, 1), vec![], 0));

@@ -18,7 +18,7 @@ fn joint(new: &[u64], old: &[u64]) -> Configuration {
 /// all future decisions (a server always uses the latest configuration in its log, regardless of
 /// whether the entry is committed)."
 #[test]
-fn a_configuration_holds_from_its_append() {
+fn a_configuration_takes_effect_when_it_is_appended() {
     let mut server = server();
     let change = configuration(2, 2, joint(&[1, 2, 3, 4, 5], &[1, 2, 3]));
     server.receive(2, append(2, (1, 1), vec![change.clone()], 0));
@@ -46,7 +46,7 @@ fn an_election_needs_both_majorities() {
 /// The same rule for commits. "Once C_old,new has been committed", the leader creates "a log entry
 /// describing C_new".
 #[test]
-fn a_change_is_committed_by_both_majorities_and_then_ended() {
+fn a_joint_configuration_needs_both_majorities_to_commit() {
     let mut server = server();
     server.lead_with(2);
     let term = server.term();
@@ -67,7 +67,7 @@ fn a_change_is_committed_by_both_majorities_and_then_ended() {
 /// "New servers … join the cluster as non-voting members (the leader replicates log entries to
 /// them, but they are not considered for majorities)."
 #[test]
-fn a_learner_gets_entries_and_counts_for_nothing() {
+fn a_learner_gets_entries_but_does_not_count_for_a_majority() {
     let mut server = server();
     server.lead_with(2);
     let term = server.term();
@@ -102,7 +102,7 @@ fn a_leader_that_is_removed_does_not_count_and_steps_down() {
 /// "If a server receives a RequestVote RPC within the minimum election timeout of hearing from a
 /// current leader, it does not update its term or grant its vote."
 #[test]
-fn who_has_just_heard_a_leader_ignores_candidates() {
+fn a_server_with_a_live_leader_ignores_candidates() {
     let mut server = server();
     server.receive(2, append(2, (1, 1), vec![], 0));
     server.elapse(149);
@@ -129,7 +129,7 @@ fn two_changes_roll_back_together() {
 /// Changes are made one at a time, and only after the leader has committed an entry of its own term
 /// (dissertation §4.1, and its erratum of 2015).
 #[test]
-fn a_change_waits_for_the_one_before_and_for_the_term() {
+fn a_change_waits_for_the_previous_one_and_for_the_no_op() {
     let remove = |id| [Change::Remove { node: NodeId(id) }];
     let mut server = Server::new(5, &[]);
     server.win();

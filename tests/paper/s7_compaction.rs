@@ -33,7 +33,7 @@ fn says_installed(said: &[(NodeId, Message)]) -> bool {
 /// "once a server completes writing a snapshot, it may delete all log entries up through the last
 /// included index". (This core can keep some of them: `keep_entries`.)
 #[test]
-fn a_follower_takes_its_own_snapshot_and_forgets_entries() {
+fn a_follower_takes_its_own_snapshot_and_discards_entries() {
     let mut server = Server::keeping(0, &[2, 2, 2]);
     server.receive(2, append(2, (4, 2), vec![], 3));
     server.step(Input::SnapshotSaved { index: LogIndex(3) });
@@ -52,7 +52,7 @@ fn a_follower_takes_its_own_snapshot_and_forgets_entries() {
 /// "The leader must occasionally send snapshots to followers that lag behind": "when the leader has
 /// already discarded the next log entry that it needs to send".
 #[test]
-fn a_leader_sends_a_snapshot_for_what_it_has_forgotten() {
+fn a_leader_sends_a_snapshot_instead_of_discarded_entries() {
     let mut server = Server::keeping(0, &[]);
     server.lead_with(2);
     server.step(Input::SnapshotSaved { index: LogIndex(2) });
@@ -78,7 +78,7 @@ fn a_leader_sends_a_snapshot_for_what_it_has_forgotten() {
 
 /// Figure 13, steps 2 to 4: chunks are written at their offsets, in order and without gaps.
 #[test]
-fn chunks_come_in_order_or_are_asked_for() {
+fn snapshot_chunks_are_accepted_only_in_order() {
     let mut server = Server::keeping(0, &[]);
     let has = |server: &mut Server, message| match server.answer(2, message) {
         Some(Message::InstallSnapshotReply {

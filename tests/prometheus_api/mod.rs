@@ -1,6 +1,6 @@
-//! What the Prometheus beside a cluster answers.
+//! Client for the HTTP API of a cluster's Prometheus.
 
-// Each test uses a part of it.
+// Each test binary uses only a part of this module.
 #![allow(dead_code)]
 
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::kvctl_home::Home;
 
-/// One that runs.
+/// Running Prometheus server.
 pub struct Prometheus {
     pub address: String,
 }
@@ -25,7 +25,7 @@ impl Prometheus {
         Prometheus { address: it["address"].as_str().unwrap().to_owned() }
     }
 
-    /// The field `data` of its answer.
+    /// Sends a GET request, and returns the field `data` of the response.
     pub fn get(&self, path: &str) -> Value {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -38,13 +38,13 @@ impl Prometheus {
         body["data"].clone()
     }
 
-    /// What an expression is now: `result`.
+    /// Runs an instant query, and returns its `result`.
     pub fn query(&self, expression: &str) -> Value {
         let escaped: String = expression.bytes().map(|byte| format!("%{byte:02X}")).collect();
         self.get(&format!("/api/v1/query?query={escaped}"))["result"].clone()
     }
 
-    /// Whom it asks and has an answer from: nodes by their numbers, and `supervisor`.
+    /// Returns the targets that are up: node ids, and `supervisor`.
     pub fn healthy(&self) -> BTreeSet<String> {
         let targets = self.get("/api/v1/targets?state=active");
         let active = targets["activeTargets"].as_array().unwrap().iter();
@@ -52,7 +52,7 @@ impl Prometheus {
         up.map(|it| it["labels"]["node"].as_str().unwrap_or("supervisor").to_owned()).collect()
     }
 
-    /// The names of the alerts that fire.
+    /// Returns the names of the firing alerts.
     pub fn firing(&self) -> BTreeSet<String> {
         let alerts = self.get("/api/v1/alerts");
         let firing = alerts["alerts"].as_array().unwrap().iter();

@@ -2,7 +2,7 @@
 //! crash. The properties of figure 3 must hold after every step, and no read may be stale. Once the
 //! faults end, the group must make progress.
 //!
-//! `RAFT_SEED=7 cargo test --test raft chance` replays a single run.
+//! `RAFT_SEED=7 cargo test --test raft random_runs` replays a single run.
 
 use std::error::Error;
 
@@ -172,7 +172,7 @@ fn live(seed: u64, bugs: Bugs) -> Result<[u64; 4], Box<dyn Error>> {
 }
 
 #[test]
-fn chance_finds_no_broken_promise() {
+fn random_runs_violate_no_property() {
     let seeds = match std::env::var("RAFT_SEED").ok().and_then(|seed| seed.parse().ok()) {
         Some(seed) => seed..seed + 1,
         None => 0..1_000u64,
@@ -198,7 +198,7 @@ fn chance_finds_no_broken_promise() {
 /// Known bugs that these random runs can find. The others need whole replicas or a guided search,
 /// which the simulator provides.
 #[test]
-fn chance_catches_bugs_that_are_put_back() {
+fn random_runs_catch_known_bugs() {
     let within = [
         (Bug::StepDownClearsVote, 50),
         (Bug::ForgottenTerm, 150),

@@ -245,7 +245,7 @@ fn every_script_is_run() {
 
 /// Each known bug in the consensus core must have a script that enables it.
 #[test]
-fn every_bug_of_the_core_has_its_story() {
+fn every_known_bug_of_the_core_has_a_script() {
     for bug in Bug::ALL {
         let slug = bug.slug();
         let elsewhere = [
@@ -267,7 +267,7 @@ fn every_bug_of_the_core_has_its_story() {
 
 /// All scripts that the chapters of the Raft course name must exist.
 #[test]
-fn the_chapters_name_stories_that_exist() {
+fn scripts_named_in_the_chapters_exist() {
     let beginnings = ["a_", "all_", "an_", "figure_8", "museum_", "reads_", "the_", "two_", "who_"];
     let mut named = 0;
     for chapter in std::fs::read_dir("src/consensus/raft").expect("the chapters are there") {

@@ -11,15 +11,15 @@ use crate::fixture;
 #[derive(Deserialize)]
 struct Released {
     flags: BTreeSet<String>,
-    /// As `--help` prints it: `kvctl cas [OPTIONS] <KEY> <NEW>`.
+    /// Usage line as `--help` prints it: `kvctl cas [OPTIONS] <KEY> <NEW>`.
     usage: String,
 }
 
-/// What a usage line asks for and takes.
+/// Arguments that a usage line requires and accepts.
 #[derive(Debug, Default)]
 struct Usage {
     required: usize,
-    /// None: any number.
+    /// Maximum number of positional arguments; `None` if unlimited.
     positionals: Option<usize>,
     /// Flags that the usage line names: the only ones that may be required.
     flags: BTreeSet<String>,
@@ -66,7 +66,7 @@ fn every_released_command_still_takes_its_flags_and_arguments() {
     }
 }
 
-/// Every flag that a command takes, hidden ones and aliases included.
+/// Returns all flags of a command, including hidden ones and aliases.
 fn flags_of(command: &clap::Command) -> BTreeSet<String> {
     let long = command.get_arguments().flat_map(|argument| {
         let aliases = argument.get_all_aliases().unwrap_or_default();
@@ -88,7 +88,7 @@ fn read_usage(words: &str, usage: &str) -> Usage {
             read.flags.extend(named.filter(|it| it.len() > 2).map(str::to_owned));
             is_value = token.starts_with("--") && token.len() > 2;
         } else if std::mem::take(&mut is_value) {
-            // It belongs to the flag before it.
+            // This token is the value of the previous flag.
         } else {
             read.required += usize::from(token.starts_with('<'));
             let many = token.ends_with("...");

@@ -1,4 +1,4 @@
-//! The fields that commands print with `-o json`: programs read them, so none may go.
+//! Fields that commands print with `-o json`. Programs read them, so none may be removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,7 +83,7 @@ fn every_released_field_is_still_printed() {
     }
 }
 
-/// Every path to a value: `nodes[].report.term`.
+/// Collects the paths of all fields, such as `nodes[].report.term`.
 fn collect(json: &Value, path: &str, fields: &mut BTreeSet<String>) {
     match json {
         Value::Object(object) => {

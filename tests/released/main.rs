@@ -1,5 +1,6 @@
-//! What a released version offered and stored must work in every later one. `README.md` beside this
-//! file says what each fixture is, and how to add those of the next release.
+//! Backward compatibility: the interfaces and stored data of a release must work in all later
+//! versions. `README.md` in this directory describes the fixtures, and how to add those of the next
+//! release.
 
 mod command_line;
 mod json_fields;

@@ -1,11 +1,11 @@
-//! The Cap'n Proto schemas: programs of the released version speak to those of today, and its files
-//! are read. So no field of theirs may change its number or its type, or go.
+//! Cap'n Proto schemas. Current programs talk to released ones and read their files, so no released
+//! field may be removed or change its number or type.
 
 use std::collections::BTreeMap;
 
 use crate::fixture;
 
-/// Fields and methods, by the type that they stand in and their number.
+/// Fields and methods, by their enclosing type and their number.
 type Fields = BTreeMap<(String, String), String>;
 
 #[test]
@@ -17,7 +17,7 @@ fn no_released_field_changes_its_number_or_type() {
         for ((scope, number), released) in fields(&fixture(&format!("schema/{name}.capnp"))) {
             let place = format!("{name}.capnp, {scope} {number}");
             let now = present.get(&(scope, number)).unwrap_or_else(|| panic!("{place} is gone"));
-            // A method may take and return more than it did.
+            // A method may gain parameters and results.
             let is_kept = match released.contains('(') {
                 true => parameters(&released).all(|it| parameters(now).any(|now| now == it)),
                 false => *now == released,
@@ -33,7 +33,7 @@ fn parameters(method: &str) -> impl Iterator<Item = &str> {
     method.split(['(', ')', ',']).map(str::trim).filter(|it| !it.is_empty())
 }
 
-/// The type of each numbered field; of an enum's values, the name.
+/// Returns the type of each numbered field, and the name of each enum value.
 fn fields(schema: &str) -> Fields {
     let text: String = schema
         .lines()

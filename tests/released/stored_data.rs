@@ -1,4 +1,4 @@
-//! Stored data: a cluster directory and a backup of the released version open, complete.
+//! Stored data: a cluster directory and a backup of the released version must open without loss.
 
 use std::process::Command;
 
@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::kvctl_home::Home;
 use crate::{fixture, fixture_path};
 
-/// The fixture's answer, without who gave it.
+/// Removes the responding node from a fixture's response.
 fn answer(mut json: Value) -> Value {
     if let Some(fields) = json.as_object_mut() {
         fields.remove("node");
@@ -15,7 +15,7 @@ fn answer(mut json: Value) -> Value {
     json
 }
 
-/// Compares the present, the past and the leases of the cluster `name`.
+/// Compares the keys, history and leases of the cluster `name` with the fixtures.
 fn holds_the_released_data(home: &Home, name: &str) {
     let exported = home.ok(&["--name", name, "export"]);
     let expected = fixture("expected.jsonl");
@@ -50,7 +50,7 @@ fn a_released_cluster_starts_with_all_its_data() {
     holds_the_released_data(&home, "released");
     let members = home.ok(&["--name", "released", "member", "list", "-o", "name"]);
     assert_eq!(members, "2\n3\n4\n");
-    // Written again by today's programs, and read by them.
+    // The current programs must also read the files after they have written to them.
     home.ok(&["--name", "released", "cluster", "restart"]);
     assert!(home.ok(&["--name", "released", "get", "greeting"]).starts_with("written by"));
 }

@@ -33,7 +33,7 @@ fn log(world: &World, id: NodeId) -> LogStatus {
 }
 
 #[test]
-fn logs_and_old_snapshots_go_although_the_entries_are_few() -> Told {
+fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> Told {
     let (mut world, mut random) = world(1)?;
     for _ in 0..10 {
         world.write(&mut random, 100)?;
@@ -64,7 +64,7 @@ fn logs_and_old_snapshots_go_although_the_entries_are_few() -> Told {
 
 /// While clients write, a follower that lacks compacted entries gets a snapshot, and only once.
 #[test]
-fn a_follower_behind_the_shorter_log_is_brought_back_by_one_snapshot() -> Told {
+fn a_follower_behind_the_compacted_log_needs_only_one_snapshot() -> Told {
     let mut installed = 0;
     for seed in 0..20 {
         let (mut world, mut random) = world(seed)?;

@@ -78,7 +78,7 @@ impl World {
         Ok(())
     }
 
-    /// Waits for the result of an order.
+    /// Waits for the result of an admin request.
     pub fn outcome(&mut self, random: &mut Random, ticket: Ticket) -> Result<OrderResult, String> {
         self.calm(random, 1_000, |world| world.orders.contains_key(&ticket))?;
         Ok(self.orders[&ticket].clone())

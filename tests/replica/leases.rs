@@ -23,7 +23,7 @@ const DRIFT: f64 = 0.05;
 /// Maximum part of a clock jump that a leader believes.
 const BELIEVED: Duration = Duration::from_millis(500);
 
-/// First ticket of the clients with leases.
+/// First request id of the clients with leases.
 const FIRST: u64 = 1 << 40;
 
 pub fn is_about_a_lease(ticket: Ticket) -> bool {
@@ -332,7 +332,7 @@ fn live(seed: u64) -> Result<Totals, String> {
 
 /// `LEASE_SEED=7` replays one run; `1000..3000` runs a range of seeds.
 #[test]
-fn no_lease_ends_before_its_time_whatever_happens() {
+fn no_lease_expires_early_under_random_faults() {
     let seeds = crate::seeds("LEASE_SEED").unwrap_or(0..40);
     let few = seeds.end - seeds.start < 40;
     let mut sums = Totals::default();
@@ -355,7 +355,7 @@ fn no_lease_ends_before_its_time_whatever_happens() {
 /// A lease that is renewed through a follower stays. It ends when its time has passed since the
 /// last keep-alive, and all its keys are deleted at one revision.
 #[test]
-fn a_lease_lives_as_long_as_somebody_keeps_it_alive() -> Told {
+fn a_lease_lasts_as_long_as_it_is_renewed() -> Told {
     let (mut world, mut random) = world_with_leases(3, 21)?;
     let leader = world.leader(&mut random)?;
     let follower = NodeId(leader.0 % 3 + 1);
@@ -407,7 +407,7 @@ fn keep_alives_share_a_round() -> Told {
 
 /// A new leader renews all leases. They then end within about a second, a hundred at a time.
 #[test]
-fn many_that_end_at_once_end_one_after_another() -> Told {
+fn leases_with_the_same_deadline_expire_in_batches() -> Told {
     let (mut world, mut random) = world_with_leases(1, 22)?;
     for id in 1..=1000 {
         world.ask_alone(write(Operation::LeaseGrant { id: LeaseId(id), ttl: 60 }));
@@ -434,7 +434,7 @@ fn many_that_end_at_once_end_one_after_another() -> Told {
 
 /// A long lease keeps its remaining time under a new leader. A keep-alive restores all of it.
 #[test]
-fn a_long_lease_does_not_begin_anew_with_each_leader() -> Told {
+fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> Told {
     let (mut world, mut random) = world_with_leases(3, 23)?;
     let leader = world.leader(&mut random)?;
     world.ask(&mut random, leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 1000 }))?;
@@ -469,7 +469,7 @@ fn a_long_lease_does_not_begin_anew_with_each_leader() -> Told {
 /// A leader that was paused during an election still believes that it leads. It must not
 /// acknowledge keep-alives.
 #[test]
-fn a_leader_that_wakes_keeps_nothing_alive_before_it_is_confirmed() -> Told {
+fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> Told {
     let (mut world, mut random) = world_with_leases(3, 24)?;
     let (old, others) = (NodeId(1), NodeId(2));
     while world.leader(&mut random)? != old {

@@ -23,7 +23,7 @@ fn newest(seed: u64) -> Result<(World, Random), String> {
 /// A leader may have been replaced without knowing it. So a majority must confirm even that a
 /// member already has the requested address.
 #[test]
-fn what_is_so_already_is_confirmed_all_the_same() -> Result<(), String> {
+fn a_member_update_without_effect_still_needs_a_majority() -> Result<(), String> {
     let (mut world, mut random) = newest(31)?;
     let leader = world.leader(&mut random)?;
     let (node, address) = (NodeId(1), "unix:/new".to_owned());
@@ -43,7 +43,7 @@ fn what_is_so_already_is_confirmed_all_the_same() -> Result<(), String> {
 /// A leader that restarts, and is elected again before any other node, does not remember earlier
 /// requests.
 #[test]
-fn who_leads_again_after_a_restart_is_asked_again() -> Result<(), String> {
+fn a_request_is_resent_to_a_restarted_and_reelected_leader() -> Result<(), String> {
     let (mut world, mut random) = newest(32)?;
     let leader = world.leader(&mut random)?;
     let (id, ask) = (LeaseId(7), LeaseAsk::KeepAlive);

@@ -58,7 +58,7 @@ fn last_index(world: &World, id: NodeId) -> Option<LogIndex> {
 
 /// The leader compacts history beyond the retention limit, and all replicas keep the same.
 #[test]
-fn the_past_is_forgotten_by_itself() -> Told {
+fn history_is_compacted_automatically() -> Told {
     let (mut world, mut random) = world_with_a_past(3, 10)?;
     let before = world.status(NodeId(1)).map(|status| status.revision.0);
     world.write(&mut random, 120)?;
@@ -74,7 +74,7 @@ fn the_past_is_forgotten_by_itself() -> Told {
 
 /// Compacted history is swept without any requests. Then the cluster becomes quiet.
 #[test]
-fn an_idle_cluster_goes_on_sweeping() -> Told {
+fn an_idle_cluster_keeps_sweeping() -> Told {
     let (mut world, mut random) = world_with_a_past(3, 11)?;
     let leader = world.leader(&mut random)?;
     for _ in 0..30 {

@@ -37,7 +37,7 @@ fn a_follower_without_the_log_knows_how_much_it_lacks() -> Told {
 
 /// This holds from the leader's first message on, whether it compares the logs or sends a snapshot.
 #[test]
-fn a_restarted_follower_never_takes_its_own_commit_index_for_the_clusters() -> Told {
+fn a_restarted_follower_never_underestimates_the_group_commit_index() -> Told {
     for seed in 0..20 {
         let mut random = Random::from_seed(seed);
         let mut world = World::new(3, &mut random)?;

@@ -79,7 +79,7 @@ fn answer(world: &mut World, random: &mut Random) -> Result<Response, String> {
 
 /// No time passes, so no heartbeat can help.
 #[test]
-fn whoever_acknowledges_a_write_has_applied_it() -> Told {
+fn a_node_applies_a_write_before_it_acknowledges_it() -> Told {
     for seed in 0..20 {
         let (mut world, mut random, leader) = group(seed)?;
         for id in world.ids() {
@@ -114,7 +114,7 @@ fn an_idle_cluster_applies_a_write_everywhere_at_once() -> Told {
 
 /// The follower learns that the write succeeded, but never receives the entry.
 #[test]
-fn a_write_that_stands_is_a_success_although_it_cannot_be_applied_here() -> Told {
+fn a_committed_write_succeeds_even_if_the_follower_cannot_apply_it() -> Told {
     let (mut world, mut random, leader) = group(1)?;
     let follower = NodeId(leader.0 % 3 + 1);
     world.lose_entries_to = Some(follower);
@@ -132,7 +132,7 @@ fn a_write_that_stands_is_a_success_although_it_cannot_be_applied_here() -> Told
 /// The restarted leader has forgotten the request, so the follower must answer the client. It must
 /// do so even if its first query to the leader is lost with their connection.
 #[test]
-fn a_leader_that_restarts_and_leads_again_leaves_nobody_waiting() -> Told {
+fn a_restarted_and_reelected_leader_leaves_no_client_waiting() -> Told {
     let mut leads_again = 0;
     for seed in 0..40 {
         let (mut world, mut random, leader) = group(seed)?;
@@ -181,7 +181,7 @@ fn term_of(world: &World, id: NodeId) -> Term {
 
 /// The leader loses its leadership for a moment, but still answers earlier requests.
 #[test]
-fn a_leader_that_did_not_restart_answers_yet() -> Told {
+fn a_reelected_leader_that_did_not_restart_still_answers() -> Told {
     let (mut world, mut random, leader) = group(3)?;
     let others = [leader.0 % 3 + 1, (leader.0 + 1) % 3 + 1].map(NodeId);
     ask(&mut world, others[0], b"kept", LONG)?;

@@ -80,7 +80,7 @@ fn restart(
 }
 
 #[test]
-fn a_cluster_whose_every_voter_is_damaged_somewhere_else_heals_and_loses_nothing() -> Told {
+fn voters_with_different_damaged_entries_repair_each_other() -> Told {
     let mut repaired = 0;
     for seed in 0..30 {
         let size = 3 + 2 * (seed % 2);
@@ -103,7 +103,7 @@ fn a_cluster_whose_every_voter_is_damaged_somewhere_else_heals_and_loses_nothing
 }
 
 #[test]
-fn what_was_never_committed_is_cut() -> Told {
+fn damaged_uncommitted_entries_are_truncated() -> Told {
     let mut cut = 0;
     for seed in 0..10 {
         let (mut world, mut random) = cluster(3, seed, 20)?;
@@ -134,7 +134,7 @@ fn what_was_never_committed_is_cut() -> Told {
 
 /// Two of three nodes have lost the same entry. It may have been committed, so no node may drop it.
 #[test]
-fn what_a_majority_has_lost_is_waited_for_and_said() -> Told {
+fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> Told {
     let (mut world, mut random) = cluster(3, 3, 30)?;
     let lost = LogIndex(12);
     restart(&mut world, &mut random, |world, random| {
@@ -158,7 +158,7 @@ fn what_a_majority_has_lost_is_waited_for_and_said() -> Told {
 
 /// The two nodes that lost the entry had committed it; the third never had it.
 #[test]
-fn one_that_lacks_it_does_not_decide() -> Told {
+fn one_peer_without_the_entry_does_not_justify_truncation() -> Told {
     let (mut world, mut random) = cluster(3, 4, 20)?;
     let leader = world.leader(&mut random)?;
     let behind = NodeId(leader.0 % 3 + 1);
@@ -182,7 +182,7 @@ fn one_that_lacks_it_does_not_decide() -> Told {
 
 /// While one node repairs its log, the others accept writes, and the repair still completes.
 #[test]
-fn a_repair_goes_on_while_others_write() -> Told {
+fn a_repair_completes_while_others_write() -> Told {
     for seed in 0..10 {
         let (mut world, mut random) = cluster(3, seed, 40)?;
         let node = NodeId(1 + seed % 3);
@@ -199,7 +199,7 @@ fn a_repair_goes_on_while_others_write() -> Told {
 
 /// All others have compacted the damaged entries, so a snapshot replaces them.
 #[test]
-fn what_others_have_compacted_comes_as_a_snapshot() -> Told {
+fn a_snapshot_repairs_entries_that_peers_have_compacted() -> Told {
     let mut tried = 0;
     for seed in 0..20 {
         let (mut world, mut random) = cluster(3, seed, 40)?;

@@ -23,7 +23,7 @@ fn is_done(result: &OrderResult) -> bool {
 }
 
 #[test]
-fn an_operator_s_snapshot_lets_the_log_be_forgotten() -> Told {
+fn a_requested_snapshot_compacts_the_log() -> Told {
     let (mut world, mut random) = world(3, 1)?;
     world.write(&mut random, 10)?;
     for id in world.ids() {
@@ -47,7 +47,7 @@ fn an_operator_s_snapshot_lets_the_log_be_forgotten() -> Told {
 }
 
 #[test]
-fn a_restart_goes_on_from_the_snapshot() -> Told {
+fn a_restart_resumes_from_the_snapshot() -> Told {
     let (mut world, mut random) = world(3, 2)?;
     world.write(&mut random, 100)?;
     world.peace(&mut random)?;
@@ -70,7 +70,7 @@ fn a_restart_goes_on_from_the_snapshot() -> Told {
 /// A follower that was down for long gets a snapshot. If it or the leader crashes during the
 /// transfer, the next attempt succeeds.
 #[test]
-fn a_follower_far_behind_gets_the_snapshot_whoever_dies_meanwhile() -> Told {
+fn a_snapshot_transfer_survives_a_crash_of_either_side() -> Told {
     let mut installed = 0;
     for seed in 0..40 {
         let (mut world, mut random) = world(3, seed)?;
@@ -93,7 +93,7 @@ fn a_follower_far_behind_gets_the_snapshot_whoever_dies_meanwhile() -> Told {
 }
 
 #[test]
-fn members_change_and_the_operator_hears_what_is_now() -> Told {
+fn a_membership_change_returns_the_new_configuration() -> Told {
     let (mut world, mut random) = world(5, 3)?;
     let leader = world.leader(&mut random)?;
     let node = NodeId(leader.0 % 5 + 1);
@@ -128,7 +128,7 @@ fn members_change_and_the_operator_hears_what_is_now() -> Told {
 }
 
 #[test]
-fn the_leadership_goes_where_it_is_wanted() -> Told {
+fn the_leadership_is_transferred_to_the_requested_node() -> Told {
     let (mut world, mut random) = world(3, 4)?;
     for _ in 0..6 {
         let leader = world.leader(&mut random)?;
@@ -191,7 +191,7 @@ fn a_replica_in_the_minority_stops_and_says_why() -> Told {
 }
 
 #[test]
-fn without_a_majority_nothing_is_written_any_more_and_reads_go_on() -> Told {
+fn divergence_without_a_majority_stops_writes_but_not_reads() -> Told {
     let (mut world, mut random) = world(2, 7)?;
     diverge(&mut world, &mut random)?;
     let _ = world.write(&mut random, 200);
@@ -237,7 +237,7 @@ fn a_new_cluster_is_at_the_latest_version_at_once() -> Told {
 }
 
 #[test]
-fn the_version_is_raised_when_every_program_knows_it_and_not_before() -> Told {
+fn the_version_is_raised_only_when_all_nodes_support_it() -> Told {
     let (mut world, mut random) = world(3, 8)?;
     let old = NodeId(2);
     world.crash(old, &mut random);
@@ -276,7 +276,7 @@ fn a_follower_serves_linearizable_reads_itself() -> Told {
 
 /// Each bug that the replicas can simulate must be detected.
 #[test]
-fn the_museum_s_bugs_are_noticed() {
+fn known_bugs_are_detected() {
     for bug in [Bug::NoSessions, Bug::SnapshotAheadOfState, Bug::DivergentApply] {
         let noticed = (0..60u64).find(|seed| {
             let life = || {

@@ -36,7 +36,7 @@ pub struct World {
     pub crashes: u64,
     /// State hash at each applied index, from the first replica that reached it.
     hashes: BTreeMap<LogIndex, u128>,
-    /// Results of all answered orders.
+    /// Results of all answered admin requests.
     pub orders: BTreeMap<Ticket, OrderResult>,
     last_order: u64,
     /// Answer to [`World::ask`].
@@ -66,7 +66,7 @@ pub struct Node {
     done: Vec<Counters>,
     /// Newest version of the state machine that its program supports.
     pub supports: u16,
-    /// Unanswered orders.
+    /// Unanswered admin requests.
     ordered: Vec<Ticket>,
     pub clock: Clock,
     /// Events that arrived while the process was stopped, as by SIGSTOP.
@@ -456,7 +456,7 @@ impl World {
         lines.collect::<Vec<_>>().join("\n")
     }
 
-    /// True if every order to a node that is still up was answered.
+    /// True if every admin request to a node that is still up was answered.
     pub fn nothing_is_ordered(&self) -> bool {
         self.nodes.values().all(|node| node.ordered.is_empty())
     }

@@ -18,8 +18,8 @@ pub struct History {
     pub decided: Vec<(Entry, Term)>,
     /// Waiting reads, and the last entry that had been applied when each arrived.
     pub reads: Vec<(Ticket, LogIndex)>,
-    /// Stale read, if there was one: its ticket, the index at which it was served, and the index
-    /// that it needed.
+    /// Stale read, if there was one: its request id, the index at which it was served, and the
+    /// index that it needed.
     pub stale: Option<(Ticket, LogIndex, LogIndex)>,
 }
 

@@ -4,7 +4,7 @@ use crate::runs::{crashes, disorder, growth, loss, membership, pre_vote, reads, 
 use crate::{explore, holds};
 
 #[test]
-fn crashes_that_lose_what_was_not_synced() {
+fn crashes_that_lose_unsynced_writes() {
     holds(crashes(1, 1, 1));
     holds(crashes(2, 0, 1));
 }
@@ -51,7 +51,7 @@ fn elections_by_pre_vote() {
 /// of a small one. They show by how much a change of the core or of the bounds affects the
 /// explorations.
 #[test]
-fn a_small_exploration_has_so_many_states() {
+fn a_small_exploration_has_the_expected_number_of_states() {
     let (report, _) = explore(disorder(1, 0));
     let counts = (report.states, report.depth, report.exhausted);
     assert_eq!(counts, (80, 11, true));

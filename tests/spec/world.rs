@@ -32,7 +32,7 @@ impl<T: Hash + Eq> Table<T> {
         Table { things: Vec::new(), numbers: HashMap::new() }
     }
 
-    /// Returns the number of `thing`, and true if it is new.
+    /// Returns the number of a value, and true if the value is new.
     fn number(&mut self, thing: T) -> (u32, bool) {
         if let Some(number) = self.numbers.get(&thing) {
             return (*number, false);

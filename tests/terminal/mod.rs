@@ -1,4 +1,4 @@
-//! A terminal of 80 columns and 24 lines, for what behaves otherwise when a person sits there.
+//! Terminal of 80 columns and 24 lines, for commands that behave differently when interactive.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -7,13 +7,13 @@ use tempfile::TempDir;
 
 use crate::kvctl_home::{self, Home};
 
-/// A terminal in tmux, with a server of its own that ends with it.
+/// Terminal with its own tmux server, which is stopped on drop.
 pub struct Terminal {
     place: TempDir,
 }
 
 impl Terminal {
-    /// In which `kvctl` runs with these `arguments` and settings of its `environment`.
+    /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
         let terminal = Terminal { place: TempDir::new().unwrap() };
         let kvctl = env!("CARGO_BIN_EXE_kvctl");
@@ -50,7 +50,7 @@ impl Terminal {
         self.tmux(&["send-keys", key]);
     }
 
-    /// Waits until the screen is as wanted.
+    /// Waits until `wanted` accepts the screen.
     pub fn until(&self, what: &str, wanted: impl Fn(&str) -> bool) -> String {
         let end = Instant::now() + Duration::from_secs(20);
         loop {

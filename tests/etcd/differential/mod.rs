@@ -22,7 +22,7 @@ fn one_node_answers_as_etcd_does() {
 }
 
 #[test]
-fn three_nodes_answer_as_etcd_does_whoever_is_asked() {
+fn each_of_three_nodes_answers_as_etcd_does() {
     compare(3, 2);
 }
 

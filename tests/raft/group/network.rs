@@ -88,7 +88,7 @@ impl Group {
         self.cuts.clear();
     }
 
-    /// Delivers only the message at `place` in the queue.
+    /// Delivers only the message at this position in the queue.
     pub fn deliver_at(&mut self, place: usize) -> Outcome {
         let Some((from, to, message)) = self.messages.remove(place) else { return Ok(()) };
         self.step(to, Input::Receive { from, message })
