@@ -26,8 +26,8 @@ fn links(home: &Home) -> String {
 #[test]
 fn a_fault_is_injected_listed_and_healed() {
     let home = Home::with(5);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
-    assert_eq!(home.ok(&["chaos", "heal"]), "nothing was in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
+    assert_eq!(home.ok(&["chaos", "heal"]), "no fault was active\n");
 
     // All spellings, quoted and unquoted, cut the same links.
     let ways =
@@ -48,9 +48,9 @@ fn a_fault_is_injected_listed_and_healed() {
     assert_ne!(code, 0, "the shell's own: there is no command 3,4,5");
     assert!(err.contains("partition 1,2 | the rest, until healed"), "{err}");
     assert_eq!(links(&home), cut[0]);
-    assert!(shell(&home, "kvctl cluster status").2.contains("an injected fault is in force"));
+    assert!(shell(&home, "kvctl cluster status").2.contains("an injected fault is active"));
     assert_eq!(shell(&home, "kvctl chaos heal | true").0, 0);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 
     let id = home.ok(&[
         "chaos", "delay", "1ms", "--links", "1-2,3:4", "--for", "1h", "--by", "me", "-o", "name",
@@ -59,7 +59,7 @@ fn a_fault_is_injected_listed_and_healed() {
     assert!(table.contains("delay 1ms on 1-2,3:4") && table.contains("59m"), "{table}");
     assert!(table.trim_end().ends_with("me"), "{table}");
     let healed = home.ok(&["chaos", "heal", id.trim()]);
-    assert!(healed.contains("delay 1ms on 1-2,3:4 (in force for "), "{healed}");
+    assert!(healed.contains("delay 1ms on 1-2,3:4 (active for "), "{healed}");
     assert!(home.fails(1, &["chaos", "heal", id.trim()]).contains("is over"));
     assert!(home.fails(1, &["chaos", "heal", "99"]).contains("there is no fault 99"));
 }
@@ -68,36 +68,36 @@ fn a_fault_is_injected_listed_and_healed() {
 fn invalid_arguments_are_marked_and_change_nothing() {
     let home = Home::with(3);
     let pointed = [
-        (&["partition", "1,2|2,3"][..], "2 stands here a second time\n  1,2|2,3\n      ^"),
+        (&["partition", "1,2|2,3"][..], "2 is listed twice\n  1,2|2,3\n      ^"),
         (&["partition", "1|7"], "there is no node 7; there are 1, 2, 3\n  1|7\n    ^"),
-        (&["partition", "1,,2"], "a node is missing here: its number, or a role\n  1,,2\n    ^"),
-        (&["isolate", "boss"], "`boss` is no node"),
+        (&["partition", "1,,2"], "expected a node's number or a role\n  1,,2\n    ^"),
+        (&["isolate", "boss"], "`boss` is not a node"),
         (&["cut", "1-9"], "there is no node 9; there are 1, 2, 3\n  1-9\n    ^"),
         (&["cut", "1"], "`:` (one way) or `-` (both ways) is missing here\n  1\n   ^"),
-        (&["delay", "-5ms"], "`-5ms` is no time"),
-        (&["loss", "7"], "`7` is no share"),
-        (&["loss", "101%"], "`101%` is no share"),
-        (&["delay", "1ms", "--flap", "1s"], "write two times"),
-        (&["delay", "1ms", "--for", "0s"], "it must be more than nothing"),
+        (&["delay", "-5ms"], "`-5ms` is not a valid duration"),
+        (&["loss", "7"], "`7` is not a valid fraction"),
+        (&["loss", "101%"], "`101%` is not a valid fraction"),
+        (&["delay", "1ms", "--flap", "1s"], "write two durations"),
+        (&["delay", "1ms", "--for", "0s"], "must be greater than zero"),
     ];
     for (arguments, why) in pointed {
         let said = home.fails(2, &[&["chaos"], arguments].concat());
         assert!(said.contains(why), "{arguments:?}: {said}");
     }
     let refused = [
-        (&["rings"][..], "rings want at least four nodes"),
+        (&["rings"][..], "rings need at least four nodes"),
         (&["delay", "2h"], "is too long"),
-        (&["delay", "0s"], "nothing is wrong with links of this policy"),
+        (&["delay", "0s"], "this link policy contains no fault"),
         (&["rate", "0"], "lets nothing through"),
-        (&["bridge", "followers"], "a bridge is one node"),
-        (&["partition", "leader|1,2,3"], "would stand in two groups"),
-        (&["cut", "leader:leader"], "no link is concerned"),
+        (&["bridge", "followers"], "a bridge must be one node"),
+        (&["partition", "leader|1,2,3"], "would be in two groups"),
+        (&["cut", "leader:leader"], "would affect no link"),
     ];
     for (arguments, why) in refused {
         let said = home.fails(1, &[&["chaos"], arguments].concat());
         assert!(said.contains(why), "{arguments:?}: {said}");
     }
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
 
 #[test]
@@ -105,17 +105,17 @@ fn a_protected_cluster_requires_confirmation() {
     let home = Home::new();
     home.up_with(3, &["protected = true"]);
     let said = home.fails(1, &["chaos", "isolate", "1,2"]);
-    assert!(said.contains("no majority") && said.contains("say --yes"), "{said}");
+    assert!(said.contains("no majority") && said.contains("pass --yes"), "{said}");
     home.ok(&["chaos", "isolate", "1"]);
     let said = home.fails(1, &["chaos", "isolate", "2"]);
-    assert!(said.contains("say --yes"), "with what is in force already: {said}");
+    assert!(said.contains("pass --yes"), "with what is in force already: {said}");
     let (code, _, err) = shell(&home, "kvctl chaos isolate 2 --yes");
     assert!(code == 0 && err.contains("warning: this leaves no majority"), "{err}");
     home.ok(&["chaos", "heal"]);
     home.ok(&["node", "stop", "1"]);
     for (noun, verb) in [("node", "kill"), ("node", "pause"), ("chaos", "kill")] {
         let said = home.fails(1, &[noun, verb, "2"]);
-        assert!(said.contains("say --yes"), "{noun} {verb}: {said}");
+        assert!(said.contains("pass --yes"), "{noun} {verb}: {said}");
     }
     home.ok(&["node", "kill", "2", "--yes"]);
     home.ok(&["node", "start", "1"]);
@@ -157,8 +157,8 @@ fn node_faults_are_injected_listed_and_healed() {
         ("disk read-errors 2 --share 1%", "disk 2: 1 % of reads fail"),
         ("disk write-errors 2 --share 0.5%", "disk 2: 0.5 % of writes fail"),
         ("disk sync-error 1", "disk 1: the next sync fails"),
-        ("disk forget all", "disk all: forgets what is not synced"),
-        ("disk tear 3", "disk 3: tears what is not synced"),
+        ("disk forget all", "disk all: loses unsynced writes"),
+        ("disk tear 3", "disk 3: tears unsynced writes"),
         ("corrupt 2", "corrupt 2: a bit of its log"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
@@ -172,20 +172,20 @@ fn node_faults_are_injected_listed_and_healed() {
     }
     for (ask, code, why) in [
         ("kill 7", 2, "there is no node 7"),
-        ("clock drift 1 0", 1, "a clock runs 0.01 to 100 times as fast"),
+        ("clock drift 1 0", 1, "a clock can run 0.01 to 100 times as fast"),
         ("clock jump 1 0s", 2, "TIME"),
-        ("disk read-errors 1 --share 0%", 1, "nothing is wrong with such a disk"),
+        ("disk read-errors 1 --share 0%", 1, "no disk fault is specified"),
         ("disk write-errors 1 --share 200%", 2, "from 0 to 1"),
         ("disk slow 1 2h", 1, "too long"),
         ("slow-cpu 1 --to 0%", 1, "1 % to 99 %"),
-        ("crash-loop 1 --flap 1s/1s", 1, "does not flap"),
+        ("crash-loop 1 --flap 1s/1s", 1, "cannot flap"),
         ("corrupt all", 1, "one node at a time"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
         let said = home.fails(code, &words);
         assert!(said.contains(why), "{ask}: {said}");
     }
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
 
 /// kvctl accepts the durations that it prints, and prints a percentage as it is applied.
@@ -226,7 +226,7 @@ fn healing_everything_resumes_manually_paused_nodes() {
     let fault = home.json(&["chaos", "delay", "1ms"])["fault"]["id"].to_string();
     let healed = home.json(&["chaos", "heal", &fault]);
     assert_eq!(healed["resumed"], serde_json::json!([]), "only that fault was to end");
-    assert_eq!(home.ok(&["chaos", "heal"]), "resumed node 3, which somebody had paused\n");
+    assert_eq!(home.ok(&["chaos", "heal"]), "resumed node 3, which had been paused\n");
     home.ok(&["cluster", "wait"]);
-    assert_eq!(home.ok(&["chaos", "heal"]), "nothing was in force\n");
+    assert_eq!(home.ok(&["chaos", "heal"]), "no fault was active\n");
 }

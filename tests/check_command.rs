@@ -82,7 +82,7 @@ fn a_violation_exits_with_4_and_appears_in_every_output_format() {
     assert_eq!(checked.code, 4, "{}{}", checked.out, checked.err);
     for says in [
         "linearizability of `k` is violated:\n  1. process 1 wrote `a` at 1.200 s (line 1)",
-        "  3. after that, process 2 read at 1.204 s (line 5) and was told `a` at 1.205 s (line 6)",
+        "  3. after that, process 2 read at 1.204 s (line 5) and received `a` at 1.205 s (line 6)",
         "\nviolation: 4 operations on 1 keys in ",
     ] {
         assert!(checked.out.contains(says), "{says}: {}", checked.out);
@@ -148,7 +148,7 @@ fn an_undecided_history_exits_with_5() {
 
     let late = home.run_with(&["check", "-", "--timeout", "1us"], valid().as_bytes());
     assert_eq!(late.code, 5, "{}{}", late.out, late.err);
-    assert!(late.err.contains("3 keys were not judged in time"), "{}", late.err);
+    assert!(late.err.contains("3 keys were not checked in time"), "{}", late.err);
 }
 
 #[test]
@@ -177,12 +177,12 @@ fn invalid_input_exits_with_2_and_names_the_line() {
     assert_eq!(bad.code, 2);
     assert_eq!(
         bad.err,
-        "error: standard input, line 9: this is no JSON: expected value (column 1)\n"
+        "error: standard input, line 9: invalid JSON: expected value (column 1)\n"
     );
     let mut long = stale().into_bytes();
     long.extend(vec![b'x'; 3 << 20]);
     let long = home.run_with(&["check", "-"], &long);
     assert_eq!(long.code, 2);
-    assert!(long.err.contains("line 9: it is longer than 1048576 bytes"), "{}", long.err);
+    assert!(long.err.contains("line 9: the line is longer than 1048576 bytes"), "{}", long.err);
     assert!(home.fails(2, &["check", "/nowhere/history"]).contains("cannot read /nowhere/history"));
 }

@@ -65,7 +65,7 @@ fn the_score_reveals_the_fault_and_needless_actions() {
     assert!(seconds("noticed_seconds") <= seconds("mended_seconds"), "{score:#}");
     assert_eq!((&score["verdict"], &score["violated_keys"]), (&"valid".into(), &0.into()));
     assert!(score["acknowledged_writes"].as_u64().unwrap() > 0, "{score:#}");
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 
     let drill = under_way(&home, "cut-off-leader", "5m");
     home.ok(&["chaos", "heal"]);
@@ -77,10 +77,10 @@ fn the_score_reveals_the_fault_and_needless_actions() {
 fn an_unrepaired_fault_is_healed_when_the_drill_ends() {
     let home = Home::with(3);
     let drill = under_way(&home, "frozen-leader", "1s");
-    assert!(home.fails(1, &["chaos", "drill"]).contains("faults in force already"));
+    assert!(home.fails(1, &["chaos", "drill"]).contains("faults already active"));
     let score = score(drill, 4);
     assert_eq!((&score["mended_seconds"], &score["noticed_seconds"]), (&Value::Null, &Value::Null));
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
     home.ok(&["cluster", "wait", "--ready"]);
     assert_eq!(nodes(&home, "running").len(), 3);
 }

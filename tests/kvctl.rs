@@ -77,7 +77,7 @@ fn cluster_up_is_idempotent_and_down_leaks_nothing() {
     let home = Home::with(3);
     let again = home.run(&["cluster", "up"]);
     assert_eq!(again.code, 0, "{}", again.err);
-    assert!(again.err.contains("runs already; nothing was changed"), "{}", again.err);
+    assert!(again.err.contains("is already running; nothing was changed"), "{}", again.err);
     let err = home.fails(2, &["cluster", "up", "-n", "5"]);
     assert!(err.contains("exists with -n 3"), "{err}");
     let status = home.json(&["cluster", "status"]);
@@ -180,7 +180,7 @@ fn a_bad_line_stops_an_import_or_is_skipped_as_asked() {
     let stopped = home.run_with(&["import", "-"], lines);
     assert_eq!(stopped.code, 1, "{}", stopped.err);
     assert!(
-        stopped.err.contains("line 3 of standard input: there is no `value`"),
+        stopped.err.contains("line 3 of standard input: missing field `value`"),
         "{}",
         stopped.err
     );

@@ -76,7 +76,7 @@ fn intact_and_damaged_logs_are_inspected_without_changes() {
     let before = files(&directory);
     let (code, out) = kvctl(&["log", "verify", node]);
     assert_eq!(code, 0, "{out}");
-    assert!(out.contains("the log of node 3 of cluster 193 is whole"), "{out}");
+    assert!(out.contains("the log of node 3 of cluster 193 is intact"), "{out}");
     assert!(out.contains("entries 1 to 41"), "{out}");
     drop(log);
 

@@ -35,8 +35,8 @@ fn every_line_has_its_node_term_and_index() {
     home.ok(&["node", "start", &first.to_string()]);
     let followed = |home: &Home| {
         let all = lines(home, &["--node", &first.to_string()]);
-        let starts = all.iter().rposition(|line| says(line, first, "starts")).unwrap();
-        all[starts..].iter().any(|line| says(line, first, "follows a leader"))
+        let starts = all.iter().rposition(|line| says(line, first, "is starting")).unwrap();
+        all[starts..].iter().any(|line| says(line, first, "following a leader"))
     };
     wait_until("it does not say whom it follows", || followed(&home));
 
@@ -44,8 +44,8 @@ fn every_line_has_its_node_term_and_index() {
     let times: Vec<&str> = all.iter().map(|line| line["time"].as_str().unwrap()).collect();
     assert!(times.is_sorted(), "{times:?}");
     for node in [first, second] {
-        let leads = all.iter().find(|line| says(line, node, "leads")).unwrap();
-        let stands = all.iter().position(|line| says(line, node, "stands for election")).unwrap();
+        let leads = all.iter().find(|line| says(line, node, "became leader")).unwrap();
+        let stands = all.iter().position(|line| says(line, node, "started an election")).unwrap();
         assert!(all[stands..].contains(leads), "it stands before it leads");
         let fields = &leads["fields"];
         assert_eq!((&fields["node"], &leads["level"]), (&node.into(), &"INFO".into()));
@@ -62,11 +62,11 @@ fn every_line_has_its_node_term_and_index() {
         assert_eq!(object["node"], second, "{line}");
     }
     let shown = home.ok(&["cluster", "logs", "--node", &second.to_string()]);
-    assert!(shown.contains(" INFO leads ") && !shown.contains('{'), "{shown}");
+    assert!(shown.contains(" INFO became leader ") && !shown.contains('{'), "{shown}");
     assert!(shown.lines().all(|line| line.starts_with(&format!("{second} │ 20"))), "{shown}");
     let severe = lines(&home, &["--level", "warn"]);
     assert!(severe.iter().all(|line| line["level"] == "WARN" || line["level"] == "ERROR"));
-    assert!(home.fails(2, &["cluster", "logs", "--level", "loud"]).contains("none of error, warn"));
+    assert!(home.fails(2, &["cluster", "logs", "--level", "loud"]).contains("not one of error"));
     assert!(home.fails(2, &["cluster", "logs", "--node", "7"]).contains("no node 7"));
 }
 
@@ -114,13 +114,13 @@ fn followed_logs_stay_ordered_across_restarts_and_new_members() {
     let home = Home::with(3);
     let first = home.leader();
     let following = Following::begin(&home);
-    let mut seen = following.until(|line| line.contains("leads"));
+    let mut seen = following.until(|line| line.contains("became leader"));
     home.ok(&["node", "kill", &first.to_string()]);
     // The killed node restarts at once, so it may be elected again.
-    seen.extend(following.until(|line| !line.starts_with('s') && line.contains(" INFO leads ")));
+    seen.extend(following.until(|line| !line.starts_with('s') && line.contains(" INFO became leader ")));
     home.ok(&["member", "add"]);
-    seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("starts")));
-    seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("has a vote")));
+    seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("is starting")));
+    seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("became a voter")));
     let times: Vec<&str> = seen.iter().map(|line| line.split(' ').nth(2).unwrap()).collect();
     // The new member's file is discovered late, so its lines may be out of order.
     let known: Vec<&str> = (times.iter().zip(&seen))
@@ -147,7 +147,7 @@ fn truncation_of_conflicting_entries_is_logged() {
     home.ok(&["chaos", "heal"]);
     wait_until("it does not say what gave way", || {
         let all = lines(&home, &["--node", &old.to_string(), "--level", "warn"]);
-        all.iter().any(|line| says(line, old, "were never committed"))
+        all.iter().any(|line| says(line, old, "removed uncommitted entries"))
     });
     assert_eq!(home.ok(&["get", "k", "--timeout", "20s"]), "kept\n");
 }
@@ -156,7 +156,7 @@ fn truncation_of_conflicting_entries_is_logged() {
 fn slow_motion_delays_elections_and_messages() {
     let home = Home::new();
     let said = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
-    assert!(said.contains("from 1 to 50 times"), "{said}");
+    assert!(said.contains("from 1 to 50"), "{said}");
     home.ok(&["cluster", "up", "-n", "3", "--slow", "5x"]);
     let status = home.json(&["cluster", "status"]);
     assert_eq!(status["slow"], 5);
@@ -191,5 +191,5 @@ fn slow_motion_delays_elections_and_messages() {
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "k", "w"]);
     let said = home.fails(2, &["cluster", "up", "--slow", "7x"]);
-    assert!(said.contains("--slow 5x, and 7x was asked for: set `slow = 7`"), "{said}");
+    assert!(said.contains("--slow 5x, but you asked for 7x: set `slow = 7`"), "{said}");
 }

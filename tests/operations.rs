@@ -32,12 +32,12 @@ fn members_are_listed_and_invalid_admin_requests_are_refused() {
     assert!(home.ok(&["member", "list"]).contains("voter (leader)"));
     assert_eq!(home.ok(&["member", "list", "-o", "name"]), "1\n2\n3\n");
     for (code, arguments, says) in [
-        (1, &["member", "promote", "1"][..], "has a vote already"),
+        (1, &["member", "promote", "1"][..], "is already a voter"),
         (2, &["member", "remove", "9"], "there is no node 9"),
         (2, &["member", "add", "--id", "9"], "there is no node 9"),
-        (1, &["member", "add", "--id", "2"], "was added already"),
+        (1, &["member", "add", "--id", "2"], "has already been added"),
         (2, &["leader", "transfer", "9"], "there is no node 9"),
-        (1, &["leader", "transfer", &leader], "leads already"),
+        (1, &["leader", "transfer", &leader], "is already the leader"),
         (2, &["snapshot", "now", "--node", "9"], "there is no node 9"),
     ] {
         let err = home.fails(code, arguments);
@@ -62,7 +62,7 @@ fn membership_changes_persist_and_appear_in_the_events() {
     let added = home.json(&["member", "add"]);
     assert_eq!((&added["node"], &added["role"]), (&4.into(), &"voter".into()));
     assert!(home.ok(&["member", "add", "--learner"]).contains("node 5 added as a learner"));
-    assert!(home.ok(&["member", "promote", "5"]).starts_with("node 5 votes"));
+    assert!(home.ok(&["member", "promote", "5"]).starts_with("node 5 promoted to voter"));
     // Remove the current leader.
     let leader = home.json(&["member", "remove", "leader"])["node"].to_string();
     let err = home.fails(2, &["node", "start", &leader]);
@@ -91,7 +91,7 @@ fn membership_changes_persist_and_appear_in_the_events() {
     assert_eq!((&handover["to"], handover["took_millis"].is_u64()), (&to.into(), true));
     let restarted = home.run(&["cluster", "restart"]);
     assert_eq!(restarted.code, 0, "{}", restarted.err);
-    assert!(!restarted.err.contains("is restarted as the leader"), "{}", restarted.err);
+    assert!(!restarted.err.contains("is still the leader"), "{}", restarted.err);
     let events = home.json(&["cluster", "events", "-n", "200"]);
     let events = events["events"].as_array().unwrap();
     for kind in ["member-added", "member-promoted", "member-removed", "leadership-transferred"] {
@@ -158,7 +158,7 @@ fn a_lost_quorum_is_recovered_from_the_survivors() {
         fs::remove_dir_all(nodes.join(lost)).unwrap();
     }
     let err = home.fails(2, &["cluster", "recover", "--from", "1,2"]);
-    assert!(err.contains("nobody can be asked") && err.contains("--yes"), "{err}");
+    assert!(err.contains("no terminal to confirm") && err.contains("--yes"), "{err}");
     let planned = home.json(&["cluster", "recover", "--from", "1,2", "--dry-run"]);
     assert_eq!(
         (&planned["acknowledged_may_be_lost"], &planned["done"]),
@@ -167,7 +167,7 @@ fn a_lost_quorum_is_recovered_from_the_survivors() {
     assert_eq!(planned["missing"], Value::from(vec![3, 4, 5]));
     let said = home.ok(&["cluster", "recover", "--from", "1,2", "--yes"]);
     assert!(said.contains("LOST, if the missing nodes had them"), "{said}");
-    assert!(said.contains("what was changed is kept in"), "{said}");
+    assert!(said.contains("the changed files are backed up in"), "{said}");
     home.ok(&["cluster", "up"]);
     // The write with an unknown outcome may or may not have been applied.
     assert!(["200\n", "201\n"].contains(&&home.ok(&["scan", "--count-only"])[..]));

@@ -80,7 +80,7 @@ fn a_directory_of_any_name_is_monitored() {
 fn an_alert_that_fires_is_shown() {
     let home = Home::with(3);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
-    assert!(home.ok(&["ops", "status"]).contains("no alert fires"));
+    assert!(home.ok(&["ops", "status"]).contains("no alerts are firing"));
     home.ok(&["chaos", "kill", "2", "--for", "60s"]);
     let shown = || home.json(&["ops", "status"])["alerts"].clone();
     let is_down = |alert: &Value| alert["name"] == "KvraftMemberDown" && alert["node"] == 2;

@@ -122,7 +122,7 @@ fn a_paused_supervisor_is_reported_and_down_does_not_wait_for_it() {
     }
     let down = home.run(&["cluster", "down"]);
     assert!(down.code == 0 && down.out.contains("node 1 stopped"), "{}{}", down.out, down.err);
-    assert!(down.err.contains("another one takes over"), "{}", down.err);
+    assert!(down.err.contains("a new one takes over"), "{}", down.err);
 }
 
 #[test]
@@ -138,9 +138,9 @@ fn a_snapshot_is_restored_into_an_empty_directory_and_purged_from_a_volume() {
     home.ok(&restore);
     assert_eq!(home.ok(&["--name", "volume", "get", "k"]), "v\n");
     let said = home.fails(1, &restore);
-    assert!(said.contains("there is a cluster") && said.contains("--purge"), "{said}");
+    assert!(said.contains("a cluster already exists") && said.contains("--purge"), "{said}");
     let down = home.ok(&["--name", "volume", "cluster", "down", "--purge"]);
-    assert!(down.contains("volume stays, empty"), "{down}");
+    assert!(down.contains("volume was emptied but kept"), "{down}");
     assert_eq!(std::fs::read_dir(volume.path()).unwrap().count(), 0);
     home.ok(&restore);
     home.ok(&["--name", "volume", "cluster", "down", "--purge"]);
@@ -174,7 +174,7 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     assert_eq!(home.ok(&["env", "-o", "name"]), endpoints);
     for command in ["up", "status"] {
         let told = home.ok(&["cluster", command]);
-        assert!(told.contains(&format!("for etcd's clients {first}, {}", first + 1)), "{told}");
+        assert!(told.contains(&format!("etcd clients {first}, {}", first + 1)), "{told}");
     }
     let next = (first + 1).to_string();
     let said = home.fails(2, &["cluster", "up", "--client-port", &next]);

@@ -174,13 +174,13 @@ fn replay_prints_a_recording_and_detects_a_falsified_one() {
     for node in ["1", "2", "3"] {
         let ended = home.run(&["replay", node]);
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-        assert!(ended.out.contains("every effect the same"), "{}", ended.out);
+        assert!(ended.out.contains("all effects match"), "{}", ended.out);
     }
     let leader = home.json(&["cluster", "status"])["leader"].as_u64().unwrap();
     home.ok(&["cluster", "down"]);
     let follower = if leader == 1 { "2" } else { "1" };
     let told = home.ok(&["replay", &leader.to_string(), "--at", "-30s", "--around", "30s"]);
-    for words in ["leads term", "greeting := hello", "commits up to", "every effect the same"] {
+    for words in ["leads term", "greeting := hello", "commits up to", "all effects match"] {
         assert!(told.contains(words), "{words}: {told}");
     }
     let json = home.json(&["replay", follower, "--trace"]);
@@ -223,7 +223,7 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
     let (_, next_life) = gap.split_once(" to ").unwrap();
     let within = next_life.strip_suffix(": the node was killed").unwrap();
     let before = "2001-09-09T01:46:40.000Z";
-    for (at, says) in [(within, "the node was killed"), (before, "the record begins only at")] {
+    for (at, says) in [(within, "the node was killed"), (before, "the recording begins at")] {
         let told = home.run(&["replay", "1", "--at", at]);
         assert!(told.code == 0 && told.err.contains(says), "{at}: {}{}", told.out, told.err);
     }
@@ -235,7 +235,7 @@ fn replay_explains_missing_and_unsupported_recordings() {
     home.ok(&["cluster", "up", "-n", "1"]);
     home.ok(&["cluster", "down"]);
     let said = home.fails(1, &["replay", "1"]);
-    assert!(said.contains("keeps no record") && said.contains("--record"), "{said}");
+    assert!(said.contains("has no recording") && said.contains("--record"), "{said}");
     let said = home.fails(2, &["replay", "9"]);
     assert!(said.contains("there is no node 9"), "{said}");
     // The flag does not change an existing cluster.

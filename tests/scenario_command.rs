@@ -69,7 +69,7 @@ fn a_scenario_that_does_not_fit_the_cluster_is_refused_with_its_line() {
     let home = Home::with(3);
     let five = shipped("paused-leader.toml").display().to_string();
     let said = home.fails(2, &["chaos", "run", &five]);
-    assert!(said.contains("the scenario is for 5 nodes, and the cluster has 3"), "{said}");
+    assert!(said.contains("the scenario is for 5 nodes, but the cluster has 3"), "{said}");
     assert!(said.contains("paused-leader.toml:7:9"), "{said}");
     assert!(said.contains("--up"), "{said}");
     let (code, _, err) = kvctl(&["chaos", "run", &five]);
@@ -86,7 +86,7 @@ fn half_dead_leader() {
     let path = shipped("half-dead-leader.toml").display().to_string();
     let out = home.ok(&["chaos", "run", &path]);
     assert!(out.contains("node 1 leads") && out.contains("valid: "), "{out}");
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn clock_drift_beyond_the_lease_bound_is_caught() {
     assert_eq!(code, 4, "{out} {err}");
     assert!(out.contains("linearizability of `scenario/"), "{out}");
     let read = out.lines().find(|line| line.contains("(at node 1) read")).unwrap_or_default();
-    assert!(read.contains("and was told"), "the old leader's read is what is stale: {out}");
+    assert!(read.contains("and received"), "the old leader's read is what is stale: {out}");
     // The history outlives the cluster.
     let (code, out, _) = kvctl(&["check", &history]);
     assert_eq!(code, 4, "{out}");
@@ -151,8 +151,8 @@ fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
     let ended = ended(child.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
-    assert!(ended.err.contains("a new one looks after the nodes"), "{}", ended.err);
-    assert_eq!(home.ok(&["chaos", "status"]), "no fault is in force\n");
+    assert!(ended.err.contains("a new one has adopted the nodes"), "{}", ended.err);
+    assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn killing_the_command_leaves_no_fault() {
     let mut child = under_way(&home, &path);
     child.kill().unwrap();
     child.wait().unwrap();
-    wait_until("it ends in its time", || home.ok(&["chaos", "status"]) == "no fault is in force\n");
+    wait_until("it ends in its time", || home.ok(&["chaos", "status"]) == "no fault is active\n");
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "a", "b"]);
 }

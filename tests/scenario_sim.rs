@@ -85,7 +85,7 @@ fn readiness_from_before_a_kill_does_not_count() {
                  expect = \"ready within 1ms\"\n";
     let report = live(&Arc::new(small("at-once", steps)), 0);
     let (broken, _) = report.broken.expect("nobody is ready within a millisecond");
-    assert!(broken.how.contains("everybody followed closely after"), "{}", broken.how);
+    assert!(broken.how.contains("all members had caught up after"), "{}", broken.how);
 }
 
 /// Declares one test per scenario, so that they run in parallel.

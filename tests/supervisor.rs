@@ -259,11 +259,11 @@ fn crashes_are_counted_and_requested_kills_are_not() {
     send(node.pid.unwrap(), nix::sys::signal::SIGKILL);
     let status = cluster.wait("its being given up", |it| it.nodes[0].state == State::CrashLooping);
     let problem = status.nodes[0].problem.clone().unwrap();
-    assert!(problem.starts_with("5 deaths within 30s"), "{problem}");
+    assert!(problem.starts_with("5 crashes within 30s"), "{problem}");
     assert!(problem.ends_with("log/7.seg is corrupt"), "{problem}");
     // The node stays down until an operator acts, even under a new supervisor.
     let state = || fs::read_to_string(cluster.directory.supervisor_json()).unwrap();
-    wait_for("its being given up to be written down", || state().contains("5 deaths within"));
+    wait_for("its being given up to be written down", || state().contains("5 crashes within"));
     cluster.kill_supervisor();
     cluster.start();
     assert_eq!(cluster.node(1).state, State::CrashLooping);
@@ -357,7 +357,7 @@ fn an_unresponsive_node_is_reported_and_not_killed() {
     assert_eq!(pids(&silent), pids(&before));
     assert_eq!(
         silent.nodes[0].problem.as_deref(),
-        Some("alive, but without an answer for over 100ms")
+        Some("alive, but has not answered for over 100ms")
     );
     // After a SIGSTOP from another process, the node is reported as paused, not unresponsive.
     send(cluster.node(1).pid.unwrap(), nix::sys::signal::SIGSTOP);
@@ -387,7 +387,7 @@ fn a_second_supervisor_is_refused_and_harms_nothing() {
     let before = pids(&cluster.status());
     let output = cluster.command().stderr(Stdio::piped()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("another supervisor keeps"), "{said}");
+    assert!(!output.status.success() && said.contains("another supervisor is running"), "{said}");
     assert_eq!(pids(&cluster.status()), before);
     cluster.down();
 }
@@ -496,7 +496,7 @@ fn adding_a_member_without_a_leader_creates_nothing() {
         client.member_add(Some(NodeId(2)), true, patience).await
     };
     let why = cluster.ask(finish).unwrap_err().to_string();
-    assert_eq!(why, "node 2 was added already");
+    assert_eq!(why, "node 2 has already been added");
     cluster.down();
 }
 

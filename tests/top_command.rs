@@ -23,7 +23,7 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
     let screen = terminal.until("nobody leads", |it| it.contains(&leads) && it.contains("ready"));
     assert!(line(&screen, leader).contains("leader"), "{screen}");
     assert!(screen.lines().all(|line| line.chars().count() <= 80), "{screen}");
-    for word in ["no fault is in force", "BELIEVES", "LINKS", "EVENTS", "q quit"] {
+    for word in ["no active faults", "BELIEVES", "LINKS", "EVENTS", "q quit"] {
         assert!(screen.contains(word), "no {word}:\n{screen}");
     }
 
@@ -42,13 +42,13 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
     terminal.until("no fault is seen", |it| it.contains("FAULTS") && it.contains("CUT"));
     terminal.press("h");
     terminal.until("there is no receipt", |it| it.contains("committed, "));
-    terminal.until("the fault is still there", |it| it.contains("no fault is in force"));
+    terminal.until("the fault is still there", |it| it.contains("no active faults"));
     terminal.press("p");
     terminal.until("it is not paused", |it| line(it, leader).contains("paused"));
     terminal.press("h");
     terminal.until("it is not resumed", |it| it.contains(&format!("the pause of node {leader}")));
     terminal.press("?");
-    terminal.until("no keys are shown", |it| it.contains("hand the leadership to it"));
+    terminal.until("no keys are shown", |it| it.contains("transfer leadership to it"));
     terminal.press("Escape");
     terminal.press("q");
     terminal.until("it does not end", |it| it.contains("ended with 0"));
@@ -86,7 +86,7 @@ fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
     terminal.until("nobody leads", |it| it.contains("node 1 leads") && it.contains("ready"));
     signal(Signal::SIGSTOP);
     terminal.press("?");
-    terminal.until("keys are not heard", |it| it.contains("hand the leadership to it"));
+    terminal.until("keys are not heard", |it| it.contains("transfer leadership to it"));
     terminal.press("Escape");
     terminal.until("it looks well", |it| it.contains("UNKNOWN: no supervisor"));
     signal(Signal::SIGCONT);
@@ -104,7 +104,7 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     let terminal = Terminal::run(&home, "top", "");
     terminal.until("nobody leads", |it| it.contains("node 1 leads") && it.contains("ready"));
     terminal.press("s");
-    terminal.until("no guard", |it| it.contains("stop node 1: ") && it.contains("(y: all the"));
+    terminal.until("no guard", |it| it.contains("stop node 1: ") && it.contains("(y: do it"));
     terminal.press("y");
     terminal.until("it is not stopped", |it| line(it, 1).contains("stopped"));
     terminal.press("k");
@@ -118,5 +118,5 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
 fn top_requires_a_terminal() {
     let home = Home::with(1);
     let said = home.fails(2, &["top"]);
-    assert!(said.contains("wants a terminal") && said.contains("kvctl cluster status"), "{said}");
+    assert!(said.contains("needs a terminal") && said.contains("kvctl cluster status"), "{said}");
 }

@@ -210,7 +210,7 @@ fn writes_of_other_clients_cause_no_violation() {
 fn invalid_arguments_are_refused_before_the_run() {
     let home = Home::new();
     let said = home.fails(2, &["verify", "--faults", "earthquake"]);
-    assert!(said.contains("`earthquake` is no kind of fault: there are partition"), "{said}");
+    assert!(said.contains("`earthquake` is not a kind of fault; choose from partition"), "{said}");
     assert_eq!(home.run(&["verify", "--workloads", "queue"]).code, 2);
     assert!(home.fails(1, &["verify"]).contains("there is no cluster"));
 }

@@ -119,5 +119,5 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
 fn the_watch_workload_alone_is_refused() {
     let home = Home::with(1);
     let said = home.fails(2, &["verify", "--workloads", "watch"]);
-    assert!(said.contains("name another kind beside them"), "{said}");
+    assert!(said.contains("add another workload"), "{said}");
 }

@@ -478,6 +478,6 @@ mod tests {
         refused(&whole[..whole.len() - 1], "ends here");
         refused(&whole[..10], "cut off after 10 bytes");
         refused(&[], "cut off after 0 bytes");
-        refused(&[&whole[..], b"x"].concat(), "behind the end");
+        refused(&[&whole[..], b"x"].concat(), "follows the end marker");
     }
 }

@@ -236,7 +236,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
     until("the short one is over", || count() == [1, 1, 1, 1, 1]);
     let left: Vec<_> = cluster.faults().unwrap().iter().map(|fault| fault.id).collect();
     assert_eq!(left, [lasting.id], "a new supervisor remembers it");
-    let ended = format!("fault {}: isolate 2, its time was over", short.id);
+    let ended = format!("fault {}: isolate 2, it expired", short.id);
     until("it is written down", || {
         cluster.events().unwrap().iter().any(|event| event.detail.starts_with(&ended))
     });

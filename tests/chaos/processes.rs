@@ -282,8 +282,8 @@ fn invalid_faults_are_refused_without_effect() {
     let cluster = Cluster::start(3).unwrap();
     for (wrong, why) in [
         (NodeFault::SlowCpu { share: 1.5 }, "1 % to 99 %"),
-        (NodeFault::CrashLoop { every_millis: 0 }, "every 10 ms at most"),
-        (NodeFault::Memory { bytes: 0 }, "without memory"),
+        (NodeFault::CrashLoop { every_millis: 0 }, "from 10 ms to 1 h"),
+        (NodeFault::Memory { bytes: 0 }, "must be above zero"),
         (NodeFault::Corrupt { segment: Some(77) }, "no segment 77"),
     ] {
         let refused = cluster.inject(on(Who::Node(NodeId(1)), wrong)).unwrap_err().to_string();

@@ -56,8 +56,8 @@ fn a_screen_reader_gets_roles_states_and_the_leader() {
     assert!(buttons.iter().all(|name| !name.is_empty()), "{buttons:?}");
     for (role, name) in [
         ("region", "the cluster"),
-        ("region", "faults in force"),
-        ("group", "which events"),
+        ("region", "active faults"),
+        ("group", "event filters"),
         ("main", ""),
         ("heading", "What happened"),
         ("table", ""),
@@ -113,7 +113,7 @@ fn the_keyboard_reaches_everything_with_visible_focus() {
         reached.push(what);
     }
     let wanted = [
-        "To the ring of nodes",
+        "Skip to the ring of nodes",
         "heal-all",
         "theme",
         "keys",

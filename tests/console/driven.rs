@@ -71,7 +71,7 @@ fn a_fault_is_drawn_and_summarised_when_it_ends() {
 
     // A fault that ends by itself also gets a receipt.
     home.ok(&["chaos", "cut", "1-3", "--for", "300ms"]);
-    page.until("document.querySelector('#receipt').textContent.includes('its time was over')");
+    page.until("document.querySelector('#receipt').textContent.includes('it expired')");
     page.until("document.querySelector('#receipt').textContent.includes('cut on 1-3')");
     page.until("document.querySelector('#receipt').textContent.includes('committed')");
 }

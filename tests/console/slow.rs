@@ -77,7 +77,7 @@ fn real_time_has_one_caption_and_no_list_of_steps() {
     assert_eq!(page.evaluate("document.querySelector('#slow').hidden"), true);
 
     // Steps that are rare in a short run are derived from artificial states.
-    page.evaluate("import('/console/story.js').then((story) => window.story = story)");
+    page.evaluate("import('/console/state_diff.js').then((story) => window.story = story)");
     page.until("window.story");
     let report = |role: &str, more: Value| {
         let mut report = json!({

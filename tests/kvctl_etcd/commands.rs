@@ -47,7 +47,7 @@ fn a_watch_prints_one_line_per_event_until_ctrl_c(place: &Place) {
     place.count("k/");
     let compacted = place.fails(1, &["watch", "k/1", "--rev", "2"]);
     assert!(compacted.contains("revision 2 is compacted"), "{compacted}");
-    assert!(compacted.contains("next: or watch what is left: the same with --rev 4"));
+    assert!(compacted.contains("next: or watch the remaining history: retry with --rev 4"));
     place.fails(2, &["watch", "k/1", "--rev", "0"]);
     place.fails(2, &["watch", "b", "a"]);
 }
@@ -64,9 +64,9 @@ fn a_watch_fails_over_with_a_warning(place: &Place) {
     assert_eq!(watch.line(), "3\tput\tk\t2");
     let ended = watch.interrupt();
     assert_eq!(ended.code, Some(0));
-    let says = format!("warning: {} is lost: ", first.address);
+    let says = format!("warning: lost the connection to {}: ", first.address);
     assert!(ended.err.starts_with(&says), "{}", ended.err);
-    let says = format!("goes on at {}, from revision 3", second.address);
+    let says = format!("resumed at {} from revision 3", second.address);
     assert!(ended.err.contains(&says), "{}", ended.err);
 }
 
@@ -109,7 +109,7 @@ fn leases_are_granted_renewed_and_revoked(place: &Place) {
     assert_eq!(place.json(&["lease", "revoke", "1a"])["id"], "000000000000001a");
     let ended = kept.end();
     assert_eq!(ended.code, Some(1));
-    assert!(ended.err.contains("lease 000000000000001a is lost: its lease has ended"));
+    assert!(ended.err.contains("lease 000000000000001a was lost: its lease has expired"));
 }
 
 fn the_next_waiter_gets_the_lock_with_a_higher_token(place: &Place) {
@@ -159,7 +159,7 @@ fn a_command_is_terminated_when_its_lock_is_lost(place: &Place) {
     assert_eq!(locked.line(), "asked");
     let ended = locked.end();
     assert_eq!(ended.code, Some(1));
-    assert!(ended.err.contains("the lock `m` was lost, and the command was ended"), "{ended:?}");
+    assert!(ended.err.contains("the lock `m` was lost, and the command was terminated"), "{ended:?}");
 
     let deaf = "trap '' TERM; echo up; while :; do sleep 0.05; done";
     let locked = place.start(&["lock", "m", "--ttl", "3", "--", "sh", "-c", deaf]);
@@ -180,7 +180,7 @@ fn listeners_see_each_elected_leader(place: &Place) {
     let listening = place.start(&["elect", "e", "--listen"]);
     let first = place.start(&["elect", "e", "one"]);
     let line = first.line();
-    assert!(line.starts_with("leads as e/") && line.contains(", fencing token "), "{line}");
+    assert!(line.starts_with("elected as e/") && line.contains(", fencing token "), "{line}");
     assert!(listening.line().ends_with("\tone"));
     let second = place.start(&["elect", "e", "two", "-o", "json"]);
     wait_until("both stand", || place.count("e/") == 2);
@@ -192,7 +192,7 @@ fn listeners_see_each_elected_leader(place: &Place) {
     place.ok(&["lease", "revoke", told["lease"].as_str().unwrap()]);
     let ended = second.end();
     assert_eq!(ended.code, Some(1));
-    assert!(ended.err.contains("it leads `e` no more"), "{}", ended.err);
+    assert!(ended.err.contains("lost the leadership of `e`"), "{}", ended.err);
     assert_eq!(listening.interrupt().code, Some(0));
     place.fails(2, &["elect", "e"]);
 }
@@ -221,7 +221,7 @@ fn defrag_and_alarm_commands_work(place: &Place) {
     raised.unwrap();
     assert!(place.ok(&["alarm", "list"]).ends_with(": nospace\n"));
     assert_eq!(place.json(&["alarm", "list"])["alarms"][0]["alarm"], "nospace");
-    assert!(place.ok(&["alarm", "disarm"]).ends_with(": nospace is off\n"));
+    assert!(place.ok(&["alarm", "disarm"]).ends_with(": nospace cleared\n"));
     assert_eq!(place.ok(&["alarm", "list"]), "");
 }
 
@@ -234,7 +234,7 @@ fn errors_name_unreachable_and_invalid_endpoints() {
     let err = home.fails(3, &nobody);
     assert!(err.contains("127.0.0.1:1: cannot connect"), "{err}");
     let err = home.fails(2, &["lock", "m", "--endpoints", "unix:/x"]);
-    assert!(err.contains("`unix:/x` is no endpoint of etcd's API"), "{err}");
+    assert!(err.contains("`unix:/x` is not a valid etcd endpoint"), "{err}");
 }
 
 /// kvctl finds its own cluster without being given an endpoint.

@@ -46,7 +46,7 @@ fn ranges_support_sort_orders_and_old_revisions() {
     home.fails(2, &["get", "b", "a"]);
 
     let told = home.ok(&["compact", &then]);
-    assert_eq!(told, format!("ok, forgot what was before revision {then}\n"));
+    assert_eq!(told, format!("ok, compacted history before revision {then}\n"));
     assert_eq!(get(&["u/2", "--rev", &then]), "x\n");
     let before = (then.parse::<u64>().unwrap() - 1).to_string();
     let gone = home.fails(1, &["get", "u/2", "--rev", &before]);
@@ -69,7 +69,7 @@ fn a_compaction_without_a_revision_goes_up_to_the_newest() {
     // The second time nothing is left to compact, which still counts as success.
     for _ in 0..2 {
         let told = home.ok(&["compact"]);
-        assert_eq!(told, format!("ok, forgot what was before revision {now}\n"));
+        assert_eq!(told, format!("ok, compacted history before revision {now}\n"));
     }
     let now = put(&home, "k", "newer");
     for _ in 0..2 {
@@ -157,7 +157,7 @@ failure:
     assert_eq!(done["responses"][2]["items"][0]["value"], "70", "it sees its own writes");
     assert_eq!(done["responses"][2]["items"][1]["mod_revision"], done["revision"]);
     let told = home.ok(&["txn", file]);
-    assert!(told.starts_with("the comparisons do not hold; done instead, at revision"), "{told}");
+    assert!(told.starts_with("the comparisons do not hold; applied the failure branch"), "{told}");
     assert!(told.ends_with(":\nget alice: 1 key\n  alice\t70\n"), "{told}");
     assert_eq!(home.ok(&["txn", file, "-o", "name"]), "failure\n");
     // etcdctl's format: parts separated by empty lines, from standard input.

@@ -206,6 +206,6 @@ fn shutdown_over_the_control_socket_is_graceful() {
         >(stream, kvraft::rpc::Limits::default());
         client.shutdown_request().send().promise.await.unwrap();
         assert_eq!(cluster.ended(1), Some(0));
-        assert!(cluster.log(1).contains("stopping: an operator asked for it"));
+        assert!(cluster.log(1).contains("stopping: requested by an operator"));
     });
 }

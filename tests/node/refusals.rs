@@ -42,7 +42,7 @@ fn a_non_member_is_not_initialised() {
     let cluster = Cluster::configured(2);
     let members = "[[member]]\nid = 2\naddress = \"unix:/tmp/x\"\n";
     std::fs::write(cluster.root.path().join("members.toml"), members).unwrap();
-    refused(&cluster.init(1), 78, "node 1 is none of the members");
+    refused(&cluster.init(1), 78, "node 1 is not one of the members");
 }
 
 #[test]

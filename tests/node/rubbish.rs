@@ -33,7 +33,7 @@ fn random_bytes_on_every_socket() {
         }
         client.put_surely("k", "w").await;
         assert_eq!(client.get("k").await.as_deref(), Some("w"));
-        let complaints = cluster.log(1).matches("ended a connection").count();
+        let complaints = cluster.log(1).matches("closed a connection").count();
         assert!((1..10).contains(&complaints), "{complaints} lines in the log");
     });
 }
@@ -49,8 +49,8 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
         let cases = [
             ((ClusterId(78), NodeId(2), NodeId(1)), "of cluster 78"),
             ((CLUSTER, NodeId(2), NodeId(3)), "this is node 1, not node 3"),
-            ((CLUSTER, NodeId(1), NodeId(1)), "somebody else says that it is node 1"),
-            ((CLUSTER, NodeId(0), NodeId(1)), "node 0 is nobody"),
+            ((CLUSTER, NodeId(1), NodeId(1)), "another process claims to be node 1"),
+            ((CLUSTER, NodeId(0), NodeId(1)), "0 is not a valid node ID"),
         ];
         for (route, words) in cases {
             let mut call = client.deliver_request();

@@ -145,7 +145,7 @@ fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> Told {
     let _ = world.calm(&mut random, 200, |_| false);
     for id in world.ids() {
         let repair = world.status(id).and_then(|status| status.repair).ok_or("it repairs")?;
-        assert!(repair.waits_for.contains("repairs its log"), "{}", repair.waits_for);
+        assert!(repair.waits_for.contains("is repairing its log"), "{}", repair.waits_for);
         let response = world.ask(&mut random, id, clients::get())?;
         let Response::Refused { why, .. } = response else { panic!("{response:?}") };
         assert_eq!(why, Refused::Repairing);

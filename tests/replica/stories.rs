@@ -104,7 +104,7 @@ fn a_membership_change_returns_the_new_configuration() -> Told {
     else {
         panic!("a follower changes no members");
     };
-    assert!(named == leader && message.contains("ask it"), "{message}");
+    assert!(named == leader && message.contains("ask the leader"), "{message}");
 
     let ticket = world.order(leader, change(Change::Demote { node }))?;
     let second = world.order(leader, change(Change::Promote { node }))?;
@@ -186,7 +186,7 @@ fn a_replica_in_the_minority_stops_and_says_why() -> Told {
     diverge(&mut world, &mut random)?;
     // Two of three nodes have odd numbers, and the same wrong state.
     let error = world.write(&mut random, 200).expect_err("node 2 must notice");
-    assert!(error.contains("node 2: at index") && error.contains("this node is wrong"), "{error}");
+    assert!(error.contains("node 2: at index") && error.contains("has diverged"), "{error}");
     Ok(())
 }
 
