@@ -24,6 +24,9 @@
 //!   earlier versions are inserted before the new ones.
 //!
 //! # Caveats
+//! Before version 5 of the state machine, every deletion is finished at once. A transaction's limit
+//! there depends on the number of past versions, so replicas with different progress would diverge.
+//!
 //! The stored bytes, and a lease's own list of keys, are exact only when all deletions are
 //! finished. A query for a lease's keys returns only keys that exist.
 
@@ -32,6 +35,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use super::history::History;
 use super::keys::{Part, Standing};
 use super::past::Past;
 use super::tree::Tree;
@@ -86,7 +90,7 @@ impl Store {
     }
 
     fn deletes_at_once(&self, count: usize) -> bool {
-        count <= FEW.min(self.at_once) || self.history.is_none()
+        count <= FEW.min(self.at_once) || !self.history.as_ref().is_some_and(History::is_bounded)
     }
 
     /// True if a key is attached to a lease, regardless of the lease's own list.

@@ -135,6 +135,8 @@ fn before_version_five_nothing_is_bounded() {
         apply(&mut machine, &alone(Operation::Put { key, value }));
     }
     apply(&mut machine, &delete_range("k", false));
+    let past_versions = machine.parts().0.history().unwrap().counts().1;
+    assert_eq!(past_versions, 2 * KEYS, "the limit of the next transaction depends on them");
     let revision = machine.revision();
     apply(&mut machine, &alone(Operation::Compact { revision }));
     skip(&mut machine);
