@@ -2,9 +2,10 @@
 
 mod leases;
 
-use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
+
+use tempfile::NamedTempFile;
 
 use super::Global;
 use super::bytes::JsonPair;
@@ -12,6 +13,7 @@ use super::failure::{Failure, Outcome};
 use super::output;
 use super::reach::{self, Freshness, Reach};
 use super::scan::Pages;
+use super::snapshot::save;
 use leases::Leases;
 
 /// Write all records as JSON Lines in key order
@@ -85,47 +87,52 @@ pub async fn run(global: &Global, command: Export) -> Outcome {
 /// Standard output, or a file that gets its final name when it is complete.
 enum Sink {
     Stdout,
-    File { file: File, temporary: PathBuf, path: PathBuf, complete: bool },
+    File { file: NamedTempFile, path: PathBuf },
 }
 
 impl Sink {
     fn open(path: Option<PathBuf>) -> Result<Sink, Failure> {
         let Some(path) = path else { return Ok(Sink::Stdout) };
-        let mut temporary = path.clone().into_os_string();
-        temporary.push(".tmp");
-        let temporary = PathBuf::from(temporary);
-        let file = File::create(&temporary).map_err(|error| cannot(&temporary, &error))?;
-        Ok(Sink::File { file, temporary, path, complete: false })
+        Ok(Sink::File { file: save::temporary_with_mode(&path, 0o666)?, path })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
             Sink::Stdout => output::write(bytes),
-            Sink::File { file, temporary, .. } => {
-                file.write_all(bytes).map_err(|error| cannot(temporary, &error))
+            Sink::File { file, path } => {
+                file.as_file_mut().write_all(bytes).map_err(|error| cannot(path, &error))
             }
         }
     }
 
-    fn finish(mut self) -> Result<(), Failure> {
-        if let Sink::File { file, temporary, path, complete } = &mut self {
-            file.sync_all().map_err(|error| cannot(temporary, &error))?;
-            std::fs::rename(&*temporary, &*path).map_err(|error| cannot(path, &error))?;
-            *complete = true;
-        }
-        Ok(())
-    }
-}
-
-impl Drop for Sink {
-    fn drop(&mut self) {
-        if let Sink::File { temporary, complete: false, .. } = self {
-            // Remove the incomplete export. If that fails, its suffix marks it as temporary.
-            let _ = std::fs::remove_file(temporary);
-        }
+    fn finish(self) -> Result<(), Failure> {
+        let Sink::File { file, path } = self else { return Ok(()) };
+        file.as_file().sync_all().map_err(|error| cannot(&path, &error))?;
+        save::keep(file, &path, true)
     }
 }
 
 fn cannot(path: &std::path::Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn an_export_touches_no_other_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let [path, other] = ["all", "all.tmp"].map(|name| directory.path().join(name));
+        fs::write(&other, "the user's").unwrap();
+        drop(Sink::open(Some(path.clone())).unwrap());
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+        let mut sink = Sink::open(Some(path.clone())).unwrap();
+        sink.write(b"records").unwrap();
+        sink.finish().unwrap();
+        assert_eq!(fs::read_to_string(path).unwrap(), "records");
+        assert_eq!(fs::read_to_string(other).unwrap(), "the user's");
+    }
 }

@@ -312,16 +312,32 @@ fn create(
 /// remains of a failed attempt.
 fn is_vacant(directory: &ClusterDirectory) -> Result<bool, BackupError> {
     let path = directory.path();
-    let is_left = path.join(RESTORING).exists();
-    Ok(is_left || removal::is_empty(path).map_err(io_error("list", path))?)
+    let remains = restored_paths(directory);
+    let allowed = if path.join(RESTORING).exists() { &remains[..] } else { &[] };
+    removal::contains_only(path, allowed).map_err(io_error("list", path))
+}
+
+/// Returns everything that a restore creates before `cluster.toml`. The staging directory is last,
+/// because it marks the others as remains.
+fn restored_paths(directory: &ClusterDirectory) -> [PathBuf; 4] {
+    let [nodes, staging] = ["nodes", RESTORING].map(|name| directory.path().join(name));
+    [directory.members_toml(), directory.supervisor_json(), nodes, staging]
+}
+
+fn remove_remains(directory: &ClusterDirectory) -> io::Result<()> {
+    restored_paths(directory).iter().try_for_each(|path| removal::remove_entry(path).map(drop))
 }
 
 /// Creates a cluster in an existing directory. See the [module](self).
 fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError> {
     let path = directory.path();
-    let occupied = |_| BackupError::Occupied { path: path.to_owned() };
-    let _lock = lock(directory).map_err(occupied)?;
-    removal::empty(path, None).map_err(io_error("empty", path))?;
+    let occupied = || BackupError::Occupied { path: path.to_owned() };
+    let _lock = lock(directory).map_err(|_| occupied())?;
+    // Checking a large backup takes a while, and the directory was not locked meanwhile.
+    if !is_vacant(directory)? {
+        return Err(occupied());
+    }
+    remove_remains(directory).map_err(io_error("clean up", path))?;
     let inside = ClusterDirectory::at(path.join(RESTORING))?;
     let made = make(&inside).and_then(|()| {
         let failed = io_error("move the restored files out of", inside.path());
@@ -334,14 +350,11 @@ fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError>
         make_durable(path)?;
         // Use a link, because a rename would replace a `cluster.toml` that another process created
         // meanwhile.
-        fs::hard_link(inside.cluster_toml(), directory.cluster_toml()).map_err(&failed)?;
-        fs::remove_dir_all(inside.path()).map_err(&failed)?;
-        make_durable(path)
+        fs::hard_link(inside.cluster_toml(), directory.cluster_toml()).map_err(&failed)
     });
-    if made.is_err() {
-        let _ = removal::empty(path, None);
-    }
-    made
+    made.inspect_err(|_| drop(remove_remains(directory)))?;
+    fs::remove_dir_all(inside.path()).map_err(io_error("remove", inside.path()))?;
+    make_durable(path)
 }
 
 fn make_durable(directory: &Path) -> Result<(), BackupError> {
@@ -445,10 +458,16 @@ mod tests {
         fs::write(&notes, "somebody's").unwrap();
         let refused = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
         assert!(matches!(refused, BackupError::Occupied { .. }) && notes.exists(), "{refused}");
-        fs::remove_file(notes).unwrap();
         // State after a restore that was killed while it moved the logs into place.
         fs::create_dir_all(directory.path().join(RESTORING).join("nodes/2")).unwrap();
         fs::create_dir_all(directory.node(NodeId(1)).log_directory()).unwrap();
+        let refused = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
+        assert!(matches!(refused, BackupError::Occupied { .. }) && notes.exists(), "{refused}");
+        fs::remove_file(&notes).unwrap();
+        // A file that appears while the backup is being checked.
+        let refused = restore(&home, &config, &path, &mut |_| fs::write(&notes, "new").unwrap());
+        assert!(matches!(refused, Err(BackupError::Occupied { .. })) && notes.exists());
+        fs::remove_file(&notes).unwrap();
         restore(&home, &config, &path, &mut |_| {}).unwrap();
         let state = StateFile::read_or_new(&config, &directory).unwrap();
         assert!(state.nodes[&NodeId(1)].initialised);

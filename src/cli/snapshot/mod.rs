@@ -4,7 +4,7 @@ mod convert;
 mod inspect;
 mod now;
 mod restore;
-mod save;
+pub(super) mod save;
 
 use super::Global;
 use super::failure::{Failure, Outcome};

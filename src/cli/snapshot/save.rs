@@ -11,6 +11,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -187,6 +188,11 @@ async fn informed(
 
 /// Creates a file in the same directory. It is deleted unless it gets its final name.
 pub(super) fn beside(path: &Path) -> Result<NamedTempFile, Failure> {
+    temporary_with_mode(path, 0o600)
+}
+
+/// Like [`beside`], with the permissions `mode` less the umask.
+pub(in crate::cli) fn temporary_with_mode(path: &Path, mode: u32) -> Result<NamedTempFile, Failure> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -195,7 +201,7 @@ pub(super) fn beside(path: &Path) -> Result<NamedTempFile, Failure> {
         .file_name()
         .ok_or_else(|| Failure::usage(format!("{} is not a valid file name", path.display())))?;
     let prefix = format!("{}.", name.to_string_lossy());
-    let made = tempfile::Builder::new().prefix(&prefix).suffix(".tmp").tempfile_in(directory);
+    let made = tempfile::Builder::new().prefix(&prefix).suffix(".tmp").permissions(PermissionsExt::from_mode(mode)).tempfile_in(directory);
     made.map_err(|error| {
         Failure::failed(format!("cannot write into {}: {error}", directory.display()))
     })
@@ -238,7 +244,7 @@ async fn copy(
 }
 
 /// Gives the file its final name and makes that durable.
-pub(super) fn keep(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
+pub(in crate::cli) fn keep(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
     let kept = match force {
         true => file.persist(path),
         false => file.persist_noclobber(path),

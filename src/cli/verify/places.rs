@@ -73,6 +73,7 @@ fn own(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     fs::create_dir_all(all).map_err(failed)?;
     let mut runs: Vec<PathBuf> =
         fs::read_dir(all).map_err(failed)?.flatten().map(|entry| entry.path()).collect();
+    runs.retain(|path| is_run(path));
     // The names begin with the time. Its number of digits stays the same for the next two
     // centuries.
     runs.sort();
@@ -111,4 +112,25 @@ mod tests {
         assert_eq!(left, KEPT);
         assert!(made[2..].iter().all(|run| run.is_dir()) && !made[1].exists());
     }
+}
+
+/// True for a directory that [`own`] created. Anything else belongs to the user.
+fn is_run(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once("-seed-"));
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    parts.is_some_and(|(time, seed)| is_number(time) && is_number(seed)) && path.is_dir()
+}
+
+#[cfg(test)]
+#[test]
+fn only_directories_of_old_runs_are_removed() {
+    let runs = tempfile::tempdir().unwrap();
+    let [file, saved] = [".DS_Store", "1-seed-1.saved"].map(|name| runs.path().join(name));
+    fs::write(&file, "").unwrap();
+    fs::create_dir(&saved).unwrap();
+    for seed in 0..KEPT as u64 + 3 {
+        own(runs.path(), seed).unwrap();
+    }
+    assert!(file.exists() && saved.exists());
+    assert_eq!(fs::read_dir(runs.path()).unwrap().count(), KEPT + 2);
 }

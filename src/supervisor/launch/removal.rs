@@ -34,7 +34,7 @@ pub fn remove(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> 
 }
 
 /// Removes the contents of `directory` and returns the directories that remain: see [`remove`].
-pub fn empty(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> {
+fn empty(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> {
     let mut kept = Vec::new();
     let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
     let is_last = |entry: &fs::DirEntry| last.is_some_and(|last| entry.file_name() == last);
@@ -44,16 +44,19 @@ pub fn empty(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> {
             continue;
         }
         let path = entry.path();
-        // Of a symbolic link inside the directory, only the link is removed.
-        let removed = match entry.file_type()?.is_dir() {
-            true => remove(&path, None).map(|below| kept.extend(below)),
-            false => gone_is_fine(fs::remove_file(&path)),
-        };
-        removed.map_err(|error| {
+        remove_entry(&path).map(|below| kept.extend(below)).map_err(|error| {
             io::Error::new(error.kind(), format!("{}: {error}", path.display()))
         })?;
     }
     Ok(kept)
+}
+
+/// Removes a file or a directory, if it exists. Of a symbolic link, it removes only the link.
+pub fn remove_entry(path: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
+        true => remove(path, None),
+        false => gone_is_fine(fs::remove_file(path)).map(|()| Vec::new()),
+    }
 }
 
 fn gone_is_fine(removed: io::Result<()>) -> io::Result<()> {
@@ -63,10 +66,11 @@ fn gone_is_fine(removed: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// True if `directory` contains nothing except what every volume has.
-pub fn is_empty(directory: &Path) -> io::Result<bool> {
+/// True if `directory` contains nothing except `allowed` and what every volume has.
+pub fn contains_only(directory: &Path, allowed: &[PathBuf]) -> io::Result<bool> {
     for entry in fs::read_dir(directory)? {
-        if entry?.file_name() != LOST_AND_FOUND {
+        let entry = entry?;
+        if entry.file_name() != LOST_AND_FOUND && !allowed.contains(&entry.path()) {
             return Ok(false);
         }
     }
@@ -90,9 +94,9 @@ mod tests {
         fs::write(&outside, "not ours").unwrap();
         symlink(&outside, volume.join("nodes/notes")).unwrap();
         symlink(&volume, &link).unwrap();
-        assert!(!is_empty(&link).unwrap());
+        assert!(!contains_only(&link, &[]).unwrap());
         assert_eq!(remove(&link, None).unwrap(), std::slice::from_ref(&link));
-        assert!(is_empty(&link).unwrap() && outside.exists());
+        assert!(contains_only(&link, &[]).unwrap() && outside.exists());
         fs::remove_dir(volume.join(LOST_AND_FOUND)).unwrap();
         assert!(remove(&volume, None).unwrap().is_empty() && !volume.exists());
         assert!(remove(&volume, None).unwrap().is_empty(), "it is gone already");
