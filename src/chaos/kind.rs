@@ -105,7 +105,7 @@ fn of_disk(trouble: &Trouble) -> Vec<&'static str> {
         ("disk-write-errors", trouble.write_errors > 0.0),
         ("disk-sync-error", trouble.sync_error),
         ("disk-forget", trouble.lose_unsynced && !trouble.torn),
-        ("disk-tear", trouble.lose_unsynced && trouble.torn),
+        ("disk-tear", trouble.torn),
     ])
 }
 
@@ -138,7 +138,7 @@ mod tests {
             ..Trouble::default()
         };
         assert_eq!(of_disk(&trouble), NODE_KINDS[7..13]);
-        let torn = Trouble { lose_unsynced: true, torn: true, ..Trouble::default() };
+        let torn = Trouble { torn: true, ..Trouble::default() };
         assert_eq!(of_disk(&torn), NODE_KINDS[13..14]);
         let of_nodes = [NodeFault::Pause, NodeFault::Corrupt { segment: None }];
         assert!(of_nodes.iter().flat_map(of_node).all(|kind| NODE_KINDS.contains(&kind)));

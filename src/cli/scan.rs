@@ -81,14 +81,17 @@ pub async fn run(global: &Global, command: Scan) -> Outcome {
     let mut pages = Pages::new(range, command.limit);
     let mut count = None;
     let mut last = (Revision(0), false);
+    // If the first request fails, standard output stays empty.
+    let mut next = pages.next(&cluster, consistency).await?;
     listing.begin()?;
-    while let Some(page) = pages.next(&cluster, consistency).await? {
+    while let Some(page) = next {
         count.get_or_insert(page.count);
         last = (page.revision, page.more);
         for item in &page.items {
             listing.item(item)?;
         }
         listing.flush()?;
+        next = pages.next(&cluster, consistency).await?;
     }
     listing.end(last.0, count.unwrap_or_default(), last.1)?;
     Ok(0)

@@ -156,7 +156,9 @@ impl Drop for SilentCall<'_> {
 impl Pool {
     pub(super) fn new(addresses: &[Address]) -> Pool {
         let mut addresses = addresses.to_vec();
-        addresses.dedup();
+        // A node that is listed twice must not count twice towards a quorum.
+        let mut seen = std::collections::HashSet::new();
+        addresses.retain(|address| seen.insert(address.to_string()));
         Pool {
             endpoints: addresses.into_iter().map(|a| Rc::new(Endpoint::new(a))).collect(),
             cluster: Cell::new(None),

@@ -38,7 +38,7 @@ impl Tuned {
                 self.heartbeat_millis
             ));
         }
-        if self.link_delay_millis * 2 >= min {
+        if self.link_delay_millis.saturating_mul(2) >= min {
             return Err(format!(
                 "`link_delay_millis` is {}: a round trip must take much less than the minimum \
                  election timeout ({min} ms)",

@@ -198,7 +198,10 @@ impl Daemon {
                         view.node
                     );
                 }
-                Err(error) => missing = error.to_string(),
+                Err(error) => {
+                    missing = error.to_string();
+                    tokio::time::sleep(GLANCE).await;
+                }
             }
         }
     }

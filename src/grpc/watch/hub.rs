@@ -232,6 +232,7 @@ impl Hub {
     /// it happens very rarely.
     fn overtaken(&self, state: &mut State, now: Revision) {
         state.gathered.clear();
+        state.gathered_bytes = 0;
         for watch in state.index.take() {
             self.fall_behind(&watch, state.at.0);
         }

@@ -42,16 +42,17 @@ pub fn settle(directory: &ClusterDirectory) -> Result<(), LaunchError> {
         return Ok(());
     }
     let is_copy = is_there(&former, &state);
-    if state.transport == Transport::Tcp {
-        return match is_copy {
-            true => Err(LaunchError::CopyOverTcp { original: former }),
-            false => Ok(()),
-        };
+    let uses_tcp = state.transport == Transport::Tcp;
+    if uses_tcp && is_copy {
+        return Err(LaunchError::CopyOverTcp { original: former });
     }
     // If another process holds the lock, it runs the cluster or does the same update.
     let Ok(_lock) = lock(directory) else { return Ok(()) };
-    remember(directory, &former).map_err(failed(format!("write {FORMER_PLACES}")))?;
     rename(directory, &former).map_err(failed("write the new name into cluster.toml"))?;
+    if uses_tcp {
+        return Ok(());
+    }
+    remember(directory, &former).map_err(failed(format!("write {FORMER_PLACES}")))?;
     for (id, node) in state.nodes.iter_mut().filter(|(_, node)| node.retired.is_none()) {
         let place = directory.node(*id);
         node.peer = Address::Unix(place.socket("peer"));

@@ -315,6 +315,7 @@ fn conclude(
     let any = |is: fn(&Judged) -> bool| judgement.subjects.iter().any(|it| is(&it.verdict));
     timeline.verdict = match any(|it| matches!(it, Judged::Violated(_))) {
         true => Some(false),
+        false if judgement.subjects.is_empty() => None,
         false => (!any(|it| matches!(it, Judged::Unknown(_)))).then_some(true),
     };
     let equal = record.expectations.iter().find(|it| it.name == finish::EQUAL);
