@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use chrono::{DateTime, NaiveDate, SecondsFormat, Utc};
+
 /// Decimal number: its digits, of which the last `places` follow the decimal point.
 #[derive(Clone, Copy)]
 struct Decimal {
@@ -168,37 +170,24 @@ pub fn short_size(bytes: u64) -> String {
 
 /// Formats a Unix time in milliseconds: `2026-11-23T23:31:08.123Z`.
 pub fn timestamp(unix: u64) -> String {
-    let (seconds, millis) = (unix / 1_000, unix % 1_000);
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil(days);
-    let (hour, minute, second) = (rest / 3_600, rest % 3_600 / 60, rest % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
+    let time = i64::try_from(unix).ok().and_then(DateTime::from_timestamp_millis);
+    time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
-/// Returns the year, month and day that is `days` after 1970-01-01 (Hinnant, "chrono-compatible
-/// low-level date algorithms").
-fn civil(days: u64) -> (u64, u64, u64) {
-    let z = days + 719_468;
-    let era = z / 146_097;
-    let day_of_era = z % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    (year_of_era + era * 400 + u64::from(month <= 2), month, day)
+/// Parses an RFC 3339 time, such as `2026-11-23T23:31:08.123+01:00`, to Unix time in milliseconds.
+pub fn parse_timestamp(text: &str) -> Option<u64> {
+    DateTime::parse_from_rfc3339(text).ok()?.timestamp_millis().try_into().ok()
 }
 
-/// Returns the number of days from 1970-01-01 to a date.
+/// Parses a date, such as `2026-11-23`, to the number of days since 1970-01-01.
+pub fn parse_date(text: &str) -> Option<u64> {
+    text.parse::<NaiveDate>().ok()?.to_epoch_days().try_into().ok()
+}
+
+/// Returns the number of days from 1970-01-01 to a date; zero for an earlier or invalid month.
+#[deprecated(note = "use `parse_date`, which refuses invalid dates")]
 pub fn unix_days(year: u64, month: u64, day: u64) -> u64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year / 400;
-    let year_of_era = year % 400;
-    let shifted = (month + 9) % 12;
-    let day_of_year = (153 * shifted + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
+    parse_date(&format!("{year}-{month}-1")).map_or(0, |first| (first + day).saturating_sub(1))
 }
 
 #[cfg(test)]
@@ -295,10 +284,8 @@ mod tests {
 
     #[test]
     fn unix_times_convert_to_calendar_dates() {
-        for days in 0..200_000 {
-            let (year, month, day) = civil(days);
-            assert_eq!(unix_days(year, month, day), days);
-        }
+        assert_eq!(parse_date("2000-02-29"), Some(11_016));
+        assert_eq!((parse_date("2026-02-31"), parse_date("1969-12-31")), (None, None));
         assert_eq!(timestamp(0), "1970-01-01T00:00:00.000Z");
         assert_eq!(timestamp(951_782_400_000), "2000-02-29T00:00:00.000Z");
         assert_eq!(timestamp(1_795_476_668_123), "2026-11-23T23:31:08.123Z");

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::cli::units::{parse_duration, unix_days};
+use crate::cli::units::{parse_date, parse_duration};
 
 const DAY: u64 = 86_400_000_000_000;
 
@@ -49,20 +49,13 @@ impl FromStr for Moment {
         match utc.split_once('T') {
             None => time_of_day(utc).map(Moment::TimeOfDay).ok_or_else(wrong),
             Some((date, time)) => {
-                let days = date_of(date).ok_or_else(wrong)?;
+                let days = parse_date(date).ok_or_else(wrong)?;
                 let time = time_of_day(time).ok_or_else(wrong)?;
-                days.checked_mul(DAY).map(|midnight| Moment::At(midnight + time)).ok_or_else(wrong)
+                let midnight = days.checked_mul(DAY).ok_or_else(wrong)?;
+                midnight.checked_add(time).map(Moment::At).ok_or_else(wrong)
             }
         }
     }
-}
-
-/// Parses a date such as `2026-11-23` into days since 1970.
-fn date_of(text: &str) -> Option<u64> {
-    let mut parts = text.splitn(3, '-').map(|part| part.parse::<u64>().ok());
-    let (year, month, day) = (parts.next()??, parts.next()??, parts.next()??);
-    let is_date = (1970..2500).contains(&year) && (1..=12).contains(&month);
-    (is_date && (1..=31).contains(&day)).then(|| unix_days(year, month, day))
 }
 
 /// Parses `17:03`, `17:03:12` or `17:03:12.5` into nanoseconds.

@@ -15,7 +15,7 @@ use super::{SideCar, probe};
 use crate::control::{FiringAlert, SideCarState};
 use crate::supervisor::daemon::Daemon;
 use crate::types::NodeId;
-use crate::units::unix_days;
+use crate::units::parse_timestamp;
 
 /// Polling interval. Prometheus evaluates its rules once per second.
 const EVERY: Duration = Duration::from_secs(2);
@@ -68,39 +68,9 @@ impl Alert {
             severity: self.labels.get("severity").cloned(),
             summary: self.annotations.get("summary").cloned(),
             runbook: self.annotations.get("runbook").cloned(),
-            since_millis: unix_millis_of(&self.active_at),
+            since_millis: parse_timestamp(&self.active_at),
         }
     }
-}
-
-/// Parses a time such as `2026-11-23T23:31:08.123456789Z` or `…+01:00` to Unix time in
-/// milliseconds.
-fn unix_millis_of(text: &str) -> Option<u64> {
-    let (date, time) = text.split_once('T')?;
-    let (time, ahead) = match time.strip_suffix('Z') {
-        Some(time) => (time, 0),
-        None => {
-            let (time, zone) = time.split_at_checked(time.rfind(['+', '-'])?)?;
-            let (hours, minutes) = zone[1..].split_once(':')?;
-            let ahead = hours.parse::<i64>().ok()? * 60 + minutes.parse::<i64>().ok()?;
-            (time, if zone.starts_with('-') { -ahead } else { ahead })
-        }
-    };
-    let number = |text: &str| text.parse::<u64>().ok();
-    let [year, month, day]: [&str; 3] = date.splitn(3, '-').collect::<Vec<_>>().try_into().ok()?;
-    let [hour, minute, second]: [&str; 3] =
-        time.splitn(3, ':').collect::<Vec<_>>().try_into().ok()?;
-    let (year, month, day) = (number(year)?, number(month)?, number(day)?);
-    let is_date =
-        (1970..2500).contains(&year) && (1..=12).contains(&month) && (1..=31).contains(&day);
-    let second = second.parse::<f64>().ok().filter(|second| (0.0..61.0).contains(second))?;
-    let (hour, minute) = (number(hour)?, number(minute)?);
-    if !is_date || hour > 23 || minute > 59 || ahead.abs() > 24 * 60 {
-        return None;
-    }
-    let minutes = (unix_days(year, month, day) * 24 + hour) * 60 + minute;
-    let minutes = minutes.checked_add_signed(-ahead)?;
-    Some(minutes * 60_000 + (second * 1000.0).round() as u64)
 }
 
 /// Returns the firing alerts of the Prometheus at `at`.
@@ -180,13 +150,13 @@ mod tests {
 
     #[test]
     fn timestamps_are_parsed_only_if_valid_and_with_a_zone() {
-        assert_eq!(unix_millis_of("2026-11-23T23:31:08.123456789Z"), Some(1_795_476_668_123));
-        assert_eq!(unix_millis_of("2026-11-24T00:31:08.123+01:00"), Some(1_795_476_668_123));
-        assert_eq!(unix_millis_of("2026-11-23T20:01:08.123-03:30"), Some(1_795_476_668_123));
+        assert_eq!(parse_timestamp("2026-11-23T23:31:08.123456789Z"), Some(1_795_476_668_123));
+        assert_eq!(parse_timestamp("2026-11-24T00:31:08.123+01:00"), Some(1_795_476_668_123));
+        assert_eq!(parse_timestamp("2026-11-23T20:01:08.123-03:30"), Some(1_795_476_668_123));
         for wrong in
             ["", "T", "0001-01-01T00:00:00Z", "2026-11-23T23:31:08", "2026-13-01T00:00:00Z", "T+é"]
         {
-            assert_eq!(unix_millis_of(wrong), None, "{wrong}");
+            assert_eq!(parse_timestamp(wrong), None, "{wrong}");
         }
     }
 }
