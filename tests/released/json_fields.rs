@@ -71,7 +71,7 @@ fn every_released_field_is_still_printed() {
         collect(&json, "", &mut fields);
         found.insert(line.replace(home.path().to_str().unwrap(), "HOME"), fields);
     }
-    if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+    if std::env::var_os("RECORD_RELEASE").is_some() {
         let text = serde_json::to_string_pretty(&found).unwrap();
         return std::fs::write(fixture_path("json_fields.json"), text + "\n").unwrap();
     }
