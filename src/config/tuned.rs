@@ -67,6 +67,7 @@ impl Tuned {
     }
 
     /// Copies these settings into a node's configuration.
+    #[deprecated(note = "the supervisor builds a node's configuration itself")]
     pub fn apply_to(&self, config: &mut NodeConfig) {
         config.durability = self.durability;
         config.election_timeout_min_millis = self.election_timeout_min_millis;

@@ -469,20 +469,14 @@ impl<D: Disk> Observed for Observer<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{ClusterConfig, ClusterName, Timings};
 
     #[test]
     fn leases_are_off_unless_their_bound_is_declared() {
-        let name: ClusterName = "x".parse().unwrap();
-        let mut cluster = ClusterConfig::new(name, 3);
-        let lease = |cluster: &ClusterConfig| {
-            let mut node = node_config();
-            cluster.tuned(node.node).apply_to(&mut node);
-            options(&node).consensus.lease
-        };
-        assert_eq!(lease(&cluster), None);
-        cluster.timings = Timings { lease_clock_error_millis: Some(7), ..Timings::default() };
-        assert_eq!(lease(&cluster), Some(Lease { clock_error: Duration::from_millis(7) }));
+        let mut node = node_config();
+        assert_eq!(options(&node).consensus.lease, None);
+        node.lease_clock_error_millis = Some(7);
+        let lease = Lease { clock_error: Duration::from_millis(7) };
+        assert_eq!(options(&node).consensus.lease, Some(lease));
     }
 
     fn node_config() -> NodeConfig {
