@@ -1,16 +1,16 @@
-# Alerts of kvraft.
+# Alerts for kvraft.
 #
-# severity: `page` wakes somebody (clients suffer, or soon do, or data is in doubt), `ticket` can
-# wait for the morning. Every alert has a page in ops/runbooks/.
+# Severity `page` wakes someone up: clients are affected or soon will be, or data is at risk.
+# Severity `ticket` can wait until morning. Every alert has a runbook in ops/runbooks/.
 #
-# The texts name no windows of time, so that a copy with shorter ones, for a rehearsal, still tells
-# the truth.
+# The annotations do not mention time windows, so they stay correct when the windows are shortened
+# for a rehearsal.
 #
-# Counters count from the start of a process. Alerts on what must never happen ask for the level or
-# for any increase; those have no `for`: once is enough.
+# Counters reset when a process starts. Alerts on events that must never happen check the value or
+# any increase. They have no `for`, because one occurrence is enough.
 #
-# Most expressions drop `instance` by a sum or a maximum, so that a node that comes back on another
-# port is the same node, and its alert the same alert.
+# Most expressions drop `instance` with a sum or maximum, so a node that restarts on another port
+# keeps its identity and its alerts.
 
 groups:
   - name: kvraft.quorum
@@ -23,12 +23,12 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} has no leader.
           description: >-
-            No node of cluster {{ $labels.cluster }} says that it leads. Writes and linearizable
-            reads fail; stale reads go on.
+            No node in cluster {{ $labels.cluster }} claims to be the leader. Writes and
+            linearizable reads fail; stale reads still work.
           runbook: ops/runbooks/no-leader.md
 
-      # Somebody leads, and this node does not hear of it: it is cut off, or repairs its log. While
-      # nobody leads, the alert above says so once and not for each node.
+      # The cluster has a leader, but this node is cut off or is repairing its log. If there is no
+      # leader at all, only the alert above fires, instead of one alert per node.
       - alert: KvraftMemberWithoutLeader
         expr: |
           max by (cluster, node) (etcd_server_has_leader) == 0
@@ -37,10 +37,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} knows no leader.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} has no leader.
           description: >-
-            Cluster {{ $labels.cluster }} has a leader, and node {{ $labels.node }} does not hear of
-            it. Requests through this node fail.
+            Cluster {{ $labels.cluster }} has a leader, but node {{ $labels.node }} is not hearing
+            from it. Requests sent to this node fail.
           runbook: ops/runbooks/no-leader.md
 
       - alert: KvraftQuorumLost
@@ -51,12 +51,12 @@ groups:
         annotations:
           summary: Cluster {{ $labels.cluster }} has lost its quorum.
           description: >-
-            No majority of the voters of cluster {{ $labels.cluster }} answers. Nothing can be
-            committed until one does.
+            Too few voters in cluster {{ $labels.cluster }} are responding. The cluster cannot
+            commit anything until a majority is back.
           runbook: ops/runbooks/quorum-loss.md
 
-      # Exactly a majority answers, and there are more voters. A cluster of two never has a margin,
-      # and is not told so every day.
+      # A bare majority responds, and some voters do not. A healthy cluster of two never has a spare
+      # voter, so it does not trigger this alert.
       - alert: KvraftQuorumAtRisk
         expr: |
           cluster:kvraft_voters_answering:sum == floor(cluster:kvraft_voters:max / 2) + 1
@@ -65,15 +65,15 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: The next failure takes the quorum of cluster {{ $labels.cluster }}.
+          summary: Cluster {{ $labels.cluster }} is one failure away from losing its quorum.
           description: >-
-            Only {{ $value }} voters of cluster {{ $labels.cluster }} answer, and no fewer are a
-            majority.
+            Only {{ $value }} voters in cluster {{ $labels.cluster }} are responding, which is the
+            minimum for a majority.
           runbook: ops/runbooks/member-down.md
 
-      # There is one leader of a term at most, ever: two nodes that claimed the same term at
-      # different times are wrong as well, so that scrapes need not be simultaneous. The inner count
-      # is by node and term: one node under two addresses counts once.
+      # A term has at most one leader. Two nodes that claim the same term at different times are
+      # also an error, so scrapes need not be simultaneous. The inner count is by node and term, so
+      # a node scraped at two addresses counts once.
       - alert: KvraftTwoLeaders
         expr: |
           count by (cluster, term) (
@@ -83,10 +83,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Cluster {{ $labels.cluster }} has two leaders of term {{ $labels.term }}.
+          summary: Cluster {{ $labels.cluster }} has two leaders in term {{ $labels.term }}.
           description: >-
-            {{ $value }} nodes of cluster {{ $labels.cluster }} say that they lead in term
-            {{ $labels.term }}. Raft allows one: acknowledged writes may contradict each other.
+            {{ $value }} nodes in cluster {{ $labels.cluster }} claim to be the leader in term
+            {{ $labels.term }}. Raft allows only one, so acknowledged writes may conflict.
           runbook: ops/runbooks/two-leaders.md
 
       - alert: KvraftTooManyElections
@@ -95,19 +95,19 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Cluster {{ $labels.cluster }} holds elections again and again.
+          summary: Cluster {{ $labels.cluster }} is holding too many elections.
           description: >-
-            {{ $value | printf "%.0f" }} elections began in cluster {{ $labels.cluster }} of late.
-            Each costs the clients some hundred milliseconds without a leader.
+            Cluster {{ $labels.cluster }} recently started {{ $value | printf "%.0f" }} elections.
+            Each one leaves clients without a leader for a few hundred milliseconds.
           runbook: ops/runbooks/elections.md
 
   - name: kvraft.members
     rules:
-      # A node that hangs runs for the supervisor (for two seconds) and answers no scrape; one of a
-      # supervisor that is dead has no state. Either is enough. All states but `running` are taken
-      # together, for a node that goes to and fro between `starting` and `backing-off` is down all
-      # the time. Both halves have the same labels: the alert does not begin anew if one gives way
-      # to the other.
+      # Either condition is enough: a hung node fails scrapes while the supervisor still reports it
+      # as running (for two seconds), and a node whose supervisor is dead has no state. All states
+      # except `running` count as down, because a node that alternates between `starting` and
+      # `backing-off` is down throughout. Both conditions yield the same labels, so the alert does
+      # not reset when one replaces the other.
       - alert: KvraftMemberDown
         expr: |
           max by (cluster, node) (up{job="kvraft-node"}) == 0
@@ -118,8 +118,8 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} of {{ $labels.cluster }} is down.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} does not answer, or does not
-            run as the supervisor sees it.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} is not responding, or the
+            supervisor reports that it is not running.
           runbook: ops/runbooks/member-down.md
 
       - alert: KvraftCrashLooping
@@ -128,13 +128,13 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} was given up.
+          summary: The supervisor gave up on node {{ $labels.node }} of {{ $labels.cluster }}.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} died too often, or refuses its
-            configuration or its data. The supervisor does not start it again by itself.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} crashed too often, or rejects
+            its configuration or data. The supervisor will not restart it automatically.
           runbook: ops/runbooks/crash-looping.md
 
-      # More slowly than what the supervisor gives up (five deaths within 30 seconds).
+      # Catches crashes that are too infrequent for the supervisor to give up (five in 30 seconds).
       - alert: KvraftDiesOften
         expr: |
           sum by (cluster, node) (
@@ -144,10 +144,10 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} dies again and again.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} keeps crashing.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} died by itself
-            {{ $value | printf "%.0f" }} times of late, and was started again.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} recently crashed and was
+            restarted {{ $value | printf "%.0f" }} times.
           runbook: ops/runbooks/crash-looping.md
 
       - alert: KvraftSupervisorDown
@@ -156,17 +156,17 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Nobody supervises cluster {{ $labels.cluster }}.
+          summary: The supervisor of cluster {{ $labels.cluster }} is down.
           description: >-
-            The supervisor of cluster {{ $labels.cluster }} does not answer. The nodes go on;
-            whoever dies now stays dead.
+            The supervisor of cluster {{ $labels.cluster }} is not responding. The nodes keep
+            running, but will not be restarted if they crash.
           runbook: ops/runbooks/supervisor-down.md
 
   - name: kvraft.replication
     rules:
-      # Leaders alone measure this; elsewhere it is 0. A node that is down lags, too, but that is
-      # KvraftMemberDown; and a member that was removed stays in the figures of others until they
-      # are restarted. So only those that answer are meant: their `node` is our `peer`.
+      # Only leaders measure lag; other nodes report 0. A node that is down also lags, but
+      # KvraftMemberDown covers that, and a removed member stays in its peers' metrics until they
+      # restart. The alert therefore considers only nodes that respond, matching `node` to `peer`.
       - alert: KvraftLaggingFollower
         expr: |
           max by (cluster, peer) (kvraft_peer_lag_seconds) > 30
@@ -176,14 +176,14 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.peer }} of {{ $labels.cluster }} does not catch up.
+          summary: Node {{ $labels.peer }} of {{ $labels.cluster }} is not catching up.
           description: >-
-            Node {{ $labels.peer }} of cluster {{ $labels.cluster }} runs, and has lacked entries
-            that the leader has for {{ $value | humanizeDuration }}.
+            Node {{ $labels.peer }} of cluster {{ $labels.cluster }} is running, but has been behind
+            the leader for {{ $value | humanizeDuration }}.
           runbook: ops/runbooks/lagging-follower.md
 
-      # Before its snapshot a node keeps at most 10,000 entries (`keep_entries`): a follower that is
-      # further behind may have to be sent the snapshot.
+      # A node keeps at most 10,000 entries before its snapshot (`keep_entries`). A follower that is
+      # further behind may need the snapshot.
       - alert: KvraftFollowerFarBehind
         expr: |
           max by (cluster, peer) (kvraft_peer_lag_entries) > 10000
@@ -199,7 +199,7 @@ groups:
             {{ $value | printf "%.0f" }} entries behind the leader. It may need a snapshot.
           runbook: ops/runbooks/lagging-follower.md
 
-      # Who is down is connected to nobody: KvraftMemberDown again, and not one alert a link.
+      # A node that is down triggers KvraftMemberDown instead of one alert per link.
       - alert: KvraftPeerDisconnected
         expr: |
           max by (cluster, node, peer) (kvraft_peer_connected) == 0
@@ -210,11 +210,10 @@ groups:
           severity: ticket
         annotations:
           summary: >-
-            Node {{ $labels.node }} of {{ $labels.cluster }} does not reach node
-            {{ $labels.peer }}.
+            Node {{ $labels.node }} of {{ $labels.cluster }} cannot reach node {{ $labels.peer }}.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} delivers no message to node
-            {{ $labels.peer }}, although both run.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} cannot deliver messages to node
+            {{ $labels.peer }}, although both are running.
           runbook: ops/runbooks/peer-disconnected.md
 
       - alert: KvraftMalformedPeer
@@ -225,17 +224,17 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Node {{ $labels.node }} of {{ $labels.cluster }} hears what no member would say.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} is receiving invalid messages.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} refused
-            {{ $value | printf "%.0f" }} messages or batches of late: they were malformed, for
-            somebody else, or of a kind that no correct member sends.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} recently refused
+            {{ $value | printf "%.0f" }} messages or batches. They were malformed, addressed to
+            another node, or of a kind that no correct member sends.
           runbook: ops/runbooks/malformed-peer.md
 
   - name: kvraft.data
     rules:
-      # The first counts since the start of the process, and stays until the node is restarted; the
-      # second covers whatever is still missing.
+      # The first metric counts damage since the process started, and resets only on a restart. The
+      # second counts the entries that are still missing.
       - alert: KvraftCorruption
         expr: |
           max by (cluster, node) (kvraft_log_corrupt_records_total) > 0
@@ -245,9 +244,8 @@ groups:
         annotations:
           summary: The log of node {{ $labels.node }} of {{ $labels.cluster }} was damaged.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} could not read {{ $value }}
-            entries of its log when it started, and had to ask the others for them. Its disk is not
-            to be trusted.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} could not read {{ $value }} log
+            entries at startup and had to request them from its peers. Its disk is unreliable.
           runbook: ops/runbooks/corruption.md
 
       - alert: KvraftRepairStuck
@@ -256,10 +254,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Nobody supplies what node {{ $labels.node }} of {{ $labels.cluster }} lacks.
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} cannot repair its log.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} lacks {{ $value }} damaged
-            entries. It neither votes nor serves anybody until it has them.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} still needs copies of
+            {{ $value }} damaged entries. It does not vote or serve requests until it has them.
           runbook: ops/runbooks/corruption.md
 
       - alert: KvraftReplicaDisagreement
@@ -269,27 +267,29 @@ groups:
         annotations:
           summary: The replicas of cluster {{ $labels.cluster }} differ.
           description: >-
-            {{ $value }} nodes of cluster {{ $labels.cluster }} say that the replicas' states differ
-            and that no majority agrees. They refuse writes.
+            {{ $value }} nodes in cluster {{ $labels.cluster }} report that the replicas' states
+            differ and that no majority agrees. They are refusing writes.
           runbook: ops/runbooks/disagreement.md
 
-      # Within half an hour, so that it is still there when somebody comes. Series begin with a 0;
-      # what is found before the first scrape of a supervisor is not an increase.
+      # The window is half an hour so that the alert is still firing when someone looks. Series
+      # start at 0, but violations found before a supervisor's first scrape do not show as an
+      # increase.
       - alert: KvraftTrialViolation
         expr: |
           sum by (cluster, property) (increase(kvraft_verify_violations_total[30m])) > 0
         labels:
           severity: page
         annotations:
-          summary: A trial of cluster {{ $labels.cluster }} found {{ $labels.property }} violated.
+          summary: >-
+            A trial of cluster {{ $labels.cluster }} found a violation of {{ $labels.property }}.
           description: >-
-            Trials of cluster {{ $labels.cluster }} found {{ $labels.property }} violated
-            {{ $value | printf "%.0f" }} times of late.
+            Trials of cluster {{ $labels.cluster }} recently found {{ $value | printf "%.0f" }}
+            violations of {{ $labels.property }}.
           runbook: ops/runbooks/violation.md
 
   - name: kvraft.disks
     rules:
-      # Elections start after 150 to 300 ms; a disk this slow is not far from looking dead.
+      # Elections start after 150 to 300 ms, so a node with a disk this slow almost looks dead.
       - alert: KvraftSlowFsync
         expr: cluster_node:kvraft_log_fsync_duration_seconds:p99 > 0.1
         for: 5m
@@ -298,8 +298,8 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} is slow.
           description: >-
-            One in a hundred syncs of node {{ $labels.node }} of cluster {{ $labels.cluster }} takes
-            {{ $value | humanizeDuration }} or more.
+            The p99 fsync latency on node {{ $labels.node }} of cluster {{ $labels.cluster }} is
+            {{ $value | humanizeDuration }}.
           runbook: ops/runbooks/slow-fsync.md
 
       - alert: KvraftDiskFull
@@ -310,8 +310,8 @@ groups:
         annotations:
           summary: The disk of node {{ $labels.node }} of {{ $labels.cluster }} is full.
           description: >-
-            Node {{ $labels.node }} of cluster {{ $labels.cluster }} refuses writes, because its
-            disk has no room.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} is refusing writes because its
+            disk is full.
           runbook: ops/runbooks/disk-full.md
 
       - alert: KvraftQuotaNearlyUsed
@@ -320,13 +320,13 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Cluster {{ $labels.cluster }} has nearly used its quota.
+          summary: Cluster {{ $labels.cluster }} has nearly used up its quota.
           description: >-
-            {{ $value | humanizePercentage }} of the quota of cluster {{ $labels.cluster }} is used.
-            At 100% an alarm is on, and writes are refused.
+            Cluster {{ $labels.cluster }} is using {{ $value | humanizePercentage }} of its quota.
+            At 100% it raises an alarm and refuses writes.
           runbook: ops/runbooks/quota.md
 
-      # It is tried again every ten seconds: one failure may be chance, three are none.
+      # A node retries every ten seconds. One failure may be bad luck, but three are not.
       - alert: KvraftSnapshotFailing
         expr: sum by (cluster, node) (increase(kvraft_snapshots_failed_total[10m])) > 2
         for: 1m
@@ -335,8 +335,8 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} of {{ $labels.cluster }} cannot take snapshots.
           description: >-
-            {{ $value | printf "%.0f" }} snapshots of node {{ $labels.node }} of cluster
-            {{ $labels.cluster }} failed of late. Its log grows until one succeeds.
+            {{ $value | printf "%.0f" }} snapshots recently failed on node {{ $labels.node }} of
+            cluster {{ $labels.cluster }}. Its log will grow until one succeeds.
           runbook: ops/runbooks/snapshot-failing.md
 
   - name: kvraft.clients
@@ -349,8 +349,8 @@ groups:
         annotations:
           summary: Writes to cluster {{ $labels.cluster }} are slow.
           description: >-
-            One in a hundred writes to cluster {{ $labels.cluster }} takes
-            {{ $value | humanizeDuration }} or more until it is applied.
+            The p99 write latency of cluster {{ $labels.cluster }}, from proposal to apply, is
+            {{ $value | humanizeDuration }}.
           runbook: ops/runbooks/slow-commit.md
 
       - alert: KvraftRequestErrors
@@ -359,24 +359,24 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Requests to cluster {{ $labels.cluster }} fail.
+          summary: Requests to cluster {{ $labels.cluster }} are failing.
           description: >-
             {{ $value | humanizePercentage }} of the requests to cluster {{ $labels.cluster }} were
-            refused, or ended with an unknown outcome. Invalid ones are not counted.
+            refused or had an unknown outcome. Invalid requests are not counted.
           runbook: ops/runbooks/request-errors.md
 
-      # A healthy node answers within milliseconds: a thousand at once would be some hundred
-      # thousand a second. So they wait for something. From 16,384 on a node refuses clients.
+      # A healthy node responds within milliseconds, so 1,000 requests in flight would mean several
+      # hundred thousand per second. They must be blocked. At 16,384, a node refuses new requests.
       - alert: KvraftManyRequestsPending
         expr: max by (cluster, node) (kvraft_requests_pending) > 1000
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: Requests pile up at node {{ $labels.node }} of {{ $labels.cluster }}.
+          summary: Requests are piling up on node {{ $labels.node }} of {{ $labels.cluster }}.
           description: >-
-            {{ $value }} requests are under way at node {{ $labels.node }} of cluster
-            {{ $labels.cluster }}. From 16384 on it refuses clients.
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} has {{ $value }} requests in
+            flight. At 16384 it refuses new requests.
           runbook: ops/runbooks/requests-pending.md
 
       - alert: KvraftFileDescriptors
@@ -387,24 +387,24 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: A process of cluster {{ $labels.cluster }} is short of file descriptors.
+          summary: A process in cluster {{ $labels.cluster }} is running out of file descriptors.
           description: >-
-            {{ $labels.instance }} ({{ $labels.job }}) of cluster {{ $labels.cluster }} has used
-            {{ $value | humanizePercentage }} of the file descriptors that it may have.
+            {{ $labels.instance }} ({{ $labels.job }}) in cluster {{ $labels.cluster }} is using
+            {{ $value | humanizePercentage }} of its file descriptor limit.
           runbook: ops/runbooks/file-descriptors.md
 
   - name: kvraft.chaos
     rules:
-      # By kind; a fault that is of two kinds shows twice. `hidden` is that of a drill. Trials and
-      # scenarios take turns: theirs do not last for half an hour.
+      # Grouped by kind, so a fault with two kinds appears twice. Drills use the kind `hidden`.
+      # Trials and scenarios rotate their faults, so none of theirs lasts half an hour.
       - alert: KvraftFaultLeftInForce
         expr: sum by (cluster, kind) (kvraft_chaos_faults) > 0
         for: 30m
         labels:
           severity: ticket
         annotations:
-          summary: A fault was left in force in cluster {{ $labels.cluster }}.
+          summary: An injected fault is still active in cluster {{ $labels.cluster }}.
           description: >-
-            Faults that somebody injected are still in force in cluster {{ $labels.cluster }}: of
-            kind {{ $labels.kind }}, {{ $value }}.
+            Cluster {{ $labels.cluster }} still has active injected faults of kind
+            {{ $labels.kind }} ({{ $value }} in total).
           runbook: ops/runbooks/fault-left-in-force.md

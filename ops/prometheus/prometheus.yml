@@ -1,12 +1,11 @@
-# An example for a Prometheus that is there already: take over the two jobs and `rule_files`.
+# Example for an existing Prometheus: copy the two jobs and `rule_files`.
 #
-# The supervisor of each cluster writes two files, nodes.json and supervisor.json, into
-# ops/prometheus/targets of the cluster's directory, and keeps them up to date as nodes come, go and
-# change their ports. Put the directory's path in the place of the two below. For several clusters,
-# name several files.
+# Each cluster's supervisor writes nodes.json and supervisor.json to ops/prometheus/targets in the
+# cluster's directory. It updates them when nodes join, leave or change ports. Put that directory in
+# the two paths below. For several clusters, list several files.
 #
-# The targets have the labels `cluster` (its name) and, those of nodes, `node` (its number). The
-# rules rest on these and on the names of the two jobs.
+# Every target has a `cluster` label (the cluster's name), and node targets also have `node` (the
+# node's id). The rules depend on these labels and on the two job names.
 
 global:
   scrape_interval: 5s
@@ -23,7 +22,7 @@ scrape_configs:
       - files:
           - /path/to/targets/nodes.json         # put the right directory here
 
-  # The figures of the supervisor name nodes themselves (`node`): its targets have no such label.
+  # The supervisor's metrics have their own `node` label, so its targets do not set one.
   - job_name: kvraft-supervisor
     file_sd_configs:
       - files:

@@ -1,45 +1,44 @@
-# Recording rules of kvraft: what alerts and dashboards share, for each cluster.
+# Per-cluster recording rules for kvraft, shared by alerts and dashboards.
 #
-# Series of nodes have the labels job, instance, cluster and node, those of the supervisor job,
-# instance and cluster. A node that is restarted may come back on another port; so nothing here
-# keeps `instance`.
+# Node series have the labels job, instance, cluster and node. Supervisor series have job, instance
+# and cluster. A node may restart on another port, so no rule keeps `instance`.
 
 groups:
   - name: kvraft.quorum
     rules:
-      # How many nodes say that they lead; two at once, in different terms, are no error: the older
-      # of them does not know yet. Who cannot be scraped has no series, and if that is everybody
-      # there would be no sum either. The second half makes it a 0.
+      # Number of nodes that claim to be the leader. Two leaders in different terms are harmless:
+      # the old one has not learned of the new term yet. If no node can be scraped, there are no
+      # series to sum, so the `or` clause supplies a 0.
       - record: cluster:kvraft_leaders:sum
         expr: |
           sum by (cluster) (kvraft_role{role="leader"})
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
-      # Voters in the newest configuration that anybody has.
+      # Voters in the newest configuration that any node has.
       - record: cluster:kvraft_voters:max
         expr: max by (cluster) (kvraft_voters)
 
-      # Those of them who answer a scrape.
+      # Voters that respond to scrapes.
       - record: cluster:kvraft_voters_answering:sum
         expr: |
           sum by (cluster) (1 - etcd_server_is_learner)
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
-      # 1: a majority of the voters answers. If nobody does, nobody says how many voters there are:
-      # the second half again.
+      # 1 if a majority of the voters responds. If no node responds, the number of voters is
+      # unknown, so the `or` clause supplies a 0.
       - record: cluster:kvraft_quorum_present:bool
         expr: |
           cluster:kvraft_voters_answering:sum > bool cluster:kvraft_voters:max / 2
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
-      # Stood for and begun, won or not. Pre-votes are not counted.
+      # Elections started, whether won or lost. Pre-votes are not counted.
       - record: cluster:kvraft_elections_started:increase10m
         expr: sum by (cluster) (increase(kvraft_elections_started_total[10m]))
 
   - name: kvraft.latency
     rules:
-      # Of writes, from the proposal to the state machine. Only a leader measures it, and the sum
-      # over all nodes goes on where the leadership goes.
+      # Write latency from proposal to apply. Only the leader measures it, so the sum over all nodes
+      # stays continuous when the leader changes.
       - record: cluster:kvraft_commit_duration_seconds:p50
         expr: |
           histogram_quantile(0.5,
@@ -49,8 +48,8 @@ groups:
           histogram_quantile(0.99,
             sum by (cluster, le) (rate(kvraft_commit_duration_seconds_bucket[5m])))
 
-      # By node, too: a cluster is as fast as the faster majority of its disks, and the sum over all
-      # of them would hide the slow one.
+      # Also grouped by node: a cluster is as fast as the fastest majority of its disks, and a sum
+      # over all nodes would hide the slow one.
       - record: cluster_node:kvraft_log_fsync_duration_seconds:p50
         expr: |
           histogram_quantile(0.5,
@@ -70,9 +69,9 @@ groups:
       - record: cluster_kind_outcome:kvraft_client_requests:rate5m
         expr: sum by (cluster, kind, outcome) (rate(kvraft_client_requests_total[5m]))
 
-      # The share that failed and should not have. What is invalid is the client's own fault: it is
-      # neither an error nor a request that could have gone well. Without requests: NaN, which is
-      # above no limit.
+      # Share of valid requests that failed. Invalid requests are the client's fault, so they count
+      # neither as errors nor towards the total. Without requests the result is NaN, which exceeds
+      # no threshold.
       - record: cluster:kvraft_client_request_errors:ratio_rate5m
         expr: |
           sum by (cluster) (
@@ -83,7 +82,8 @@ groups:
 
   - name: kvraft.space
     rules:
-      # Of the quota. Below zero (or 0, of older nodes) there is none: such a node is left out.
+      # Share of the quota in use. Nodes without a quota report a negative one (older versions
+      # report 0) and are excluded.
       - record: cluster:kvraft_quota_used:ratio
         expr: |
           max by (cluster) (

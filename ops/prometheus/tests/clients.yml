@@ -1,4 +1,4 @@
-# What clients notice, or soon will; and faults that somebody forgot.
+# Problems that clients notice or soon will, and forgotten faults.
 
 rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
@@ -17,7 +17,7 @@ tests:
         values: '0+100x20'
       - series: 'kvraft_commit_duration_seconds_bucket{job="kvraft-node", instance="m1", cluster="fast", node="1", le="+Inf"}'
         values: '0+100x20'
-      # Nobody writes.
+      # No writes.
       - series: 'kvraft_commit_duration_seconds_bucket{job="kvraft-node", instance="o1", cluster="idle", node="1", le="0.8192"}'
         values: '7x20'
       - series: 'kvraft_commit_duration_seconds_bucket{job="kvraft-node", instance="o1", cluster="idle", node="1", le="+Inf"}'
@@ -32,11 +32,11 @@ tests:
             exp_annotations:
               summary: Writes to cluster demo are slow.
               description: >-
-                One in a hundred writes to cluster demo takes 815.1ms or more until it is applied.
+                The p99 write latency of cluster demo, from proposal to apply, is 815.1ms.
               runbook: ops/runbooks/slow-commit.md
 
-  # One in ten fails; elsewhere only what was invalid; elsewhere one in a hundred.
-  - name: requests that fail, and requests that deserve to
+  # Three clusters: 10% of requests fail, only invalid requests fail, and 1% fail.
+  - name: failed requests, and invalid requests
     interval: 1m
     input_series:
       - series: 'kvraft_client_requests_total{job="kvraft-node", instance="n1", cluster="demo", node="1", kind="write", outcome="ok"}'
@@ -53,7 +53,7 @@ tests:
         values: '0+99x20'
       - series: 'kvraft_client_requests_total{job="kvraft-node", instance="o1", cluster="fine", node="1", kind="write", outcome="no_leader"}'
         values: '0+1x20'
-      # Nobody asks.
+      # No requests.
       - series: 'kvraft_client_requests_total{job="kvraft-node", instance="p1", cluster="idle", node="1", kind="write", outcome="ok"}'
         values: '3x20'
       - series: 'kvraft_client_requests_total{job="kvraft-node", instance="p1", cluster="idle", node="1", kind="write", outcome="busy"}'
@@ -66,13 +66,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo}
             exp_annotations:
-              summary: Requests to cluster demo fail.
+              summary: Requests to cluster demo are failing.
               description: >-
-                10% of the requests to cluster demo were refused, or ended with an unknown outcome.
-                Invalid ones are not counted.
+                10% of the requests to cluster demo were refused or had an unknown outcome. Invalid
+                requests are not counted.
               runbook: ops/runbooks/request-errors.md
 
-  - name: requests pile up; and a load that is only heavy
+  - name: requests that pile up, and load that is merely heavy
     interval: 1m
     input_series:
       - series: 'kvraft_requests_pending{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -87,13 +87,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, node: "1"}
             exp_annotations:
-              summary: Requests pile up at node 1 of demo.
+              summary: Requests are piling up on node 1 of demo.
               description: >-
-                4000 requests are under way at node 1 of cluster demo. From 16384 on it refuses
-                clients.
+                Node 1 of cluster demo has 4000 requests in flight. At 16384 it refuses new
+                requests.
               runbook: ops/runbooks/requests-pending.md
 
-  - name: file descriptors, of a node, of the supervisor, and of somebody else's process
+  - name: file descriptors of a node, the supervisor and an unrelated process
     interval: 1m
     input_series:
       - series: 'process_open_fds{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -117,13 +117,12 @@ tests:
           - exp_labels:
               {severity: ticket, job: kvraft-node, instance: n1, cluster: demo, node: "1"}
             exp_annotations:
-              summary: A process of cluster demo is short of file descriptors.
+              summary: A process in cluster demo is running out of file descriptors.
               description: >-
-                n1 (kvraft-node) of cluster demo has used 90% of the file descriptors that it may
-                have.
+                n1 (kvraft-node) in cluster demo is using 90% of its file descriptor limit.
               runbook: ops/runbooks/file-descriptors.md
 
-  - name: a fault that somebody forgot, and faults that take turns
+  - name: a forgotten fault, and rotating faults
     interval: 1m
     input_series:
       - series: 'kvraft_chaos_faults{job="kvraft-supervisor", instance="s", cluster="demo", kind="partition"}'
@@ -138,8 +137,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, kind: partition}
             exp_annotations:
-              summary: A fault was left in force in cluster demo.
+              summary: An injected fault is still active in cluster demo.
               description: >-
-                Faults that somebody injected are still in force in cluster demo: of kind partition,
-                2.
+                Cluster demo still has active injected faults of kind partition (2 in total).
               runbook: ops/runbooks/fault-left-in-force.md

@@ -1,10 +1,10 @@
-# What is stored, and whether it is right.
+# Integrity of the stored data.
 
 rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a damaged log, repaired; one that nobody repairs; one that is whole
+  - name: a repaired log, a stuck repair and an intact log
     interval: 1m
     input_series:
       - series: 'kvraft_log_corrupt_records_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -27,17 +27,17 @@ tests:
             exp_annotations:
               summary: The log of node 2 of demo was damaged.
               description: >-
-                Node 2 of cluster demo could not read 4 entries of its log when it started, and had
-                to ask the others for them. Its disk is not to be trusted.
+                Node 2 of cluster demo could not read 4 log entries at startup and had to request
+                them from its peers. Its disk is unreliable.
               runbook: ops/runbooks/corruption.md
           - exp_labels: {severity: ticket, cluster: demo, node: "3"}
             exp_annotations:
               summary: The log of node 3 of demo was damaged.
               description: >-
-                Node 3 of cluster demo could not read 2 entries of its log when it started, and had
-                to ask the others for them. Its disk is not to be trusted.
+                Node 3 of cluster demo could not read 2 log entries at startup and had to request
+                them from its peers. Its disk is unreliable.
               runbook: ops/runbooks/corruption.md
-      # To be repaired takes a moment.
+      # A repair takes a moment.
       - eval_time: 3m
         alertname: KvraftRepairStuck
       - eval_time: 10m
@@ -45,10 +45,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo, node: "3"}
             exp_annotations:
-              summary: Nobody supplies what node 3 of demo lacks.
+              summary: Node 3 of demo cannot repair its log.
               description: >-
-                Node 3 of cluster demo lacks 1 damaged entries. It neither votes nor serves anybody
-                until it has them.
+                Node 3 of cluster demo still needs copies of 1 damaged entries. It does not vote or
+                serve requests until it has them.
               runbook: ops/runbooks/corruption.md
 
   - name: replicas that differ
@@ -70,11 +70,11 @@ tests:
             exp_annotations:
               summary: The replicas of cluster demo differ.
               description: >-
-                2 nodes of cluster demo say that the replicas' states differ and that no majority
-                agrees. They refuse writes.
+                2 nodes in cluster demo report that the replicas' states differ and that no majority
+                agrees. They are refusing writes.
               runbook: ops/runbooks/disagreement.md
 
-  - name: a trial that finds something, and one of long ago
+  - name: a recent violation, and an old one
     interval: 1m
     input_series:
       - series: 'kvraft_verify_violations_total{job="kvraft-supervisor", instance="s", cluster="demo", property="linearizability"}'
@@ -91,14 +91,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo, property: linearizability}
             exp_annotations:
-              summary: A trial of cluster demo found linearizability violated.
+              summary: A trial of cluster demo found a violation of linearizability.
               description: >-
-                Trials of cluster demo found linearizability violated 2 times of late.
+                Trials of cluster demo recently found 2 violations of linearizability.
               runbook: ops/runbooks/violation.md
       - eval_time: 90m
         alertname: KvraftTrialViolation
 
-  - name: a log that is whole
+  - name: an intact log
     interval: 1m
     input_series:
       - series: 'kvraft_log_corrupt_records_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'

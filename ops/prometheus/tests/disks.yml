@@ -1,10 +1,10 @@
-# Disks, and the room on them.
+# Disks and disk space.
 
 rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  # Of node 3, one sync in ten takes 0.2 to 0.4 s; of node 1, one in a thousand.
+  # One sync in ten takes 0.2 to 0.4 s on node 3, and one in a thousand on node 1.
   - name: a slow disk, and one that is slow once in a while
     interval: 1m
     input_series:
@@ -34,7 +34,7 @@ tests:
             exp_annotations:
               summary: The disk of node 3 of demo is slow.
               description: >-
-                One in a hundred syncs of node 3 of cluster demo takes 389.1ms or more.
+                The p99 fsync latency on node 3 of cluster demo is 389.1ms.
               runbook: ops/runbooks/slow-fsync.md
 
   - name: a full disk, and one that was full for a moment
@@ -54,10 +54,10 @@ tests:
             exp_annotations:
               summary: The disk of node 1 of demo is full.
               description: >-
-                Node 1 of cluster demo refuses writes, because its disk has no room.
+                Node 1 of cluster demo is refusing writes because its disk is full.
               runbook: ops/runbooks/disk-full.md
 
-  - name: most of a quota, some of a quota, and no quota
+  - name: high quota usage, low quota usage and no quota
     interval: 1m
     input_series:
       - series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -80,10 +80,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo}
             exp_annotations:
-              summary: Cluster demo has nearly used its quota.
+              summary: Cluster demo has nearly used up its quota.
               description: >-
-                90% of the quota of cluster demo is used. At 100% an alarm is on, and writes are
-                refused.
+                Cluster demo is using 90% of its quota. At 100% it raises an alarm and refuses
+                writes.
               runbook: ops/runbooks/quota.md
 
   - name: snapshots that fail, and one that failed once
@@ -103,6 +103,6 @@ tests:
             exp_annotations:
               summary: Node 1 of demo cannot take snapshots.
               description: >-
-                60 snapshots of node 1 of cluster demo failed of late. Its log grows until one
+                60 snapshots recently failed on node 1 of cluster demo. Its log will grow until one
                 succeeds.
               runbook: ops/runbooks/snapshot-failing.md

@@ -4,7 +4,7 @@ rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a node does not answer, as it is paused
+  - name: a paused node does not respond
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -21,11 +21,12 @@ tests:
             exp_annotations:
               summary: Node 3 of demo is down.
               description: >-
-                Node 3 of cluster demo does not answer, or does not run as the supervisor sees it.
+                Node 3 of cluster demo is not responding, or the supervisor reports that it is not
+                running.
               runbook: ops/runbooks/member-down.md
 
-  # For the supervisor it is now starting, now backing off; Prometheus meets it alive in between.
-  - name: a node comes and goes
+  # The node alternates between starting and backing off, but is up whenever Prometheus scrapes it.
+  - name: a flapping node
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
@@ -44,10 +45,11 @@ tests:
             exp_annotations:
               summary: Node 3 of demo is down.
               description: >-
-                Node 3 of cluster demo does not answer, or does not run as the supervisor sees it.
+                Node 3 of cluster demo is not responding, or the supervisor reports that it is not
+                running.
               runbook: ops/runbooks/member-down.md
 
-  - name: a pause of a moment, and a restart on another port
+  - name: a brief pause, and a restart on another port
     interval: 30s
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -64,7 +66,7 @@ tests:
       - eval_time: 10m
         alertname: KvraftMemberDown
 
-  - name: given up, and only backing off
+  - name: a crash-looping node, and one that is only backing off
     interval: 1m
     input_series:
       - series: 'kvraft_supervisor_node_state{job="kvraft-supervisor", instance="s", cluster="demo", node="3", state="crash-looping"}'
@@ -81,13 +83,13 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo, node: "3"}
             exp_annotations:
-              summary: Node 3 of demo was given up.
+              summary: The supervisor gave up on node 3 of demo.
               description: >-
-                Node 3 of cluster demo died too often, or refuses its configuration or its data. The
-                supervisor does not start it again by itself.
+                Node 3 of cluster demo crashed too often, or rejects its configuration or data. The
+                supervisor will not restart it automatically.
               runbook: ops/runbooks/crash-looping.md
 
-  - name: dies every few minutes; and is killed on purpose as often
+  - name: a node that crashes every few minutes, and one that is killed as often
     interval: 1m
     input_series:
       - series: 'kvraft_supervisor_restarts_total{job="kvraft-supervisor", instance="s", cluster="demo", node="3", reason="died"}'
@@ -104,12 +106,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, node: "3"}
             exp_annotations:
-              summary: Node 3 of demo dies again and again.
+              summary: Node 3 of demo keeps crashing.
               description: >-
-                Node 3 of cluster demo died by itself 3 times of late, and was started again.
+                Node 3 of cluster demo recently crashed and was restarted 3 times.
               runbook: ops/runbooks/crash-looping.md
 
-  - name: no supervisor; and one that is replaced
+  - name: a missing supervisor, and one that is replaced
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-supervisor", instance="s", cluster="demo"}'
@@ -124,8 +126,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo}
             exp_annotations:
-              summary: Nobody supervises cluster demo.
+              summary: The supervisor of cluster demo is down.
               description: >-
-                The supervisor of cluster demo does not answer. The nodes go on; whoever dies now
-                stays dead.
+                The supervisor of cluster demo is not responding. The nodes keep running, but will
+                not be restarted if they crash.
               runbook: ops/runbooks/supervisor-down.md

@@ -1,10 +1,10 @@
-# Leaders, votes and quorums. Each alert once as it fires, and in the nearest case that is harmless.
+# Leaders, votes and quorums. Each alert has a case that fires and the closest harmless case.
 
 rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: nobody leads
+  - name: no leader
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -27,10 +27,10 @@ tests:
             exp_annotations:
               summary: Cluster demo has no leader.
               description: >-
-                No node of cluster demo says that it leads. Writes and linearizable reads fail; stale
-                reads go on.
+                No node in cluster demo claims to be the leader. Writes and linearizable reads fail;
+                stale reads still work.
               runbook: ops/runbooks/no-leader.md
-      # Without a leader nobody can know one: that is not told for each node.
+      # When the cluster has no leader, the per-node alert does not fire.
       - eval_time: 20m
         alertname: KvraftMemberWithoutLeader
     promql_expr_test:
@@ -40,7 +40,7 @@ tests:
           - labels: 'cluster:kvraft_leaders:sum{cluster="demo"}'
             value: 1
 
-  - name: another one leads within a minute
+  - name: a new leader is elected within a minute
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -57,7 +57,7 @@ tests:
       - eval_time: 8m
         alertname: KvraftNoLeader
 
-  - name: nobody answers at all
+  - name: no node responds
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -76,8 +76,8 @@ tests:
             exp_annotations:
               summary: Cluster demo has no leader.
               description: >-
-                No node of cluster demo says that it leads. Writes and linearizable reads fail; stale
-                reads go on.
+                No node in cluster demo claims to be the leader. Writes and linearizable reads fail;
+                stale reads still work.
               runbook: ops/runbooks/no-leader.md
       - eval_time: 8m
         alertname: KvraftQuorumLost
@@ -86,11 +86,11 @@ tests:
             exp_annotations:
               summary: Cluster demo has lost its quorum.
               description: >-
-                No majority of the voters of cluster demo answers. Nothing can be committed until one
-                does.
+                Too few voters in cluster demo are responding. The cluster cannot commit anything
+                until a majority is back.
               runbook: ops/runbooks/quorum-loss.md
 
-  - name: one does not hear of the leader
+  - name: one node is cut off from the leader
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -102,7 +102,7 @@ tests:
       - series: 'etcd_server_has_leader{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
         values: '0x20'
     alert_rule_test:
-      # A few minutes are what a node needs that repairs its log.
+      # A node may need a few minutes to repair its log.
       - eval_time: 4m
         alertname: KvraftMemberWithoutLeader
       - eval_time: 6m
@@ -110,10 +110,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, node: "3"}
             exp_annotations:
-              summary: Node 3 of demo knows no leader.
+              summary: Node 3 of demo has no leader.
               description: >-
-                Cluster demo has a leader, and node 3 does not hear of it. Requests through this node
-                fail.
+                Cluster demo has a leader, but node 3 is not hearing from it. Requests sent to this
+                node fail.
               runbook: ops/runbooks/no-leader.md
 
   - name: one of three is missing, then two
@@ -141,14 +141,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo}
             exp_annotations:
-              summary: The next failure takes the quorum of cluster demo.
+              summary: Cluster demo is one failure away from losing its quorum.
               description: >-
-                Only 2 voters of cluster demo answer, and no fewer are a majority.
+                Only 2 voters in cluster demo are responding, which is the minimum for a majority.
               runbook: ops/runbooks/member-down.md
       # Two of three are a quorum.
       - eval_time: 15m
         alertname: KvraftQuorumLost
-      # Then it is gone, and no longer at risk; for a moment nobody is woken.
+      # The quorum is now lost rather than at risk. For a moment, neither alert fires.
       - eval_time: 21m
         alertname: KvraftQuorumLost
       - eval_time: 30m
@@ -160,11 +160,11 @@ tests:
             exp_annotations:
               summary: Cluster demo has lost its quorum.
               description: >-
-                No majority of the voters of cluster demo answers. Nothing can be committed until one
-                does.
+                Too few voters in cluster demo are responding. The cluster cannot commit anything
+                until a majority is back.
               runbook: ops/runbooks/quorum-loss.md
 
-  - name: a majority of five, a whole cluster of two, and a learner that is missing
+  - name: a majority of five, a healthy cluster of two, and a missing learner
     interval: 1m
     input_series:
       - series: 'etcd_server_is_learner{job="kvraft-node", instance="n1", cluster="five", node="1"}'
@@ -206,7 +206,7 @@ tests:
           - labels: 'cluster:kvraft_quorum_present:bool{cluster="two"}'
             value: 1
 
-  - name: two leaders of one term
+  - name: two leaders in one term
     interval: 1m
     input_series:
       - series: 'kvraft_term{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -225,14 +225,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, cluster: demo, term: "7"}
             exp_annotations:
-              summary: Cluster demo has two leaders of term 7.
+              summary: Cluster demo has two leaders in term 7.
               description: >-
-                2 nodes of cluster demo say that they lead in term 7. Raft allows one: acknowledged
-                writes may contradict each other.
+                2 nodes in cluster demo claim to be the leader in term 7. Raft allows only one, so
+                acknowledged writes may conflict.
               runbook: ops/runbooks/two-leaders.md
 
   # An old leader that wakes up, a node that was scraped at two addresses, and another cluster.
-  - name: two leaders, and never two of one term
+  - name: two leaders, but never in the same term
     interval: 1m
     input_series:
       - series: 'kvraft_term{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -255,14 +255,14 @@ tests:
       - eval_time: 8m
         alertname: KvraftTwoLeaders
 
-  - name: elections, many and few
+  - name: frequent and infrequent elections
     interval: 1m
     input_series:
       - series: 'kvraft_elections_started_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '0+1x30'
       - series: 'kvraft_elections_started_total{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
         values: '0x30'
-      # A rolling restart: the leader handed over, and again.
+      # A rolling restart with repeated leadership transfers.
       - series: 'kvraft_elections_started_total{job="kvraft-node", instance="m1", cluster="calm", node="1"}'
         values: '0x10 1x5 2x15'
     alert_rule_test:
@@ -273,8 +273,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo}
             exp_annotations:
-              summary: Cluster demo holds elections again and again.
+              summary: Cluster demo is holding too many elections.
               description: >-
-                10 elections began in cluster demo of late. Each costs the clients some hundred
-                milliseconds without a leader.
+                Cluster demo recently started 10 elections. Each one leaves clients without a leader
+                for a few hundred milliseconds.
               runbook: ops/runbooks/elections.md

@@ -1,10 +1,10 @@
-# What nodes send each other.
+# Traffic between nodes.
 
 rule_files: [../rules.yml, ../alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a follower that runs and does not catch up
+  - name: a running follower that does not catch up
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
@@ -23,9 +23,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, peer: "3"}
             exp_annotations:
-              summary: Node 3 of demo does not catch up.
+              summary: Node 3 of demo is not catching up.
               description: >-
-                Node 3 of cluster demo runs, and has lacked entries that the leader has for 3m 0s.
+                Node 3 of cluster demo is running, but has been behind the leader for 3m 0s.
               runbook: ops/runbooks/lagging-follower.md
       - eval_time: 12m
         alertname: KvraftFollowerFarBehind
@@ -39,9 +39,9 @@ tests:
                 Node 3 of cluster demo is 26000 entries behind the leader. It may need a snapshot.
               runbook: ops/runbooks/lagging-follower.md
 
-  # Node 2 lags for seconds, as everybody does under load; 3 is down; 4 was removed, and the node
-  # that led then still shows the last that it knew of it.
-  - name: lags that are none
+  # Node 2 lags by seconds, which is normal under load. Node 3 is down. Node 4 was removed, but the
+  # leader at that time still reports its last known lag.
+  - name: lag that needs no alert
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
@@ -66,7 +66,7 @@ tests:
       - eval_time: 15m
         alertname: KvraftFollowerFarBehind
 
-  - name: a link is broken between two that run; and links to one that is down
+  - name: a broken link between running nodes, and links to a node that is down
     interval: 1m
     input_series:
       - series: 'up{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
@@ -89,19 +89,19 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, node: "1", peer: "2"}
             exp_annotations:
-              summary: Node 1 of demo does not reach node 2.
+              summary: Node 1 of demo cannot reach node 2.
               description: >-
-                Node 1 of cluster demo delivers no message to node 2, although both run.
+                Node 1 of cluster demo cannot deliver messages to node 2, although both are running.
               runbook: ops/runbooks/peer-disconnected.md
 
-  - name: messages and batches that nobody should send
+  - name: invalid messages and batches
     interval: 1m
     input_series:
       - series: 'kvraft_peer_messages_rejected_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '0x15 0 2 4 6 8 10 10x10'
       - series: 'kvraft_peer_batches_refused_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
         values: '0x30'
-      # Long ago, and it restarted since: no increase.
+      # This happened long ago and the node has restarted since, so there is no increase.
       - series: 'kvraft_peer_messages_rejected_total{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
         values: '3x5 0x25'
       - series: 'kvraft_peer_batches_refused_total{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
@@ -114,8 +114,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, cluster: demo, node: "1"}
             exp_annotations:
-              summary: Node 1 of demo hears what no member would say.
+              summary: Node 1 of demo is receiving invalid messages.
               description: >-
-                Node 1 of cluster demo refused 10 messages or batches of late: they were malformed,
-                for somebody else, or of a kind that no correct member sends.
+                Node 1 of cluster demo recently refused 10 messages or batches. They were malformed,
+                addressed to another node, or of a kind that no correct member sends.
               runbook: ops/runbooks/malformed-peer.md
