@@ -1,5 +1,5 @@
 @0xdf0dc9e589a7b100;
-# What clients say to a node. Any node serves: a follower relays what only the leader can do.
+# The client protocol. Any node accepts requests; a follower relays those that need the leader.
 
 interface Client {
   hello @0 () -> (hello :Hello);
@@ -11,47 +11,47 @@ struct Hello {
   node         @1 :UInt64;
   leader       @2 :UInt64;        # 0: unknown
   term         @3 :UInt64;
-  appliedIndex @4 :UInt64;        # for opening a session
+  appliedIndex @4 :UInt64;        # needed to open a session
   revision     @5 :UInt64;
   build        @6 :Text;          # version of the program
 }
 
 struct Request {
-  timeoutMillis @0 :UInt32;       # from arrival; then the answer is "unknown" or "refused"
+  timeoutMillis @0 :UInt32;       # counted from arrival; on expiry: "unknown" or "refused"
   union {
-    write @1 :Data;               # a kv.Command message; goes into the log as it is
+    write @1 :Data;               # a kv.Command message; appended to the log unchanged
     read  :group {
       query @2 :Data;             # a kv.Query message
-      stale @3 :Bool;             # from this node's state as it is, instead of linearizable
-      lease @4 :LeaseQuestion;    # instead of a query, which is then empty: a program that does not
-    }                             # know this finds a query that it cannot read, and refuses it
-    member @5 :MemberOrder;       # known from the state machine's version 4 on
+      stale @3 :Bool;             # read this node's local state; not linearizable
+      lease @4 :LeaseQuestion;    # replaces the query, which is then empty: a node that predates
+    }                             # this field cannot decode the empty query and refuses it
+    member @5 :MemberOrder;       # requires state machine version 4 or later
   }
-  traceParent @6 :Text;           # W3C trace context, if somebody follows the request's path
+  traceParent @6 :Text;           # W3C trace context, if the request is traced
 }
 
 struct LeaseQuestion {
-  # What only the leader knows of a lease. Answered like a kv.Query for it.
+  # A lease request that only the leader can serve. Answered like a kv.Query for the lease.
   id        @0 :UInt64;
-  keepAlive @1 :Bool;             # it is to last its whole time from now on
+  keepAlive @1 :Bool;             # renew the lease for its full TTL
 }
 
 struct Response {
   union {
     written @0 :Data;             # a kv.Outcome message
     answer  @1 :Data;             # a kv.Answer message
-    refused @2 :Refused;          # certainly no effect
-    unknown @3 :Text;             # it may or may not take effect; says why
+    refused @2 :Refused;          # the request definitely had no effect
+    unknown @3 :Text;             # the request may or may not take effect; the text says why
     member  @4 :MemberResult;
   }
 }
 
 struct MemberOrder {
-  # A change of membership. Addresses are those of the peers' transport, "tcp:127.0.0.1:…".
+  # A membership change. Addresses are peer transport addresses, such as "tcp:127.0.0.1:…".
   union {
-    add :group {                  # the cluster gives it a number
+    add :group {                  # the cluster assigns the node id
       address @0 :Text;
-      learner @1 :Bool;           # else it gets a vote once it has caught up
+      learner @1 :Bool;           # if false, the member is promoted once it has caught up
     }
     promote @2 :UInt64;
     remove  @3 :UInt64;
@@ -64,13 +64,13 @@ struct MemberOrder {
 
 struct MemberResult {
   union {
-    done    @0 :UInt64;           # to this member
-    refused @1 :Refusal;          # certainly no effect
+    done    @0 :UInt64;           # id of the affected member
+    refused @1 :Refusal;          # the request definitely had no effect
   }
 
   enum Refusal {
-    notEnoughStarted @0;          # of those who would vote
-    unhealthy        @1;          # too few are in reach, or not for long
+    notEnoughStarted @0;          # too few of the resulting voters have started
+    unhealthy        @1;          # too few members have been reachable for long enough
     addressExists    @2;
     notFound         @3;
     notLearner       @4;
@@ -83,13 +83,13 @@ struct MemberResult {
 struct Refused {
   message @0 :Text;               # what happened, and what to do next
   union {
-    noLeader         @1 :UInt64;  # not taken by a leader; who leads as far as is known (0: nobody)
-    busy             @2 :UInt32;  # try again after so many milliseconds
-    invalid          @3 :Void;    # never try again
-    noSpace          @4 :Void;    # the disk is full, or so is the quota
-    timedOut         @5 :Void;    # never proposed within its time
-    stopping         @6 :Void;    # this node is going down: ask another
-    disagreement     @7 :Void;    # the replicas' states differ: no writes until an operator decides
-    repairing        @8 :Void;    # this node repairs its log: ask another
+    noLeader         @1 :UInt64;  # no leader accepted the request; the known leader (0: none)
+    busy             @2 :UInt32;  # retry after this many milliseconds
+    invalid          @3 :Void;    # do not retry
+    noSpace          @4 :Void;    # the disk is full or the quota is exhausted
+    timedOut         @5 :Void;    # the request timed out before it was proposed
+    stopping         @6 :Void;    # this node is shutting down; try another
+    disagreement     @7 :Void;    # replicas have diverged; no writes until an operator intervenes
+    repairing        @8 :Void;    # this node is repairing its log; try another
   }
 }

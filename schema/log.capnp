@@ -1,10 +1,10 @@
 @0xecd612167513f3b5;
-# What the log holds beside commands. Shared by the log on disk and by the messages between nodes.
+# Log contents other than commands. Used both in the log on disk and in messages between nodes.
 
 struct Configuration {
-  # Who the members are. It lives in the log from its first entry (Raft paper, section 6).
+  # The cluster's membership. Stored in the log from the first entry on (Raft paper, section 6).
   voters    @0 :List(UInt64);
-  outgoing  @1 :List(UInt64);   # the old voters during a joint change, else empty
+  outgoing  @1 :List(UInt64);   # the old voters during joint consensus; otherwise empty
   learners  @2 :List(UInt64);
   addresses @3 :List(Address);  # ascending by node
 
@@ -18,7 +18,7 @@ struct Entry {
   term    @0 :UInt64;
   index   @1 :UInt64;
   kind    @2 :Kind;
-  payload @3 :Data;             # command: as the client wrote it; configuration: a Configuration message
+  payload @3 :Data;             # a command as the client encoded it, or a Configuration message
 
   enum Kind {
     noop          @0;

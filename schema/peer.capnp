@@ -1,9 +1,9 @@
 @0xd9543cbd0e63fb18;
-# Everything that nodes say to each other.
+# The protocol between nodes.
 #
-# One method: its return is flow control and never evidence for consensus. A reply is a message of
-# its own, delivered on the replier's connection, so that one fault policy for each directed link
-# covers all traffic (design section 7).
+# It has a single method, whose return provides flow control and is never evidence for consensus. A
+# reply is a separate message, sent on the replier's connection, so one fault policy per directed
+# link covers all traffic (design section 7).
 
 using Log = import "log.capnp";
 using Client = import "client.capnp";
@@ -35,7 +35,7 @@ struct Message {
     readIndex          @11 :ReadIndex;
     readIndexReply     @12 :ReadIndexReply;
     stateHash          @13 :StateHash;
-    supports           @14 :UInt16;   # the newest version of the state machine that the sender knows
+    supports           @14 :UInt16;   # the latest state machine version that the sender supports
     repairRequest      @15 :RepairRequest;
     repairReply        @16 :RepairReply;
     snapshotRequest    @17 :SnapshotRequest;
@@ -47,11 +47,11 @@ struct RequestVote {
   term         @0 :UInt64;
   lastLogIndex @1 :UInt64;
   lastLogTerm  @2 :UInt64;
-  transfer     @3 :Bool;          # the leader itself handed over
+  transfer     @3 :Bool;          # the leader requested this election to transfer leadership
 }
 
 struct PreVote {
-  nextTerm     @0 :UInt64;        # the term that the sender would stand in
+  nextTerm     @0 :UInt64;        # the term in which the sender would campaign
   lastLogIndex @1 :UInt64;
   lastLogTerm  @2 :UInt64;
 }
@@ -83,37 +83,37 @@ struct AppendEntriesReply {
     matched  @2 :UInt64;          # the last index known to equal the leader's *and* to be durable
     conflict :group {
       rejected @3 :UInt64;        # the prevLogIndex that did not match
-      term     @4 :UInt64;        # the follower's term there; 0: its log is shorter
+      term     @4 :UInt64;        # the follower's term at that index; 0: its log is shorter
       index    @5 :UInt64;        # the first index of that term; or one past the follower's log
     }
-    stale      @6 :Void;          # the request is of an older term: nothing else is said
+    stale      @6 :Void;          # the request's term is out of date; no further information
   }
 }
 
 struct InstallSnapshot {
-  # A part of a snapshot, for a follower whose next entries the leader has no more.
+  # A snapshot chunk, sent to a follower whose next entries the leader has compacted.
   term          @0 :UInt64;
   snapshotIndex @1 :UInt64;       # the last entry that the snapshot covers
   snapshotTerm  @2 :UInt64;
-  offset        @3 :UInt64;       # where the data lies in the snapshot
+  offset        @3 :UInt64;       # position of the data within the snapshot
   data          @4 :Data;
-  done          @5 :Bool;         # the data reaches its end
+  done          @5 :Bool;         # this is the last chunk
 }
 
 struct InstallSnapshotReply {
   term          @0 :UInt64;
   snapshotIndex @1 :UInt64;       # from the request
   union {
-    received    @2 :UInt64;       # bytes of the snapshot that have come: go on from there
-    installed   @3 :Void;         # everything up to the snapshot's index is there, and durable
+    received    @2 :UInt64;       # bytes received so far; the leader continues from there
+    installed   @3 :Void;         # the follower durably holds everything up to the snapshot's index
   }
 }
 
 struct ReadIndex {
-  # A follower wants to serve reads: how far must it have applied?
+  # Asks the leader for the index that a follower must apply before it serves its reads.
   term        @0 :UInt64;
-  incarnation @1 :UInt64;         # of the follower, drawn at each start
-  counter     @2 :UInt64;         # counts its questions since
+  incarnation @1 :UInt64;         # the follower's incarnation, chosen at random on each start
+  counter     @2 :UInt64;         # numbers the requests of this incarnation
 }
 
 struct ReadIndexReply {
@@ -124,38 +124,39 @@ struct ReadIndexReply {
 }
 
 struct Relay {
-  # A client's request, handed on to the leader. The leader answers once; nobody sends it twice.
+  # A client request forwarded to the leader. It is never resent, and the leader answers once.
   ticket  @0 :UInt64;
   request @1 :Client.Request;
-  term    @2 :UInt64;             # in which the receiver leads, as the sender knows
+  term    @2 :UInt64;             # the term in which the sender believes the receiver is leader
 }
 
 struct StateHash {
-  # The sender's state at an index that all compare at.
+  # The hash of the sender's state at an index where all replicas compare their states.
   index @0 :UInt64;
   high  @1 :UInt64;
   low   @2 :UInt64;
 }
 
 struct RepairRequest {
-  # The sender's entry at index is damaged: what does the receiver have there?
+  # Requests the receiver's entry at `index`, because the sender's copy is damaged.
   index @0 :UInt64;
-  term  @1 :UInt64;               # of the damaged entry; 0: not known
+  term  @1 :UInt64;               # term of the damaged entry; 0: unknown
 }
 
 struct RepairReply {
   index @0 :UInt64;               # from the request
   union {
-    entry      @1 :Log.Entry;     # what stands there, undamaged
-    lacks      @2 :Void;          # the log is undamaged around there, and has no such entry
-    cannotTell @3 :UInt64;        # damaged there too, or compacted up to this index
+    entry      @1 :Log.Entry;     # an intact copy of the entry
+    lacks      @2 :Void;          # the log is intact around that index and has no such entry
+    cannotTell @3 :UInt64;        # this copy is damaged too, or the log is compacted to this index
   }
 }
 
 struct SnapshotRequest {
-  # The sender's entry at covers is damaged, and compacted elsewhere: it wants a snapshot instead.
+  # Requests a snapshot, because the sender's entry at `covers` is damaged and its peers have
+  # compacted it.
   covers   @0 :UInt64;
-  snapshot @1 :UInt64;            # the one that it has begun to receive; 0: the newest
+  snapshot @1 :UInt64;            # the snapshot that the sender is already receiving; 0: the latest
   offset   @2 :UInt64;
 }
 
@@ -164,12 +165,12 @@ struct SnapshotReply {
   term   @1 :UInt64;
   offset @2 :UInt64;
   data   @3 :Data;
-  done   @4 :Bool;                # nothing follows
+  done   @4 :Bool;                # this is the last chunk
 }
 
 struct RelayReply {
   ticket   @0 :UInt64;
   response @1 :Client.Response;
-  applied  @2 :UInt64;            # what the sender had applied when it answered…
-  term     @3 :UInt64;            # …and its term; 0: not said
+  applied  @2 :UInt64;            # the sender's applied index when it answered
+  term     @3 :UInt64;            # the sender's term when it answered; 0: not provided
 }

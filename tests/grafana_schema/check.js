@@ -1,18 +1,18 @@
-// check.js DASHBOARD.json...: holds dashboards against the types that Grafana publishes, which
-// dashboard.ts puts together.
+// check.js DASHBOARD.json...: checks dashboards against Grafana's published types, which
+// dashboard.ts combines.
 //
-// Each file becomes a constant of the type `Dashboard`, and TypeScript's compiler judges it: in a
-// literal it also refuses what the type does not know, so that a misspelt option is found. What
-// it says of types is then said of the file: where, what is there, what may be there.
+// Each file becomes a constant of type `Dashboard`, which the TypeScript compiler checks. The
+// compiler rejects unknown properties in a literal, so it also finds misspelt options. Type errors
+// are then reported in terms of the JSON file: the location, the actual value and the allowed ones.
 
 const fs = require('node:fs');
 const path = require('node:path');
 const ts = require('typescript');
 const { version } = require('@grafana/schema/package.json');
 
-// Made on purpose, each alone, in a dashboard with one panel of each kind: a check that finds
-// nothing may have found that all is well, or may look at nothing. A path within a panel begins
-// with its kind; nothing as the value takes away what is there.
+// Deliberate errors, injected one at a time into a dashboard with one panel of each kind. They
+// prove that the check works, since a check that inspects nothing would also pass. A path within a
+// panel starts with the panel's kind. An absent value deletes the property.
 const MISTAKES = [
   ['id', 7],
   ['__inputs', []],
@@ -51,17 +51,17 @@ const MISTAKES = [
   ['row.collapsed', 'no'],
 ];
 
-/** What is wrong with each of `texts`, JSON by name: `{ line, path, words }`, by name. */
+/** Checks `texts`, a map of names to JSON. Returns `{ line, path, words }` errors by name. */
 function judge(texts) {
   const config = ts.readConfigFile(path.join(__dirname, 'tsconfig.json'), ts.sys.readFile).config;
   const { options } = ts.parseJsonConfigFileContent(config, ts.sys, __dirname);
-  // Beside dashboard.ts, where imports find Grafana's types.
+  // Generate the files next to dashboard.ts, where imports resolve Grafana's types.
   const place = fs.mkdtempSync(path.join(__dirname, 'generated-'));
   try {
     const names = new Map();
     for (const [name, text] of texts) {
       const file = path.join(place, `${names.size}.ts`);
-      // What comes before is on the same line, so that lines are those of the JSON.
+      // The prefix adds no line break, so line numbers match those of the JSON.
       const head = "import type { Dashboard } from '../dashboard'; export const it: Dashboard = ";
       fs.writeFileSync(file, `${head}${text.trimEnd()};\n`);
       names.set(file, name);
@@ -70,7 +70,7 @@ function judge(texts) {
     const found = new Map([...texts.keys()].map((name) => [name, []]));
     for (const diagnostic of ts.getPreEmitDiagnostics(program)) {
       const name = names.get(diagnostic.file?.fileName);
-      // With a fault in the types themselves, there is nothing to hold a dashboard against.
+      // Dashboards cannot be checked if the types themselves have an error.
       if (!name) throw new Error(ts.formatDiagnostic(diagnostic, ts.createCompilerHost(options)));
       found.get(name).push(...mistakes(diagnostic, program.getTypeChecker()));
     }
@@ -80,7 +80,7 @@ function judge(texts) {
   }
 }
 
-/** A diagnostic of TypeScript, told as mistakes in the JSON. */
+/** Converts a TypeScript diagnostic to errors in the JSON. */
 function mistakes(diagnostic, checker) {
   const message = ts.flattenDiagnosticMessageText(diagnostic.messageText, '\n');
   const node = innermost(diagnostic.file, diagnostic.start);
@@ -93,8 +93,8 @@ function mistakes(diagnostic, checker) {
     const known = names(node.parent.parent, checker);
     return [mistake(node, `is not known to Grafana; known here: ${known.join(', ')}`)];
   }
-  // Of a panel or an override, which may be of several kinds, all of it is said to be wrong, and
-  // only then what in it.
+  // Panels and overrides are unions, so the compiler first blames the whole object and only then
+  // names the invalid property.
   let at = ts.isPropertyAssignment(node.parent) ? node.parent.initializer : node;
   for (const [, key] of message.matchAll(/Types of property '"?(\w+)"?' are incompatible/g)) {
     at = property(at, key)?.initializer ?? at;
@@ -133,7 +133,7 @@ function property(node, key) {
   return properties.find((it) => it.name.text === key);
 }
 
-/** What an object may have, by the types of its kind: its `type` or `id` says which one it is. */
+/** The allowed properties of an object, given the kind that its `type` or `id` selects. */
 function names(object, checker) {
   const type = checker.getNonNullableType(checker.getContextualType(object));
   const kinds = (type.isUnion() ? type.types : [type]).filter((kind) =>
@@ -150,7 +150,7 @@ function names(object, checker) {
   return [...new Set(all)].sort();
 }
 
-/** What a value of `type` must be: if they can be counted, one of these. */
+/** Describes the valid values of `type`, and lists them if they are enumerable. */
 function demand(type, checker) {
   const all = (type.isUnion() ? type.types : [type])
     .map((it) => (it.isLiteral() ? JSON.stringify(it.value) : checker.typeToString(it)))
@@ -158,7 +158,7 @@ function demand(type, checker) {
   return all.length > 0 ? `must be ${all.join(' or ')}` : 'must not be there';
 }
 
-/** A dashboard with the first panel of each kind that there is. */
+/** A dashboard with the first panel of each kind. */
 function sample(dashboards) {
   const kinds = new Map();
   for (const panel of dashboards.flatMap((dashboard) => dashboard.panels)) {
@@ -167,7 +167,7 @@ function sample(dashboards) {
   return { ...dashboards[0], panels: [...kinds.values()] };
 }
 
-/** The path of a mistake, and the text of `dashboard` with it. */
+/** Injects an error into `dashboard`. Returns the error's path and the resulting text. */
 function broken(dashboard, place, value) {
   const copy = structuredClone(dashboard);
   const keys = place.split('.').map((key) => (/^\d+$/.test(key) ? Number(key) : key));
@@ -179,7 +179,7 @@ function broken(dashboard, place, value) {
   return [keys, JSON.stringify(copy)];
 }
 
-/** A path in words: panels, variables and annotations have names. */
+/** Describes a path, using the names of panels, variables and annotations. */
 function inWords(keys, dashboard) {
   const nouns = { panels: 'panel', templating: 'variable', annotations: 'annotation' };
   const words = [];
@@ -196,7 +196,7 @@ function inWords(keys, dashboard) {
   return words.join(', ');
 }
 
-/** TypeScript would take more for a dashboard: comments, commas at the end. */
+/** Parses strict JSON. TypeScript alone would also accept comments and trailing commas. */
 function parsed(file, text) {
   try {
     return JSON.parse(text);

@@ -1,11 +1,11 @@
-// What a dashboard of ours must be: the types that Grafana publishes, put together.
+// The type of our dashboards, assembled from Grafana's published types.
 //
-// Grafana publishes a panel whose options may be anything, and apart from it the options of each
-// kind of panel. Where it publishes `unknown` or any string, nothing is checked: what is told to a
-// transformation, which units, colours and matchers there are. Where it allows more than can be
-// imported everywhere, we ask for less: no fixed id, and no data source but the one that is chosen.
+// Grafana publishes a generic panel with untyped options and, separately, the options of each kind
+// of panel. Values that it types as `unknown` or as any string are not checked: transformation
+// options, units, colours and matchers. We are stricter where Grafana allows values that cannot be
+// imported everywhere: a dashboard has no fixed id and uses only the selected data source.
 //
-// The types are those of the newest Grafana: an older one passes over what it does not know.
+// The types come from the latest Grafana. Older versions ignore settings that they do not know.
 
 import type * as grafana from '@grafana/schema';
 import type * as heatmap from
@@ -18,12 +18,12 @@ import type * as timeline from
 '@grafana/schema/dist/esm/raw/composable/statetimeline/panelcfg/x/StateTimelinePanelCfg_types.gen';
 import type * as timeseries from
   '@grafana/schema/dist/esm/raw/composable/timeseries/panelcfg/x/TimeSeriesPanelCfg_types.gen';
-// The last version that has the type of a Prometheus query. Since then it is published with the
-// plugin, which brings half of Grafana along; it has hardly changed.
+// This is the last version that includes the Prometheus query type. The type has barely changed,
+// but now ships with the plugin, which depends on much of Grafana.
 import type { PrometheusDataQuery } from
   'grafana-schema-10/dist/esm/raw/composable/prometheus/dataquery/x/PrometheusDataQuery_types.gen';
 
-/** `T` as it stands in JSON: an enum is its value there, which TypeScript does not take for it. */
+/** The JSON form of `T`. JSON holds an enum's value, which TypeScript rejects as the enum. */
 type Json<T> = T extends string
   ? `${T}`
   : T extends object
@@ -32,12 +32,12 @@ type Json<T> = T extends string
 
 type With<T, More> = Omit<T, keyof More> & More;
 
-/** The one that is chosen at the top of the dashboard, whatever its name is in that Grafana. */
+/** The data source selected at the top of the dashboard, whatever that Grafana calls it. */
 type DataSource = { type: 'prometheus'; uid: '${datasource}' };
 
 type Query = With<PrometheusDataQuery, { datasource: DataSource }>;
 
-/** `T`'s settings one by one, as an override names them. */
+/** The individual settings of `T`, as an override names them. */
 type Setting<T, Prefix extends string = ''> = {
   [Key in keyof T & string]-?: { id: `${Prefix}${Key}`; value?: T[Key] };
 }[keyof T & string];
@@ -74,16 +74,16 @@ type Row = With<
   { gridPos: grafana.GridPos; datasource?: DataSource; panels: Panel[] }
 >;
 
-/** `definition` is what Grafana's list of variables shows; its types have no word of it. */
+/** Grafana shows `definition` in its list of variables, but omits it from its types. */
 type Variable = With<grafana.VariableModel, { datasource?: DataSource; definition?: string }>;
 
-/** By which the data source is chosen: it comes first, for the others are asked of it. */
+/** The variable that selects the data source. It comes first, because the others query it. */
 type Chooser = With<Variable, { name: 'datasource'; type: 'datasource'; query: 'prometheus' }>;
 
-/** One by one: of `...Variable[]` the compiler would say that it is wrong, and not what in it. */
+/** Listed individually: with `...Variable[]`, the compiler would not say which part is wrong. */
 type Variables = [Chooser, Variable?, Variable?, Variable?, Variable?];
 
-/** What the Prometheus data source makes of an annotation is not published, the step neither. */
+/** Grafana does not publish the Prometheus-specific fields of an annotation, such as the step. */
 type Annotation = With<
   grafana.AnnotationQuery,
   {

@@ -1,11 +1,12 @@
-// microsoft/etcd3: the examples of its README and its documentation, over gRPC.
+// Runs the examples from the README and documentation of microsoft/etcd3, over gRPC.
 
 const assert = require('node:assert');
 const { once } = require('node:events');
 const { Etcd3 } = require('etcd3');
 
 const hosts = process.env.ETCDCTL_ENDPOINTS.split(',').map((host) => `http://${host}`);
-// Its default, snapshots too, takes any two keys of different ages for a conflict.
+// The library's default isolation level adds snapshot checks, which treat any two keys of different
+// ages as a conflict.
 const SERIALIZABLE = 1;
 
 const client = new Etcd3({ hosts });

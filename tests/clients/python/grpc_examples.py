@@ -1,4 +1,4 @@
-"""python-etcd3: the examples of its README and its manual, over gRPC."""
+"""Runs the examples from the README and manual of python-etcd3, over gRPC."""
 
 import os
 import threading
@@ -73,7 +73,7 @@ def watches():
     assert called.wait(10) and told[0].value == b"hello"
     etcd.cancel_watch(watch_id)
 
-    # From a revision of the past.
+    # Watch from an earlier revision.
     first = etcd.get("/doot/watch/prefix/a")[1].mod_revision
     events, cancel = etcd.watch_prefix("/doot/watch/prefix/", start_revision=first)
     assert [next(events).value for _ in range(2)] == [b"1", b"2"]

@@ -1,4 +1,4 @@
-"""etcd3gw: the examples of its documentation, over JSON and HTTP."""
+"""Runs the examples from the documentation of etcd3gw, over JSON and HTTP."""
 
 import os
 import threading
