@@ -63,7 +63,7 @@ fn etcd() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 /// Everything that decides what a core does, and how its state is written down.
-const CORE: [&str; 3] = ["src/consensus", "src/museum.rs", "src/types.rs"];
+const CORE: [&str; 3] = ["src/consensus", "src/known_bugs.rs", "src/types.rs"];
 
 /// A digest of the files at and below `roots`, and of their names.
 fn digest_of(roots: &[&str]) -> std::io::Result<u64> {

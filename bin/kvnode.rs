@@ -69,7 +69,7 @@ enum Failure {
 }
 
 fn main() -> ExitCode {
-    let Err(failure) = carry_out(Arguments::parse().command) else { return ExitCode::SUCCESS };
+    let Err(failure) = execute(Arguments::parse().command) else { return ExitCode::SUCCESS };
     eprintln!("error: {failure}");
     match failure {
         Failure::Config(_) => ExitCode::from(EXIT_CONFIGURATION),
@@ -77,7 +77,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn carry_out(command: Command) -> Result<(), Failure> {
+fn execute(command: Command) -> Result<(), Failure> {
     match command {
         Command::Init { config, initial: Some(initial), .. } => {
             let (config, members) = (NodeConfig::read(&config)?, Members::read(&initial)?);
@@ -86,7 +86,7 @@ fn carry_out(command: Command) -> Result<(), Failure> {
         Command::Init { config, initial: None, .. } => Ok(node::join(&NodeConfig::read(&config)?)?),
         Command::Run { config } => {
             let config = NodeConfig::read(&config)?;
-            tell_places(&config);
+            export_former_paths(&config);
             Ok(node::run(config)?)
         }
     }
@@ -94,11 +94,11 @@ fn carry_out(command: Command) -> Result<(), Failure> {
 
 /// Passes on the former paths of the cluster's directory if it was moved: the log names the other
 /// members' sockets by the paths they had when they were added. The supervisor keeps the list.
-fn tell_places(config: &NodeConfig) {
+fn export_former_paths(config: &NodeConfig) {
     // `<directory>/nodes/<id>`
     let Some(cluster) = config.directory.ancestors().nth(2) else { return };
     let Ok(former) = std::fs::read_to_string(cluster.join("former-places")) else { return };
-    let places = format!("{}\n{former}", cluster.display());
+    let paths = format!("{}\n{former}", cluster.display());
     // SAFETY: no other thread that could read the environment is running yet.
-    unsafe { std::env::set_var("KVRAFT_PLACES", places) };
+    unsafe { std::env::set_var("KVRAFT_PLACES", paths) };
 }

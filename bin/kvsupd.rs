@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
-use kvraft::supervisor::{Ended, Options, guard, launch, run};
+use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -83,8 +83,8 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     // `run` reads the configuration again and reports its errors.
     let config = ClusterConfig::read(&directory.cluster_toml());
     let format = config.map(|config| config.log_format).unwrap_or_default();
-    let (standing, colours) = (log::Standing::nowhere(), std::io::stderr().is_terminal());
-    let subscriber = log::subscriber(format, filter, standing, std::io::stderr, colours);
+    let (context, colours) = (log::LogContext::nowhere(), std::io::stderr().is_terminal());
+    let subscriber = log::subscriber(format, filter, context, std::io::stderr, colours);
     tracing::subscriber::set_global_default(subscriber)?;
     let options = Options {
         directory: directory.clone(),
@@ -97,11 +97,11 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     tracing::info!(
         "{}",
         match ended {
-            Ended::Down => "the cluster is down",
-            Ended::NodesRunOn => "the nodes keep running",
+            SupervisorExit::Down => "the cluster is down",
+            SupervisorExit::NodesRunOn => "the nodes keep running",
         }
     );
-    if arguments.throw_away && ended == Ended::Down {
+    if arguments.throw_away && ended == SupervisorExit::Down {
         launch::purge(&directory)?;
         // A home directory that was created for this cluster alone is empty now and goes too.
         if let Some(home) = directory.path().parent() {

@@ -10,13 +10,13 @@
 //! A listener accepts every connection. If the limit is reached, it closes the open connection that
 //! is needed least:
 //!
-//! 1. the oldest connection without any request so far, if it is older than [`SILENCE`] (before
+//! 1. the oldest connection without any request so far, if it is older than [`FIRST_REQUEST_GRACE`] (before
 //!    that, its client may be about to send one);
 //! 2. otherwise the connection that has been [idle](Connections::new) for the longest time, if that
 //!    is long enough.
 //!
 //! If there is none, the new connection is closed. A connection that must close is notified, so
-//! that it can shut down in an orderly way. Up to [`LEAVING`] such connections may exist in
+//! that it can shut down in an orderly way. Up to [`MAX_CLOSING`] such connections may exist in
 //! addition to the limit.
 
 use std::cell::{Cell, RefCell};
@@ -28,10 +28,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Time that a new connection has for its first request before it may be closed.
-pub const SILENCE: Duration = Duration::from_secs(5);
+pub const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(5);
 
 /// Maximum number of connections that are shutting down at the same time.
-pub const LEAVING: usize = 64;
+pub const MAX_CLOSING: usize = 64;
 
 /// Open connections of a listener. See the [module](self).
 #[derive(Debug)]
@@ -40,18 +40,18 @@ pub struct Connections {
     idle: Duration,
     /// Open connections in the order in which they were accepted.
     open: RefCell<BTreeMap<u64, Rc<State>>>,
-    begun: Cell<u64>,
+    next_number: Cell<u64>,
 }
 
 #[derive(Debug)]
 struct State {
     /// Start of the current idle time. Only valid while `requests` is zero.
-    quiet_since: Cell<Instant>,
-    has_spoken: Cell<bool>,
+    idle_since: Cell<Instant>,
+    was_used: Cell<bool>,
     /// Number of requests in progress.
     requests: Cell<usize>,
-    is_leaving: Cell<bool>,
-    leave: Notify,
+    is_closing: Cell<bool>,
+    eviction: Notify,
 }
 
 /// Open connection. Dropping it frees its slot.
@@ -59,45 +59,45 @@ struct State {
 pub struct Connection {
     number: u64,
     state: Rc<State>,
-    among: Rc<Connections>,
+    connections: Rc<Connections>,
 }
 
 /// Request in progress, which ends when this is dropped. Meanwhile the connection is not idle.
 #[derive(Debug)]
-pub struct Underway(Rc<State>);
+pub struct RequestGuard(Rc<State>);
 
 impl Connections {
     /// Creates a limit of `limit` connections. A connection may be closed once it has had no
     /// request for `idle`.
     pub fn new(limit: usize, idle: Duration) -> Rc<Connections> {
         let (open, begun) = (RefCell::default(), Cell::new(0));
-        Rc::new(Connections { limit, idle, open, begun })
+        Rc::new(Connections { limit, idle, open, next_number: begun })
     }
 
     /// Registers a new connection; returns `None` if there is no room for it and none can be made.
     pub fn admit(self: &Rc<Self>) -> Option<Connection> {
-        if self.len() - self.leaving() >= self.limit && !self.make_room() {
+        if self.len() - self.closing_count() >= self.limit && !self.make_room() {
             return None;
         }
         let state = Rc::new(State {
-            quiet_since: Cell::new(Instant::now()),
-            has_spoken: Cell::new(false),
+            idle_since: Cell::new(Instant::now()),
+            was_used: Cell::new(false),
             requests: Cell::new(0),
-            is_leaving: Cell::new(false),
-            leave: Notify::new(),
+            is_closing: Cell::new(false),
+            eviction: Notify::new(),
         });
-        let number = self.begun.get();
-        self.begun.set(number + 1);
+        let number = self.next_number.get();
+        self.next_number.set(number + 1);
         self.open.borrow_mut().insert(number, Rc::clone(&state));
-        Some(Connection { number, state, among: Rc::clone(self) })
+        Some(Connection { number, state, connections: Rc::clone(self) })
     }
 
     /// Asks the connection that is needed least to close. Returns false if all are needed.
     pub fn make_room(&self) -> bool {
-        let least_needed = self.least_needed().filter(|_| self.leaving() < LEAVING);
+        let least_needed = self.eviction_candidate().filter(|_| self.closing_count() < MAX_CLOSING);
         if let Some(connection) = &least_needed {
-            connection.is_leaving.set(true);
-            connection.leave.notify_one();
+            connection.is_closing.set(true);
+            connection.eviction.notify_one();
         }
         least_needed.is_some()
     }
@@ -106,8 +106,8 @@ impl Connections {
         self.limit
     }
 
-    fn leaving(&self) -> usize {
-        self.open.borrow().values().filter(|it| it.is_leaving.get()).count()
+    fn closing_count(&self) -> usize {
+        self.open.borrow().values().filter(|it| it.is_closing.get()).count()
     }
 
     /// Returns the number of open connections.
@@ -119,47 +119,47 @@ impl Connections {
         self.open.borrow().is_empty()
     }
 
-    fn least_needed(&self) -> Option<Rc<State>> {
+    fn eviction_candidate(&self) -> Option<Rc<State>> {
         let open = self.open.borrow();
         let quiet = open.values().filter(|it| {
-            let least = if it.has_spoken.get() { self.idle } else { SILENCE };
-            let is_idle = it.requests.get() == 0 && it.quiet_since.get().elapsed() >= least;
-            is_idle && !it.is_leaving.get()
+            let least = if it.was_used.get() { self.idle } else { FIRST_REQUEST_GRACE };
+            let is_idle = it.requests.get() == 0 && it.idle_since.get().elapsed() >= least;
+            is_idle && !it.is_closing.get()
         });
-        quiet.min_by_key(|it| (it.has_spoken.get(), it.quiet_since.get())).cloned()
+        quiet.min_by_key(|it| (it.was_used.get(), it.idle_since.get())).cloned()
     }
 }
 
 impl Connection {
     /// Begins a request, which lasts until the returned value is dropped.
-    pub fn request(&self) -> Underway {
-        self.state.has_spoken.set(true);
+    pub fn request(&self) -> RequestGuard {
+        self.state.was_used.set(true);
         self.state.requests.set(self.state.requests.get() + 1);
-        Underway(Rc::clone(&self.state))
+        RequestGuard(Rc::clone(&self.state))
     }
 
     /// Records activity of the client on a connection whose requests are not counted.
-    pub fn speaks(&self) {
-        self.state.has_spoken.set(true);
-        self.state.quiet_since.set(Instant::now());
+    pub fn record_activity(&self) {
+        self.state.was_used.set(true);
+        self.state.idle_since.set(Instant::now());
     }
 
     /// Completes when this connection must close to make room for another.
-    pub async fn must_leave(&self) {
-        self.state.leave.notified().await;
+    pub async fn evicted(&self) {
+        self.state.eviction.notified().await;
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.among.open.borrow_mut().remove(&self.number);
+        self.connections.open.borrow_mut().remove(&self.number);
     }
 }
 
-impl Drop for Underway {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.0.requests.set(self.0.requests.get() - 1);
-        self.0.quiet_since.set(Instant::now());
+        self.0.idle_since.set(Instant::now());
     }
 }
 
@@ -171,8 +171,8 @@ mod tests {
 
     const IDLE: Duration = Duration::from_secs(60);
 
-    fn leaves(connection: &Connection) -> bool {
-        connection.must_leave().now_or_never().is_some()
+    fn is_evicted(connection: &Connection) -> bool {
+        connection.evicted().now_or_never().is_some()
     }
 
     #[tokio::test(start_paused = true)]
@@ -188,14 +188,14 @@ mod tests {
         tokio::time::advance(Duration::from_secs(1)).await;
         drop(idle.request());
         assert!(admit().is_none(), "no connection has been idle long enough");
-        tokio::time::advance(SILENCE).await;
+        tokio::time::advance(FIRST_REQUEST_GRACE).await;
         let next = admit().unwrap();
-        assert!(leaves(silent) && !leaves(idle) && !leaves(longer_idle));
+        assert!(is_evicted(silent) && !is_evicted(idle) && !is_evicted(longer_idle));
         assert!(admit().is_none());
         drop(next.request());
         tokio::time::advance(IDLE).await;
         let _another = admit().unwrap();
-        assert!(leaves(longer_idle) && !leaves(idle) && !leaves(busy));
+        assert!(is_evicted(longer_idle) && !is_evicted(idle) && !is_evicted(busy));
         assert_eq!(connections.len(), 6, "two evicted connections are still open");
         drop(open);
         assert_eq!(connections.len(), 2);

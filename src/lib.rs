@@ -16,7 +16,7 @@
 //! 7. [`kv`]: the state machine, which applies a retried write only once.
 //! 8. [`link`]: the faults of a network link. [`chaos`]: the faults that operators inject, and
 //!    their duration.
-//! 9. [`record`]: recording and replay of a node's run.
+//! 9. [`state`]: recording and replay of a node's run.
 //!
 //! The other modules are the tools for operators ([`supervisor`], [`control`], [`observe`],
 //! [`cli`]), the protocols and their clients ([`rpc`], [`client`], [`grpc`], [`etcd_client`]), and
@@ -87,9 +87,9 @@ pub mod consensus;
 pub mod control;
 pub mod etcd_client;
 pub mod grpc;
+pub mod known_bugs;
 pub mod kv;
 pub mod link;
-pub mod museum;
 pub mod node;
 pub mod observe;
 pub mod quota;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::units::parse_size;
 
-/// Maximum of [`Machine::size`](crate::kv::Machine::size); beyond it, writes are refused. Written
+/// Maximum of [`StateMachine::size`](crate::kv::StateMachine::size); beyond it, writes are refused. Written
 /// as `off`, or as a size: `2GiB`, `500MB`, `1048576`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quota {
@@ -21,7 +21,7 @@ pub enum Quota {
 pub const DEFAULT_BYTES: u64 = 2 << 30;
 
 /// Smallest quota. With less, almost nothing could be written.
-const LEAST_BYTES: u64 = 64 << 10;
+const MIN_BYTES: u64 = 64 << 10;
 
 impl Quota {
     /// Returns the limit in bytes, if there is one.
@@ -31,7 +31,7 @@ impl Quota {
 
     fn of(bytes: u64) -> Result<Quota, String> {
         match bytes {
-            ..LEAST_BYTES => {
+            ..MIN_BYTES => {
                 Err(format!("a quota of {bytes} bytes is too small: the minimum is 64KiB"))
             }
             bytes => Ok(Quota::Bytes(bytes)),

@@ -15,12 +15,12 @@ pub enum Retention {
     /// All revisions. Clients compact them explicitly.
     All,
     /// At least this many of the latest revisions, unless they are too large: see
-    /// [`max_past_bytes`].
+    /// [`max_history_bytes`].
     Revisions(u64),
     /// At least all revisions within this time.
     Time(Duration),
     /// At least this many of the latest revisions, and all revisions within this time, unless they
-    /// are too large: see [`max_past_bytes`].
+    /// are too large: see [`max_history_bytes`].
     RevisionsAndTime(u64, Duration),
 }
 
@@ -37,19 +37,19 @@ pub const DEFAULT_TIME: Duration = Duration::from_secs(300);
 /// values of one megabyte would exceed the memory of most machines. With
 /// [`Retention::RevisionsAndTime`] the overhead of each version counts as well, because a busy
 /// cluster creates millions of small ones in five minutes.
-pub const MAX_PAST_BYTES: u64 = 256 << 20;
+pub const MAX_HISTORY_BYTES: u64 = 256 << 20;
 
 /// Largest share of the quota for old revisions, as a divisor: 256 MiB of the default of 2 GiB.
-const QUOTA_PARTS: u64 = 8;
+const QUOTA_DIVISOR: u64 = 8;
 
 /// Returns the maximum bytes of old revisions for a given quota, if a number of revisions is kept.
-pub fn max_past_bytes(quota: Option<u64>) -> u64 {
-    quota.map_or(MAX_PAST_BYTES, |quota| MAX_PAST_BYTES.min(quota / QUOTA_PARTS))
+pub fn max_history_bytes(quota: Option<u64>) -> u64 {
+    quota.map_or(MAX_HISTORY_BYTES, |quota| MAX_HISTORY_BYTES.min(quota / QUOTA_DIVISOR))
 }
 
 /// Shortest time of retention. Removing revisions every few milliseconds would cost more than it
 /// frees.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_TIME: Duration = Duration::from_secs(1);
 
 impl Default for Retention {
     fn default() -> Retention {
@@ -98,7 +98,7 @@ impl Retention {
             Ok(0) => Err("a retention of 0 revisions is too small: keep at least 1".to_owned()),
             Ok(revisions) => Ok(Retention::Revisions(revisions)),
             Err(_) => match parse_positive_duration(text) {
-                Ok(time) if time < SHORTEST => {
+                Ok(time) if time < MIN_TIME => {
                     Err(format!("`{text}` is too short a retention: keep at least 1s"))
                 }
                 Ok(time) => Ok(Retention::Time(time)),
@@ -142,10 +142,10 @@ mod tests {
 
     #[test]
     fn history_does_not_use_up_a_small_quota() {
-        assert_eq!(max_past_bytes(Some(16 << 20)), 2 << 20);
-        assert_eq!(max_past_bytes(Some(2 << 30)), 256 << 20);
-        assert_eq!(max_past_bytes(Some(8 << 30)), 256 << 20);
-        assert_eq!(max_past_bytes(None), 256 << 20);
+        assert_eq!(max_history_bytes(Some(16 << 20)), 2 << 20);
+        assert_eq!(max_history_bytes(Some(2 << 30)), 256 << 20);
+        assert_eq!(max_history_bytes(Some(8 << 30)), 256 << 20);
+        assert_eq!(max_history_bytes(None), 256 << 20);
     }
 
     #[test]

@@ -42,7 +42,7 @@ enum Encoding {
 }
 
 /// Number of bytes that determine the encoding: the length of the longest signature below.
-const HEAD: usize = 6;
+const SIGNATURE_BYTES: usize = 6;
 
 /// Returns the encoding of a file that begins with `head`, and the length of its byte-order mark.
 fn detect(head: &[u8]) -> Result<(Encoding, usize), NotText> {
@@ -73,35 +73,35 @@ struct Decoder {
     /// `None` until enough bytes are read to detect it.
     encoding: Option<Encoding>,
     /// Bytes that cannot be decoded without the following ones.
-    held: Vec<u8>,
+    pending: Vec<u8>,
 }
 
 impl Decoder {
     /// Decodes the next piece of the file and appends it to `text`. An empty piece marks the end of
     /// the file.
-    fn take(&mut self, piece: &[u8], text: &mut Vec<u8>) -> Result<(), NotText> {
-        let is_end = piece.is_empty();
-        self.held.extend_from_slice(piece);
+    fn feed(&mut self, chunk: &[u8], text: &mut Vec<u8>) -> Result<(), NotText> {
+        let is_end = chunk.is_empty();
+        self.pending.extend_from_slice(chunk);
         let encoding = match self.encoding {
             Some(encoding) => encoding,
-            None if self.held.len() < HEAD && !is_end => return Ok(()),
+            None if self.pending.len() < SIGNATURE_BYTES && !is_end => return Ok(()),
             None => {
-                let head = &self.held[..self.held.len().min(HEAD)];
+                let head = &self.pending[..self.pending.len().min(SIGNATURE_BYTES)];
                 let (encoding, mark) = detect(head)?;
-                self.held.drain(..mark);
+                self.pending.drain(..mark);
                 *self.encoding.insert(encoding)
             }
         };
         match encoding {
             Encoding::Utf8 => {
-                text.append(&mut self.held);
+                text.append(&mut self.pending);
                 Ok(())
             }
-            Encoding::Utf16 { big_endian } => self.take_utf16(big_endian, is_end, text),
+            Encoding::Utf16 { big_endian } => self.decode_utf16(big_endian, is_end, text),
         }
     }
 
-    fn take_utf16(
+    fn decode_utf16(
         &mut self,
         big_endian: bool,
         is_end: bool,
@@ -111,20 +111,20 @@ impl Decoder {
             true => u16::from_be_bytes([pair[0], pair[1]]),
             false => u16::from_le_bytes([pair[0], pair[1]]),
         };
-        let mut whole = self.held.len() / 2 * 2;
+        let mut whole = self.pending.len() / 2 * 2;
         // The second half of a surrogate pair may be in the next piece.
         let is_first_half = |unit: u16| (0xd800..0xdc00).contains(&unit);
-        if !is_end && whole > 0 && is_first_half(unit(&self.held[whole - 2..whole])) {
+        if !is_end && whole > 0 && is_first_half(unit(&self.pending[whole - 2..whole])) {
             whole -= 2;
         }
-        if is_end && whole < self.held.len() {
+        if is_end && whole < self.pending.len() {
             return Err(NotText::DamagedUtf16);
         }
-        for character in char::decode_utf16(self.held[..whole].chunks_exact(2).map(unit)) {
+        for character in char::decode_utf16(self.pending[..whole].chunks_exact(2).map(unit)) {
             let character = character.map_err(|_| NotText::DamagedUtf16)?;
             text.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
         }
-        self.held.drain(..whole);
+        self.pending.drain(..whole);
         Ok(())
     }
 }
@@ -133,9 +133,9 @@ impl Decoder {
 pub fn decode(file: &[u8]) -> Result<String, NotText> {
     let (mut decoder, mut text) = (Decoder::default(), Vec::with_capacity(file.len()));
     if !file.is_empty() {
-        decoder.take(file, &mut text)?;
+        decoder.feed(file, &mut text)?;
     }
-    decoder.take(&[], &mut text)?;
+    decoder.feed(&[], &mut text)?;
     let lines = (1..).zip(text.split(|byte| *byte == b'\n'));
     let wrong = |(line, text)| Some(NotText::Line { line, why: why_not_text(text)? });
     match lines.into_iter().find_map(wrong) {
@@ -167,7 +167,7 @@ pub struct TextReader<R> {
 }
 
 /// Number of bytes that are decoded at a time.
-const PIECE: usize = 8 << 10;
+const CHUNK_BYTES: usize = 8 << 10;
 
 impl<R> TextReader<R> {
     pub fn new(file: R) -> TextReader<R> {
@@ -191,11 +191,11 @@ impl<R> TextReader<R> {
         self.decoder.encoding == Some(Encoding::Utf8)
     }
 
-    fn decode(&mut self, piece: &[u8]) -> io::Result<()> {
-        self.has_ended = piece.is_empty();
+    fn decode(&mut self, chunk: &[u8]) -> io::Result<()> {
+        self.has_ended = chunk.is_empty();
         self.text.clear();
         self.read = 0;
-        Ok(self.decoder.take(piece, &mut self.text)?)
+        Ok(self.decoder.feed(chunk, &mut self.text)?)
     }
 }
 
@@ -208,9 +208,9 @@ impl<R: Read> Read for TextReader<R> {
             if self.is_utf8() {
                 return self.file.read(buffer);
             }
-            let mut piece = [0; PIECE];
-            let length = self.file.read(&mut piece)?;
-            self.decode(&piece[..length])?;
+            let mut chunk = [0; CHUNK_BYTES];
+            let length = self.file.read(&mut chunk)?;
+            self.decode(&chunk[..length])?;
         }
         let text = self.decoded(buffer.len());
         buffer[..text.len()].copy_from_slice(text);
@@ -232,10 +232,10 @@ impl<R: AsyncRead + Unpin> AsyncRead for TextReader<R> {
             if this.is_utf8() {
                 return Pin::new(&mut this.file).poll_read(context, buffer);
             }
-            let mut bytes = [0; PIECE];
-            let mut piece = ReadBuf::new(&mut bytes);
-            ready!(Pin::new(&mut this.file).poll_read(context, &mut piece))?;
-            this.decode(piece.filled())?;
+            let mut bytes = [0; CHUNK_BYTES];
+            let mut chunk = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(&mut this.file).poll_read(context, &mut chunk))?;
+            this.decode(chunk.filled())?;
         }
         buffer.put_slice(this.decoded(buffer.remaining()));
         Poll::Ready(Ok(()))

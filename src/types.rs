@@ -75,13 +75,13 @@ number! {
 
 number! {
     /// Number of a disk write of a consensus core, counted from 1 after each start.
-    Seq(u64)
+    WriteId(u64)
 }
 
 number! {
     /// Identifier that a caller gives to a request, and that the response repeats. Unique between
     /// two starts of a node.
-    Ticket(u64)
+    RequestId(u64)
 }
 
 impl Term {
@@ -115,10 +115,10 @@ impl Add<u64> for LogIndex {
     }
 }
 
-impl Seq {
+impl WriteId {
     /// Returns the next number.
-    pub fn next(self) -> Seq {
-        Seq(self.0 + 1)
+    pub fn next(self) -> WriteId {
+        WriteId(self.0 + 1)
     }
 }
 

@@ -63,13 +63,13 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 /// as `1m30s`, `4d3h` or `740µs`. If there are several parts, each unit must be smaller than the
 /// previous one.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong =
+    let invalid =
         || format!("`{text}` is not a valid duration: write `500ms`, `10s`, `1m30s`, `2h` or `1d`");
     let (mut nanos, mut last, mut rest) = (0_u128, u128::MAX, text);
     while last == u128::MAX || !rest.is_empty() {
-        let (number, unit, after) = quantity(rest).ok_or_else(wrong)?;
-        let unit = nanos_of(unit).filter(|unit| *unit < last).ok_or_else(wrong)?;
-        nanos = number.times(unit).and_then(|part| nanos.checked_add(part)).ok_or_else(wrong)?;
+        let (number, unit, after) = quantity(rest).ok_or_else(invalid)?;
+        let unit = nanos_of(unit).filter(|unit| *unit < last).ok_or_else(invalid)?;
+        nanos = number.times(unit).and_then(|part| nanos.checked_add(part)).ok_or_else(invalid)?;
         (last, rest) = (unit, after);
     }
     if nanos > MAX_DURATION.as_nanos() {
@@ -101,8 +101,9 @@ pub fn parse_jump(text: &str) -> Result<i64, String> {
 /// Parses a size: `256`, `4KiB`, `1MiB`, `10kB`, and all sizes that kvctl prints, such as
 /// `12.3 KiB` or `999 B`.
 pub fn parse_size(text: &str) -> Result<usize, String> {
-    let wrong = || format!("`{text}` is not a valid size: write `256`, `4KiB`, `1.5MiB` or `1GiB`");
-    let (number, unit, rest) = quantity(text).ok_or_else(wrong)?;
+    let invalid =
+        || format!("`{text}` is not a valid size: write `256`, `4KiB`, `1.5MiB` or `1GiB`");
+    let (number, unit, rest) = quantity(text).ok_or_else(invalid)?;
     let factor = match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "byte" | "bytes" => 1,
         "kb" => 1_000,
@@ -113,11 +114,11 @@ pub fn parse_size(text: &str) -> Result<usize, String> {
         "g" | "gib" => 1 << 30,
         "tb" => 1_000_000_000_000,
         "t" | "tib" => 1 << 40,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
     let is_whole = factor > 1 || number.places == 0;
     let bytes = number.times(factor).filter(|_| is_whole && rest.is_empty());
-    bytes.and_then(|bytes| usize::try_from(bytes).ok()).ok_or_else(wrong)
+    bytes.and_then(|bytes| usize::try_from(bytes).ok()).ok_or_else(invalid)
 }
 
 /// Parses a rate in bytes per second: a size, optionally followed by `/s`, as kvctl prints it.
@@ -126,13 +127,13 @@ pub fn parse_rate(text: &str) -> Result<usize, String> {
 }
 
 /// Parses a fraction between 0 and 1: `5%` or `0.05`.
-pub fn parse_share(text: &str) -> Result<f64, String> {
-    let wrong = || format!("`{text}` is not a valid fraction: write `5%` or `0.05`, from 0 to 1");
+pub fn parse_fraction(text: &str) -> Result<f64, String> {
+    let invalid = || format!("`{text}` is not a valid fraction: write `5%` or `0.05`, from 0 to 1");
     let share = match text.strip_suffix('%') {
-        Some(percent) => percent.trim().parse::<f64>().map_err(|_| wrong())? / 100.0,
-        None => text.parse().map_err(|_| wrong())?,
+        Some(percent) => percent.trim().parse::<f64>().map_err(|_| invalid())? / 100.0,
+        None => text.parse().map_err(|_| invalid())?,
     };
-    if (0.0..=1.0).contains(&share) { Ok(share) } else { Err(wrong()) }
+    if (0.0..=1.0).contains(&share) { Ok(share) } else { Err(invalid()) }
 }
 
 /// Formats a duration with two or three digits: `740µs`, `2.13ms`, `1.5s`, `3m20s`, `2h5m`, `4d3h`.

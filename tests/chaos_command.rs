@@ -81,8 +81,8 @@ fn invalid_arguments_are_marked_and_change_nothing() {
         (&["delay", "1ms", "--for", "0s"], "must be greater than zero"),
     ];
     for (arguments, why) in pointed {
-        let said = home.fails(2, &[&["chaos"], arguments].concat());
-        assert!(said.contains(why), "{arguments:?}: {said}");
+        let message = home.fails(2, &[&["chaos"], arguments].concat());
+        assert!(message.contains(why), "{arguments:?}: {message}");
     }
     let refused = [
         (&["rings"][..], "rings need at least four nodes"),
@@ -94,8 +94,8 @@ fn invalid_arguments_are_marked_and_change_nothing() {
         (&["cut", "leader:leader"], "would affect no link"),
     ];
     for (arguments, why) in refused {
-        let said = home.fails(1, &[&["chaos"], arguments].concat());
-        assert!(said.contains(why), "{arguments:?}: {said}");
+        let message = home.fails(1, &[&["chaos"], arguments].concat());
+        assert!(message.contains(why), "{arguments:?}: {message}");
     }
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
@@ -104,18 +104,18 @@ fn invalid_arguments_are_marked_and_change_nothing() {
 fn a_protected_cluster_requires_confirmation() {
     let home = Home::new();
     home.up_with(3, &["protected = true"]);
-    let said = home.fails(1, &["chaos", "isolate", "1,2"]);
-    assert!(said.contains("no majority") && said.contains("pass --yes"), "{said}");
+    let message = home.fails(1, &["chaos", "isolate", "1,2"]);
+    assert!(message.contains("no majority") && message.contains("pass --yes"), "{message}");
     home.ok(&["chaos", "isolate", "1"]);
-    let said = home.fails(1, &["chaos", "isolate", "2"]);
-    assert!(said.contains("pass --yes"), "with what is in force already: {said}");
+    let message = home.fails(1, &["chaos", "isolate", "2"]);
+    assert!(message.contains("pass --yes"), "with what is in force already: {message}");
     let (code, _, err) = shell(&home, "kvctl chaos isolate 2 --yes");
     assert!(code == 0 && err.contains("warning: this leaves no majority"), "{err}");
     home.ok(&["chaos", "heal"]);
     home.ok(&["node", "stop", "1"]);
     for (noun, verb) in [("node", "kill"), ("node", "pause"), ("chaos", "kill")] {
-        let said = home.fails(1, &[noun, verb, "2"]);
-        assert!(said.contains("pass --yes"), "{noun} {verb}: {said}");
+        let message = home.fails(1, &[noun, verb, "2"]);
+        assert!(message.contains("pass --yes"), "{noun} {verb}: {message}");
     }
     home.ok(&["node", "kill", "2", "--yes"]);
     home.ok(&["node", "start", "1"]);
@@ -134,14 +134,14 @@ fn a_fault_on_the_leader_waits_for_an_election() {
     // The last running node may remain the leader until it notices the lost quorum.
     let nobody_leads = || home.json(&["cluster", "status"])["leader"].is_null();
     wait_until("nobody leads", nobody_leads);
-    let said = home.fails(1, &["chaos", "pause", "leader"]);
-    assert!(said.contains("no leader is known"), "{said}");
+    let message = home.fails(1, &["chaos", "pause", "leader"]);
+    assert!(message.contains("no leader is known"), "{message}");
 }
 
 #[test]
 fn node_faults_are_injected_listed_and_healed() {
     let home = Home::with(3);
-    for (ask, told) in [
+    for (ask, expected) in [
         ("kill 2", "kill 2"),
         ("terminate 3 --for 1h", "terminate 3"),
         ("crash-loop 3 --every 10m", "crash-loop 3: every 600000 ms"),
@@ -162,10 +162,10 @@ fn node_faults_are_injected_listed_and_healed() {
         ("corrupt 2", "corrupt 2: a bit of its log"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
-        let said = home.ok(&words);
-        assert!(said.contains(told), "{ask}: {said}");
-        let id = said.split([' ', ':']).nth(1).unwrap().to_owned();
-        assert!(home.ok(&["chaos", "status"]).contains(told));
+        let message = home.ok(&words);
+        assert!(message.contains(expected), "{ask}: {message}");
+        let id = message.split([' ', ':']).nth(1).unwrap().to_owned();
+        assert!(home.ok(&["chaos", "status"]).contains(expected));
         let healed = home.ok(&["chaos", "heal", &id]);
         assert!(healed.contains("meanwhile: ") && healed.contains("committed"), "{ask}: {healed}");
         home.ok(&["cluster", "wait"]);
@@ -182,8 +182,8 @@ fn node_faults_are_injected_listed_and_healed() {
         ("corrupt all", 1, "one node at a time"),
     ] {
         let words: Vec<_> = ["chaos"].into_iter().chain(ask.split(' ')).collect();
-        let said = home.fails(code, &words);
-        assert!(said.contains(why), "{ask}: {said}");
+        let message = home.fails(code, &words);
+        assert!(message.contains(why), "{ask}: {message}");
     }
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
 }
@@ -192,15 +192,15 @@ fn node_faults_are_injected_listed_and_healed() {
 #[test]
 fn durations_and_percentages_are_parsed_as_they_are_printed() {
     let home = Home::with(3);
-    let said = home.ok(&["chaos", "isolate", "1", "--for", "90s"]);
-    let time = said.trim().rsplit(' ').next().unwrap();
+    let message = home.ok(&["chaos", "isolate", "1", "--for", "90s"]);
+    let time = message.trim().rsplit(' ').next().unwrap();
     assert_eq!(time, "1m30s");
     home.ok(&["chaos", "isolate", "1", "--for", time]);
-    let said = home.ok(&["chaos", "rate", "12.5 KiB", "--for", "1m30s"]);
-    assert!(said.contains("rate 12800 B/s"), "{said}");
+    let message = home.ok(&["chaos", "rate", "12.5 KiB", "--for", "1m30s"]);
+    assert!(message.contains("rate 12800 B/s"), "{message}");
     home.ok(&["chaos", "rate", "12800 B/s", "--for", "1m30s"]);
-    let said = home.ok(&["chaos", "loss", "1", "--for", "1m30s"]);
-    assert!(said.contains("loss 100% on all links"), "{said}");
+    let message = home.ok(&["chaos", "loss", "1", "--for", "1m30s"]);
+    assert!(message.contains("loss 100% on all links"), "{message}");
 }
 
 #[test]
@@ -213,8 +213,8 @@ fn nodes_are_named_by_lists_and_roles_in_every_command() {
     home.ok(&["cluster", "wait"]);
     assert_eq!(home.json(&["node", "restart", "followers"])["nodes"].as_array().unwrap().len(), 2);
     // No node is stopped if one of them does not exist.
-    let said = home.fails(2, &["node", "stop", "1,9"]);
-    assert!(said.contains("there is no node 9"), "{said}");
+    let message = home.fails(2, &["node", "stop", "1,9"]);
+    assert!(message.contains("there is no node 9"), "{message}");
     let status = home.json(&["cluster", "status"]);
     assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["state"] != "stopped"));
 }

@@ -3,7 +3,7 @@
 mod kvctl_home;
 
 use kvctl_home::Home;
-use kvraft::verify::generate::{Plan, generate};
+use kvraft::verify::generate::{GeneratorOptions, generate};
 use serde_json::Value;
 
 /// Returns a history in which process 2 first reads a value that was already overwritten.
@@ -29,7 +29,10 @@ fn stale() -> String {
 }
 
 fn valid() -> String {
-    generate(&Plan { keys: 3, ..Plan::default() }).iter().map(|event| event.to_line()).collect()
+    generate(&GeneratorOptions { keys: 3, ..GeneratorOptions::default() })
+        .iter()
+        .map(|event| event.to_line())
+        .collect()
 }
 
 #[test]
@@ -107,13 +110,13 @@ fn a_violation_exits_with_4_and_appears_in_every_output_format() {
 #[test]
 fn transactions_leases_locks_and_watches_are_checked() {
     let home = Home::new();
-    let plan = Plan {
+    let plan = GeneratorOptions {
         operations: 400,
         unknown_percent: 2,
         keys: 3,
         revisions: true,
         everything: true,
-        ..Plan::default()
+        ..GeneratorOptions::default()
     };
     let lines: String = generate(&plan).iter().map(|event| event.to_line()).collect();
     let checked = home.run_with(&["check", "-"], lines.as_bytes());
@@ -156,7 +159,7 @@ fn one_violated_key_outweighs_undecided_keys() {
     let home = Home::new();
     let stale: String = stale().lines().take(6).map(|line| format!("{line}\n")).collect();
     // Another key, which takes more steps.
-    let plan = Plan { operations: 100, ..Plan::default() };
+    let plan = GeneratorOptions { operations: 100, ..GeneratorOptions::default() };
     let others = generate(&plan).into_iter().map(|mut event| {
         event.process += 100;
         event.time = None;
@@ -175,10 +178,7 @@ fn invalid_input_exits_with_2_and_names_the_line() {
     let home = Home::new();
     let bad = home.run_with(&["check", "-"], format!("{}oops\n", stale()).as_bytes());
     assert_eq!(bad.code, 2);
-    assert_eq!(
-        bad.err,
-        "error: standard input, line 9: invalid JSON: expected value (column 1)\n"
-    );
+    assert_eq!(bad.err, "error: standard input, line 9: invalid JSON: expected value (column 1)\n");
     let mut long = stale().into_bytes();
     long.extend(vec![b'x'; 3 << 20]);
     let long = home.run_with(&["check", "-"], &long);

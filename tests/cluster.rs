@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvraft::config::Transport;
 use kvraft::control::State;
-use kvraft::supervisor::{process, receipt};
+use kvraft::supervisor::{leak_check, process};
 use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
@@ -79,7 +79,7 @@ fn a_panicking_test_cleans_up_its_cluster() {
     assert!(panicked.join().is_err());
     let (directory, node) = receiver.recv_timeout(Duration::from_secs(1)).unwrap();
     assert!(process::running("kvnode", &node).unwrap().is_empty());
-    assert!(receipt::look(&directory).unwrap().is_clean());
+    assert!(leak_check::find_leaks(&directory).unwrap().is_clean());
     assert!(!directory.path().exists());
 }
 
@@ -101,8 +101,8 @@ fn a_corrupt_segment_is_named_and_repaired_from_the_others() {
         .min()
         .unwrap();
     let mut bytes = std::fs::read(&segment).unwrap();
-    let place = bytes.windows(6).position(|window| window == b"key-20").unwrap();
-    bytes[place] ^= 1;
+    let offset = bytes.windows(6).position(|window| window == b"key-20").unwrap();
+    bytes[offset] ^= 1;
     std::fs::write(&segment, bytes).unwrap();
 
     cluster.start_node(follower).unwrap();
@@ -112,9 +112,9 @@ fn a_corrupt_segment_is_named_and_repaired_from_the_others() {
             report.is_some_and(|report| report.ready && report.keys == 50)
         })
         .unwrap();
-    let told = std::fs::read_to_string(cluster.directory().node(follower).log_file()).unwrap();
+    let node_log = std::fs::read_to_string(cluster.directory().node(follower).log_file()).unwrap();
     let name = segment.file_name().unwrap().to_string_lossy().into_owned();
-    let line = told.lines().rfind(|line| line.contains("are damaged")).unwrap();
+    let line = node_log.lines().rfind(|line| line.contains("are damaged")).unwrap();
     assert!(line.contains(&name) && line.contains("index"), "{line}");
     assert!(!segment.exists(), "the healed log has replaced the damaged one");
     assert_eq!(cluster.get("key-20").unwrap().unwrap(), "value");

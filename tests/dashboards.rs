@@ -15,8 +15,8 @@ mod prometheus_api;
 
 /// Returns all dashboards by file name.
 fn dashboards() -> BTreeMap<String, Value> {
-    let place = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards");
-    let files = fs::read_dir(place).unwrap().map(|entry| entry.unwrap().path());
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards");
+    let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     files
         .filter(|path| path.extension().is_some_and(|it| it == "json"))
         .map(|path| {
@@ -40,7 +40,7 @@ fn panels(dashboard: &Value) -> Vec<&Value> {
 }
 
 /// Substitutes the variables in an expression, as Grafana does.
-fn filled_in(expression: &str) -> String {
+fn substitute_variables(expression: &str) -> String {
     let values = [
         ("$__rate_interval", "10s"),
         ("$__interval", "1s"),
@@ -90,9 +90,9 @@ fn dashboards_are_portable_and_consistent() {
 }
 
 /// Process that is killed when dropped.
-struct Ending(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Ending {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
@@ -100,15 +100,15 @@ impl Drop for Ending {
 }
 
 /// Starts a cluster with Prometheus, and waits until all targets are scraped.
-fn lively() -> (Home, Prometheus) {
+fn monitored_cluster() -> (Home, Prometheus) {
     let home = Home::with(3);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
-    let prometheus = Prometheus::beside(&home);
+    let prometheus = Prometheus::of_cluster(&home);
     wait_until("Prometheus does not ask everybody", || prometheus.healthy().len() == 4);
     (home, prometheus)
 }
 
-fn happen(home: &Home) {
+fn generate_activity(home: &Home) {
     home.ok(&["bench", "--op", "mixed", "--clients", "4", "--duration", "2s", "--warm-up", "0s"]);
     home.ok(&[
         "bench",
@@ -139,7 +139,7 @@ fn expressions() -> Vec<(String, String)> {
     for (file, dashboard) in dashboards() {
         for panel in panels(&dashboard) {
             for target in panel["targets"].as_array().unwrap() {
-                let expression = filled_in(text(&target["expr"], &file));
+                let expression = substitute_variables(text(&target["expr"], &file));
                 all.push((format!("{file}, {}", panel["title"]), expression));
             }
         }
@@ -147,38 +147,38 @@ fn expressions() -> Vec<(String, String)> {
     all
 }
 
-fn finds(prometheus: &Prometheus, expression: &str) -> bool {
+fn has_data(prometheus: &Prometheus, expression: &str) -> bool {
     prometheus.query(expression).as_array().is_some_and(|it| !it.is_empty())
 }
 
 #[test]
 fn every_expression_of_every_panel_finds_its_data() {
-    let (home, prometheus) = lively();
-    happen(&home);
+    let (home, prometheus) = monitored_cluster();
+    generate_activity(&home);
     let mut empty = expressions();
     assert!(empty.len() > 100, "{}", empty.len());
-    empty.retain(|(_, expression)| !finds(&prometheus, expression));
+    empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     // The remaining panels need a hidden fault or a node that is down.
     home.ok(&["chaos", "heal"]);
     let mut drill = home.command(&["chaos", "drill", "--within", "1s", "--patience", "1m"]);
     drill.args(["--exercise", "dead-follower", "--seed", "1"]);
     let drill = drill.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let _drill = Ending(drill);
+    let _drill = KillOnDrop(drill);
     wait_until("the drill does not begin", || {
-        finds(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
+        has_data(&prometheus, "kvraft_chaos_faults{kind=\"hidden\"} > 0")
     });
     // Targets are scraped at different times, so some report the fault later than others.
     let deadline = Instant::now() + Duration::from_secs(20);
     while !empty.is_empty() {
         assert!(Instant::now() < deadline, "{} find nothing: {empty:#?}", empty.len());
         std::thread::sleep(Duration::from_millis(100));
-        empty.retain(|(_, expression)| !finds(&prometheus, expression));
+        empty.retain(|(_, expression)| !has_data(&prometheus, expression));
     }
 }
 
 #[test]
 fn every_variable_has_values_and_every_annotation_is_valid() {
-    let (home, prometheus) = lively();
+    let (home, prometheus) = monitored_cluster();
     home.ok(&["put", "k", "v"]);
     for (file, dashboard) in dashboards() {
         let variables = dashboard["templating"]["list"].as_array().unwrap();
@@ -187,21 +187,21 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
             let query = query["query"].as_str().or(query.as_str()).unwrap();
             let inner = query.strip_prefix("label_values(").unwrap().strip_suffix(')').unwrap();
             let (series, label) = inner.rsplit_once(',').unwrap();
-            let found = prometheus.query(&filled_in(series));
+            let found = prometheus.query(&substitute_variables(series));
             let has = |it: &Value| it["metric"][label.trim()].is_string();
             assert!(found.as_array().unwrap().iter().any(has), "{file}: {query}");
         }
         let annotations = dashboard["annotations"]["list"].as_array().unwrap();
         let annotations = annotations.iter().filter_map(|it| it["target"]["expr"].as_str());
         assert!(annotations.clone().count() > 0, "{file} draws no faults");
-        annotations.for_each(|it| drop(prometheus.query(&filled_in(it))));
+        annotations.for_each(|it| drop(prometheus.query(&substitute_variables(it))));
     }
 }
 
 #[test]
 fn every_rule_and_alert_evaluates_without_an_error() {
-    let (home, prometheus) = lively();
-    happen(&home);
+    let (home, prometheus) = monitored_cluster();
+    generate_activity(&home);
     let rules = prometheus.get("/api/v1/rules");
     let groups = rules["groups"].as_array().unwrap();
     let rules: Vec<_> = groups.iter().flat_map(|it| it["rules"].as_array().unwrap()).collect();
@@ -220,8 +220,8 @@ fn every_rule_and_alert_evaluates_without_an_error() {
 #[test]
 fn alerts_fire_when_they_must_and_only_then() {
     let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
-    let place = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/prometheus");
-    let tests: Vec<_> = fs::read_dir(format!("{place}/tests"))
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/prometheus");
+    let tests: Vec<_> = fs::read_dir(format!("{directory}/tests"))
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| path.extension().is_some_and(|it| it == "yml"))
@@ -229,16 +229,18 @@ fn alerts_fire_when_they_must_and_only_then() {
     assert!(!tests.is_empty());
     let run = |arguments: &[&str], files: &[std::path::PathBuf]| {
         let output = Command::new(&promtool).args(arguments).args(files).output();
-        let ended = kvctl_home::ended(output.expect("promtool is part of Debian's prometheus"));
+        let ended =
+            kvctl_home::decode_output(output.expect("promtool is part of Debian's prometheus"));
         assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     };
     run(
         &["check", "rules"],
-        &[place.to_owned() + "/rules.yml", place.to_owned() + "/alerts.yml"].map(Into::into),
+        &[directory.to_owned() + "/rules.yml", directory.to_owned() + "/alerts.yml"]
+            .map(Into::into),
     );
     run(&["test", "rules"], &tests);
     // Each alert needs test cases and a runbook.
-    let alerts = fs::read_to_string(format!("{place}/alerts.yml")).unwrap();
+    let alerts = fs::read_to_string(format!("{directory}/alerts.yml")).unwrap();
     let cases: String = tests.iter().map(|path| fs::read_to_string(path).unwrap()).collect();
     let names = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
     for name in names {

@@ -46,7 +46,7 @@ fn write(endpoints: &[Address], number: u64, round: &Round) -> BTreeMap<String, 
 }
 
 /// Reads all keys and values of the cluster.
-fn everything(cluster: &Cluster) -> BTreeMap<String, String> {
+fn read_all(cluster: &Cluster) -> BTreeMap<String, String> {
     let client = cluster.client().unwrap();
     cluster.block_on(async {
         let mut all = BTreeMap::new();
@@ -88,7 +88,7 @@ fn twenty_power_cuts_lose_no_acknowledged_write() {
         });
         assert!(new.len() as u64 >= after, "round {number}");
         acknowledged.extend(new);
-        let found = everything(&cluster);
+        let found = read_all(&cluster);
         let lost: Vec<_> = acknowledged.iter().filter(|(k, v)| found.get(*k) != Some(*v)).collect();
         assert!(lost.is_empty(), "lost by cut {number}, after {after} writes: {lost:?}");
     }

@@ -4,7 +4,7 @@ mod etcd_client;
 mod kvctl_home;
 
 use bytes::Bytes;
-use etcd_client::{Client, cluster, connect, get, prefix, put, runtime, says, text};
+use etcd_client::{Client, assert_error, cluster, connect, get, prefix, put, runtime, text};
 use http::uri::PathAndQuery;
 use kvctl_home::wait_until;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -46,9 +46,9 @@ fn every_node_serves_history_until_it_is_compacted() {
         }
         clients[0].compact(revisions[1]).await.unwrap();
         let compacted = "etcdserver: mvcc: required revision has been compacted";
-        says(clients[1].compact(revisions[1]).await, Code::OutOfRange, compacted);
+        assert_error(clients[1].compact(revisions[1]).await, Code::OutOfRange, compacted);
         let then = pb::RangeRequest { revision: revisions[0], ..get("k/a") };
-        says(clients[2].range(then).await, Code::OutOfRange, compacted);
+        assert_error(clients[2].range(then).await, Code::OutOfRange, compacted);
         let then = pb::RangeRequest { revision: revisions[1], ..get("k/a") };
         assert_eq!(values(&clients[2].range(then).await.unwrap())[0].1, "1");
     });
@@ -103,7 +103,8 @@ fn large_ranges_are_complete_in_every_sort_order() {
 /// Merges the messages of a streamed range. Only the last one has more than keys and values.
 async fn merged(client: &Client, request: pb::RangeRequest) -> pb::RangeResponse {
     let path = "/etcdserverpb.KV/RangeStream";
-    let mut messages: Streaming<pb::RangeStreamResponse> = client.ask(path, request).await.unwrap();
+    let mut messages: Streaming<pb::RangeStreamResponse> =
+        client.stream_one(path, request).await.unwrap();
     let mut merged = pb::RangeResponse::default();
     while let Some(message) = messages.message().await.unwrap() {
         let mut response = message.range_response.unwrap();
@@ -263,7 +264,7 @@ fn invalid_requests_are_refused_with_etcd_errors() {
                 "grpc: received message larger than max (3145736 vs. 2097152)",
             ),
         ] {
-            says(client.put(request).await, code, text);
+            assert_error(client.put(request).await, code, text);
         }
         for (request, code, text) in [
             (
@@ -277,19 +278,23 @@ fn invalid_requests_are_refused_with_etcd_errors() {
                 "etcdserver: invalid sort option",
             ),
         ] {
-            says(client.range(request).await, code, text);
+            assert_error(client.range(request).await, code, text);
         }
         for (request, text) in [
             (puts(129, |it| it.to_string()), "etcdserver: too many operations in txn request"),
             (puts(2, |_| "same".into()), "etcdserver: duplicate key given in txn request"),
             (puts(1, |_| String::new()), "etcdserver: key is not provided"),
         ] {
-            says(client.txn(request).await, Code::InvalidArgument, text);
+            assert_error(client.txn(request).await, Code::InvalidArgument, text);
         }
         let unknown = client.call::<_, pb::PutResponse>("/etcdserverpb.KV/Nope", get("k")).await;
-        says(unknown, Code::Unimplemented, "unknown method Nope for service etcdserverpb.KV");
+        assert_error(
+            unknown,
+            Code::Unimplemented,
+            "unknown method Nope for service etcdserverpb.KV",
+        );
         let unknown = client.call::<_, pb::PutResponse>("/nope.X/Y", get("k")).await;
-        says(unknown, Code::Unimplemented, "unknown service nope.X");
+        assert_error(unknown, Code::Unimplemented, "unknown service nope.X");
         // The connection remains usable after errors.
         client.put(put("k", "v")).await.unwrap();
     });
@@ -322,8 +327,8 @@ fn a_member_reports_its_status() {
         assert_eq!(ids, [1, 2, 3]);
         assert_eq!(members[2].client_ur_ls, [format!("http://{}", addresses[2])]);
     });
-    let told = home.ok(&["env"]);
+    let output = home.ok(&["env"]);
     let expected =
         format!("export ETCDCTL_ENDPOINTS={}\nexport ETCDCTL_API=3\n", addresses.join(","));
-    assert_eq!(told, expected);
+    assert_eq!(output, expected);
 }

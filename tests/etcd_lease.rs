@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use etcd_client::{
-    Client, PATIENCE, cluster, connect, get, prefix, put, runtime, says, text, until,
+    Client, TIMEOUT, assert_error, cluster, connect, get, prefix, put, runtime, text, until,
 };
 use futures::StreamExt;
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -26,14 +26,14 @@ impl Client {
     async fn keep_alive(&self, id: i64) -> Result<i64, Status> {
         let path = "/etcdserverpb.Lease/LeaseKeepAlive";
         let mut answers: Streaming<pb::LeaseKeepAliveResponse> =
-            self.ask(path, pb::LeaseKeepAliveRequest { id }).await?;
+            self.stream_one(path, pb::LeaseKeepAliveRequest { id }).await?;
         let answer = answers.message().await?.unwrap();
         assert_eq!(answer.id, id);
         assert!(answers.message().await?.is_none(), "half-closed, and ended with OK");
         Ok(answer.ttl)
     }
 
-    async fn left(&self, id: i64) -> pb::LeaseTimeToLiveResponse {
+    async fn time_to_live(&self, id: i64) -> pb::LeaseTimeToLiveResponse {
         let request = pb::LeaseTimeToLiveRequest { id, keys: true };
         self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await.unwrap()
     }
@@ -112,25 +112,25 @@ fn every_member_serves_leases_as_etcd_does() {
         }
         assert_eq!(clients[2].grant(-4, 30).await.unwrap().id, -4);
         let not_found = "etcdserver: requested lease not found";
-        says(clients[0].revoke(0).await, Code::NotFound, not_found);
-        says(clients[0].revoke(77).await, Code::NotFound, not_found);
-        says(clients[0].attach("k", 77).await, Code::NotFound, not_found);
+        assert_error(clients[0].revoke(0).await, Code::NotFound, not_found);
+        assert_error(clients[0].revoke(77).await, Code::NotFound, not_found);
+        assert_error(clients[0].attach("k", 77).await, Code::NotFound, not_found);
         let exists = "etcdserver: lease already exists";
-        says(clients[0].grant(-4, 30).await, Code::FailedPrecondition, exists);
+        assert_error(clients[0].grant(-4, 30).await, Code::FailedPrecondition, exists);
         let too_large = "etcdserver: too large lease TTL";
-        says(clients[0].grant(0, 9_000_000_001).await, Code::OutOfRange, too_large);
+        assert_error(clients[0].grant(0, 9_000_000_001).await, Code::OutOfRange, too_large);
 
         for key in ["k/b", "k/a"] {
             clients[1].attach(key, granted.id).await.unwrap();
         }
         for client in &clients {
-            let left = client.left(granted.id).await;
+            let left = client.time_to_live(granted.id).await;
             assert!((55..60).contains(&left.ttl), "rounded down: {}", left.ttl);
             assert_eq!((left.granted_ttl, left.id), (60, granted.id));
             assert_eq!(left.keys.iter().map(text).collect::<Vec<_>>(), ["k/a", "k/b"]);
             assert_eq!(client.keep_alive(granted.id).await.unwrap(), 60);
             assert_eq!(client.keep_alive(77).await.unwrap(), 0);
-            let unknown = client.left(77).await;
+            let unknown = client.time_to_live(77).await;
             assert_eq!((unknown.ttl, unknown.granted_ttl, unknown.keys.len()), (-1, 0, 0));
             let mut all = client.leases().await;
             all.sort_unstable();
@@ -167,7 +167,7 @@ fn a_stream_of_keep_alives_answers_each_in_order() {
 }
 
 /// Time before another node is tried. A request forwarded to a dead leader is answered late.
-const ATTEMPT: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renews a lease at any node that answers. Returns the time of the request, and the client.
 async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Client) {
@@ -175,7 +175,7 @@ async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Clie
         for address in addresses {
             let Ok(client) = Client::try_connect(address).await else { continue };
             let asked = Instant::now();
-            let kept = tokio::time::timeout(ATTEMPT, client.keep_alive(lease)).await;
+            let kept = tokio::time::timeout(ATTEMPT_TIMEOUT, client.keep_alive(lease)).await;
             if let Ok(Ok(ttl)) = kept {
                 assert_eq!(ttl, 4, "it was kept alive all the time");
                 return Some((asked, client));
@@ -253,23 +253,23 @@ fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
             (clients[0].keys("m/").await.0 == ["m/1a2b", "m/d"]).then_some(())
         })
         .await;
-        assert_eq!(clients[0].left(0xc).await.granted_ttl, 60, "its lease lives on");
+        assert_eq!(clients[0].time_to_live(0xc).await.granted_ttl, 60, "its lease lives on");
         assert!(!third.is_finished());
 
         clients[0].unlock(held.key.clone()).await.unwrap();
-        let third = tokio::time::timeout(PATIENCE, third).await.unwrap().unwrap().unwrap();
+        let third = tokio::time::timeout(TIMEOUT, third).await.unwrap().unwrap().unwrap();
         assert_eq!(text(&third.key), "m/d");
         clients[0].unlock(held.key).await.expect("there was none");
 
         let own = clients[0].lock("own", 0).await.unwrap();
         let lease = i64::from_str_radix(text(&own.key).trim_start_matches("own/"), 16).unwrap();
-        assert_eq!(clients[0].left(lease).await.granted_ttl, 60);
+        assert_eq!(clients[0].time_to_live(lease).await.granted_ttl, 60);
         clients[0].grant(-4, 60).await.unwrap();
         assert_eq!(text(&clients[0].lock("neg", -4).await.unwrap().key), "neg/-4");
         let refused = clients[0].lock("m", 77).await;
-        says(refused, Code::Unknown, "etcdserver: requested lease not found");
+        assert_error(refused, Code::Unknown, "etcdserver: requested lease not found");
         let refused = clients[0].unlock(Bytes::new()).await;
-        says(refused, Code::Unknown, "etcdserver: key is not provided");
+        assert_error(refused, Code::Unknown, "etcdserver: key is not provided");
     });
 }
 
@@ -304,7 +304,7 @@ fn a_retry_with_the_same_lease_keeps_its_queue_position() {
         })
         .await;
         clients[0].unlock(held.key).await.unwrap();
-        let again = tokio::time::timeout(PATIENCE, again).await.unwrap().unwrap().unwrap();
+        let again = tokio::time::timeout(TIMEOUT, again).await.unwrap().unwrap().unwrap();
         assert_eq!(text(&again.key), "m/2");
         assert_eq!(clients[0].keys("m/").await.0, ["m/2"]);
 
@@ -333,8 +333,8 @@ fn a_node_stops_while_a_client_waits_for_a_lock() {
         let waiter = tokio::spawn(async move { waiter.lock("m", 0).await });
         until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
         home.ok(&["node", "stop", "1"]);
-        let told = tokio::time::timeout(PATIENCE, waiter).await.unwrap().unwrap();
-        assert!(told.is_err(), "{told:?}");
+        let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
+        assert!(response.is_err(), "{response:?}");
         let log = home.path().join("default/nodes/1/node.log");
         let log = std::fs::read_to_string(log).unwrap();
         assert!(log.contains("stopped") && !log.contains("panicked"), "{log}");
@@ -355,8 +355,8 @@ fn a_lock_waiter_whose_lease_expires_gets_an_error() {
         until("its lease ends", async || (clients[0].keys("m/").await.0.len() == 1).then_some(()))
             .await;
         clients[0].unlock(held.key).await.unwrap();
-        let told = tokio::time::timeout(PATIENCE, waiter).await.unwrap().unwrap();
-        says(told, Code::Unknown, "mutex: session is expired");
+        let response = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap();
+        assert_error(response, Code::Unknown, "mutex: session is expired");
     });
 }
 
@@ -365,16 +365,16 @@ fn elections_are_won_in_turn_and_observed() {
     let (_home, addresses) = cluster(3);
     runtime().block_on(async {
         let clients = connect(&addresses).await;
-        says(clients[0].leader().await, Code::Unknown, "election: no leader");
+        assert_error(clients[0].leader().await, Code::Unknown, "election: no leader");
         let request = election::LeaderRequest { name: "e".into() };
         let path = "/v3electionpb.Election/Observe";
         let mut observed: Streaming<election::LeaderResponse> =
-            clients[2].ask(path, request).await.unwrap();
+            clients[2].stream_one(path, request).await.unwrap();
         let mut next = async || {
-            let told = tokio::time::timeout(PATIENCE, observed.message()).await.unwrap();
-            let told = told.unwrap().unwrap();
-            let kv = told.kv.unwrap();
-            (text(&kv.key), text(&kv.value), told.header.unwrap().revision, kv.mod_revision)
+            let response = tokio::time::timeout(TIMEOUT, observed.message()).await.unwrap();
+            let response = response.unwrap().unwrap();
+            let kv = response.kv.unwrap();
+            (text(&kv.key), text(&kv.value), response.header.unwrap().revision, kv.mod_revision)
         };
         for lease in [1, 2] {
             clients[0].grant(lease, 60).await.unwrap();
@@ -392,8 +392,8 @@ fn elections_are_won_in_turn_and_observed() {
         let leads = clients[1].leader().await.unwrap().kv.unwrap();
         assert_eq!(text(&leads.value), "one");
         clients[1].proclaim(Some(leader.clone()), "uno").await.unwrap();
-        let told = next().await;
-        assert_eq!((&told.0[..], &told.1[..], told.2), ("e/1", "uno", told.3));
+        let response = next().await;
+        assert_eq!((&response.0[..], &response.1[..], response.2), ("e/1", "uno", response.3));
         // A campaign with the leader's own lease succeeds and replaces its value.
         let again = clients[0].campaign(1, "eins").await.unwrap().leader.unwrap();
         assert_eq!(again.rev, leader.rev);
@@ -401,19 +401,19 @@ fn elections_are_won_in_turn_and_observed() {
         assert!(!second.is_finished());
 
         clients[2].resign(Some(leader.clone())).await.unwrap();
-        let second = tokio::time::timeout(PATIENCE, second).await.unwrap().unwrap().unwrap();
+        let second = tokio::time::timeout(TIMEOUT, second).await.unwrap().unwrap().unwrap();
         let next_leader = second.leader.unwrap();
         assert_eq!((next_leader.rev, second.header.unwrap().revision), (put, put));
-        let told = next().await;
-        assert_eq!((&told.0[..], &told.1[..], told.3), ("e/2", "two", put));
-        assert!(told.2 > put, "the store's revision when it was looked up");
+        let response = next().await;
+        assert_eq!((&response.0[..], &response.1[..], response.3), ("e/2", "two", put));
+        assert!(response.2 > put, "the store's revision when it was looked up");
 
         let late = clients[0].proclaim(Some(leader.clone()), "eins").await;
-        says(late, Code::Unknown, "election: not leader");
+        assert_error(late, Code::Unknown, "election: not leader");
         clients[0].resign(Some(leader)).await.expect("nothing happens");
         let missing = "\"leader\" field must be provided";
-        says(clients[0].proclaim(None, "x").await, Code::Unknown, missing);
-        says(clients[0].resign(None).await, Code::Unknown, missing);
+        assert_error(clients[0].proclaim(None, "x").await, Code::Unknown, missing);
+        assert_error(clients[0].resign(None).await, Code::Unknown, missing);
         // A cancelled campaign leaves no key.
         clients[0].grant(3, 60).await.unwrap();
         let third = clients[1].clone();

@@ -6,7 +6,7 @@ mod kvctl_home;
 
 use std::time::Duration;
 
-use etcd_client::watching::key;
+use etcd_client::watch_stream::key;
 use etcd_client::{Client, cluster, connect, get, runtime};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
@@ -17,7 +17,7 @@ impl Client {
         self.range(pb::RangeRequest { serializable, ..get("k") }).await
     }
 
-    async fn read_together(&self, serializable: bool) -> Result<pb::TxnResponse, Status> {
+    async fn read_in_txn(&self, serializable: bool) -> Result<pb::TxnResponse, Status> {
         let range = pb::RangeRequest { serializable, ..get("k") };
         let range = request_op::Request::RequestRange(range);
         let success = vec![pb::RequestOp { request: Some(range) }; 2];
@@ -50,7 +50,7 @@ fn every_node_reads_what_another_one_has_acknowledged() {
             let written = clients[number % 3].set("k", &new).await;
             let read = clients[(number + 1) % 3].read(false).await.unwrap();
             assert_eq!((value(&read), read.header.unwrap().revision), (new.as_bytes(), written));
-            let read = clients[(number + 2) % 3].read_together(false).await.unwrap();
+            let read = clients[(number + 2) % 3].read_in_txn(false).await.unwrap();
             let header = read.header.unwrap();
             assert!(read.succeeded && header.cluster_id != 0 && header.revision == written);
             assert_eq!(found(&read), vec![(new.into_bytes(), written); 2]);
@@ -74,7 +74,7 @@ fn every_node_has_applied_what_it_acknowledges() {
                     (new.as_bytes(), written)
                 );
                 let mut watching = client.watch(false).await.unwrap();
-                assert_eq!(watching.created(key("k")).await, written);
+                assert_eq!(watching.create_and_wait(key("k")).await, written);
             }
         }
     });
@@ -92,14 +92,14 @@ fn without_a_majority_only_serializable_reads_succeed() {
         home.ok(&["node", "pause", "2"]);
         home.ok(&["node", "pause", "3"]);
         assert_eq!(value(&client.read(true).await.unwrap()), b"v");
-        let read = client.read_together(true).await.unwrap();
+        let read = client.read_in_txn(true).await.unwrap();
         assert_eq!(found(&read)[0].0, b"v");
         client.read(false).await.unwrap_err();
-        client.read_together(false).await.unwrap_err();
+        client.read_in_txn(false).await.unwrap_err();
         home.ok(&["node", "resume", "2"]);
         home.ok(&["node", "resume", "3"]);
         home.ok(&["cluster", "wait", "--ready"]);
         assert_eq!(value(&client.read(false).await.unwrap()), b"v");
-        assert_eq!(found(&client.read_together(false).await.unwrap())[1].0, b"v");
+        assert_eq!(found(&client.read_in_txn(false).await.unwrap())[1].0, b"v");
     });
 }

@@ -3,7 +3,7 @@
 mod etcd_client;
 mod kvctl_home;
 
-use etcd_client::watching::{key, prefix};
+use etcd_client::watch_stream::{key, prefix};
 use etcd_client::{Client, addresses, cluster, runtime};
 use kvctl_home::{Home, wait_until};
 use kvraft::grpc::pb::etcdserverpb as pb;
@@ -19,7 +19,7 @@ fn every_node_sends_the_same_events_in_the_same_order() {
         for address in &addresses {
             let client = Client::connect(address).await;
             let mut watching = client.watch(false).await.unwrap();
-            watching.created(prefix("k/")).await;
+            watching.create_and_wait(prefix("k/")).await;
             watches.push(watching);
             clients.push(client);
         }
@@ -32,21 +32,23 @@ fn every_node_sends_the_same_events_in_the_same_order() {
         }
         revisions.push(clients[1].delete("k/3").await);
         for (number, watching) in watches.iter_mut().enumerate() {
-            let mut told = Vec::new();
-            while told.len() < revisions.len() {
+            let mut received = Vec::new();
+            while received.len() < revisions.len() {
                 let message = watching.next().await.unwrap();
                 let header = message.header.unwrap();
                 assert_eq!(header.member_id, number as u64 + 1);
                 assert!(header.revision >= message.events[0].kv.as_ref().unwrap().mod_revision);
-                told.extend(message.events.into_iter().map(|it| (it.r#type, it.kv.unwrap())));
+                received.extend(message.events.into_iter().map(|it| (it.r#type, it.kv.unwrap())));
             }
-            assert!(told.iter().map(|(_, kv)| kv.mod_revision).eq(revisions.iter().copied()));
-            let (kind, last) = told.last().unwrap();
+            assert!(received.iter().map(|(_, kv)| kv.mod_revision).eq(revisions.iter().copied()));
+            let (kind, last) = received.last().unwrap();
             assert_eq!((*kind, &last.key[..], last.version), (1, &b"k/3"[..], 0));
         }
         // All nodes also have the same history.
         for watching in &mut watches {
-            watching.created(pb::WatchCreateRequest { start_revision: 1, ..prefix("k/") }).await;
+            watching
+                .create_and_wait(pb::WatchCreateRequest { start_revision: 1, ..prefix("k/") })
+                .await;
             assert_eq!(watching.revisions(revisions.len()).await, revisions);
         }
     });
@@ -58,7 +60,7 @@ fn a_half_closed_stream_still_receives_events() {
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
-        watching.created(key("k")).await;
+        watching.create_and_wait(key("k")).await;
         watching.requests = None;
         for _ in 0..3 {
             let revision = client.set("k", "v").await;
@@ -76,7 +78,7 @@ fn an_idle_watch_gets_progress_at_the_configured_interval() {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
         let create = pb::WatchCreateRequest { progress_notify: true, ..key("k") };
-        let revision = watching.created(create).await;
+        let revision = watching.create_and_wait(create).await;
         for _ in 0..3 {
             let message = watching.next().await.unwrap();
             assert_eq!((message.watch_id, message.events.len()), (0, 0));
@@ -91,7 +93,7 @@ fn a_synced_watch_loses_no_event_to_compaction() {
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
         let mut watching = client.watch(false).await.unwrap();
-        watching.created(prefix("k/")).await;
+        watching.create_and_wait(prefix("k/")).await;
         let mut first = 0;
         for _ in 0..50 {
             let last = client.set("k/a", "v").await;
@@ -100,7 +102,9 @@ fn a_synced_watch_loses_no_event_to_compaction() {
             first = last;
         }
         // A watch that starts before the compacted revision is cancelled.
-        watching.created(pb::WatchCreateRequest { start_revision: first - 1, ..key("k") }).await;
+        watching
+            .create_and_wait(pb::WatchCreateRequest { start_revision: first - 1, ..key("k") })
+            .await;
         let late = watching.next().await.unwrap();
         assert!(late.canceled && late.cancel_reason.is_empty() && late.events.is_empty());
         assert_eq!((late.watch_id, late.compact_revision), (1, first));
@@ -114,26 +118,27 @@ fn a_progress_notification_follows_all_events_that_it_covers() {
     runtime().block_on(async {
         let writer = Client::connect(&addresses[0]).await;
         let mut watching = Client::connect(&addresses[2]).await.watch(false).await.unwrap();
-        watching.created(prefix("k/")).await;
+        watching.create_and_wait(prefix("k/")).await;
         for _ in 0..20 {
             let last = writer.set("k/a", "v").await;
             // A follower may lag briefly, so the client repeats its request.
-            let mut told = Vec::new();
+            let mut received = Vec::new();
             loop {
-                watching.ask(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
+                watching.send(RequestUnion::ProgressRequest(pb::WatchProgressRequest {}));
                 let progress = loop {
                     let message = watching.next().await.unwrap();
                     if message.events.is_empty() {
                         break message;
                     }
-                    told.extend(message.events.into_iter().map(|it| it.kv.unwrap().mod_revision));
+                    received
+                        .extend(message.events.into_iter().map(|it| it.kv.unwrap().mod_revision));
                 };
                 assert_eq!(progress.watch_id, -1);
                 if progress.header.unwrap().revision >= last {
                     break;
                 }
             }
-            assert_eq!(told, [last], "what was promised had not been told");
+            assert_eq!(received, [last], "what was promised had not been told");
         }
     });
 }
@@ -146,8 +151,8 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         let client = Client::connect(&addresses[0]).await;
         let mut patient = client.watch(false).await.unwrap();
         let mut demanding = client.watch(true).await.unwrap();
-        patient.created(key("k")).await;
-        demanding.created(key("k")).await;
+        patient.create_and_wait(key("k")).await;
+        demanding.create_and_wait(key("k")).await;
         (patient, demanding)
     });
     home.ok(&["node", "stop", "2"]);
@@ -159,7 +164,7 @@ fn without_a_leader_only_watches_that_require_one_fail() {
         let refused = client.watch(true).await.err().unwrap();
         assert_eq!(refused.message(), "etcdserver: no leader");
         // A watch that does not require a leader can still be created.
-        client.watch(false).await.unwrap().created(key("k")).await;
+        client.watch(false).await.unwrap().create_and_wait(key("k")).await;
     });
     home.ok(&["node", "start", "2"]);
     home.ok(&["node", "start", "3"]);
@@ -177,7 +182,7 @@ fn a_watch_resumes_after_its_node_restarts() {
     let (mut watching, mut revisions) = runtime.block_on(async {
         let client = Client::connect(&addresses[2]).await;
         let mut watching = client.watch(false).await.unwrap();
-        watching.created(prefix("k/")).await;
+        watching.create_and_wait(prefix("k/")).await;
         let mut revisions = Vec::new();
         for number in 0..10 {
             revisions.push(client.set(&format!("k/{number}"), "v").await);
@@ -204,7 +209,9 @@ fn a_watch_resumes_after_its_node_restarts() {
             tokio::task::yield_now().await;
         };
         let from = revisions[9] + 1;
-        watching.created(pb::WatchCreateRequest { start_revision: from, ..prefix("k/") }).await;
+        watching
+            .create_and_wait(pb::WatchCreateRequest { start_revision: from, ..prefix("k/") })
+            .await;
         assert_eq!(watching.revisions(10).await, revisions[10..]);
     });
 }

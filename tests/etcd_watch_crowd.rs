@@ -5,7 +5,7 @@ mod kvctl_home;
 
 use std::collections::BTreeMap;
 
-use etcd_client::watching::{Watching, key, prefix};
+use etcd_client::watch_stream::{WatchStream, key, prefix};
 use etcd_client::{Client, addresses, cluster, runtime};
 use futures::stream::{self, StreamExt};
 use kvctl_home::Home;
@@ -20,9 +20,9 @@ fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
     let addresses = addresses(&home);
     runtime().block_on(async {
         let mut stalled = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
-        let begun = stalled.created(prefix("k/")).await;
+        let begun = stalled.create_and_wait(prefix("k/")).await;
         let mut beside = Client::connect(&addresses[0]).await.watch(false).await.unwrap();
-        beside.created(key("signal")).await;
+        beside.create_and_wait(key("signal")).await;
         let client = Client::connect(&addresses[0]).await;
         // The events exceed any HTTP/2 window, so the node has to wait for the reader.
         let put = async |number| client.set(&format!("k/{}/{number}", "x".repeat(200)), "").await;
@@ -32,8 +32,8 @@ fn a_stalled_watcher_receives_all_of_twenty_thousand_puts() {
         // The stalled watcher does not delay others.
         let signal = client.set("signal", "").await;
         assert_eq!(beside.revisions(1).await, [signal]);
-        let told = stalled.revisions(PUTS).await;
-        assert!(told.into_iter().eq(begun + 1..=last));
+        let received = stalled.revisions(PUTS).await;
+        assert!(received.into_iter().eq(begun + 1..=last));
         let next = client.set("k/next", "").await;
         assert_eq!(stalled.revisions(1).await, [next]);
     });
@@ -49,33 +49,36 @@ fn ten_thousand_watches_receive_every_event() {
     let (_home, addresses) = cluster(1);
     runtime().block_on(async {
         let client = Client::connect(&addresses[0]).await;
-        let mut crowds = vec![(client.watch(false).await.unwrap(), MANY)];
+        let mut streams = vec![(client.watch(false).await.unwrap(), MANY)];
         for _ in 0..10 {
             let connection = Client::connect(&addresses[0]).await;
             for _ in 0..STREAMS / 10 {
-                crowds.push((connection.watch(false).await.unwrap(), EACH));
+                streams.push((connection.watch(false).await.unwrap(), EACH));
             }
         }
-        for (watching, count) in &mut crowds {
+        for (watching, count) in &mut streams {
             create(watching, *count).await;
         }
         let mut revisions = Vec::new();
         for _ in 0..PUTS {
             revisions.push(client.set("hot/key", "v").await);
         }
-        for (watching, count) in &mut crowds {
-            let mut told: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
+        for (watching, count) in &mut streams {
+            let mut received: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
             for (id, event) in watching.events(*count * PUTS).await {
-                told.entry(id).or_default().push(event.kv.unwrap().mod_revision);
+                received.entry(id).or_default().push(event.kv.unwrap().mod_revision);
             }
-            assert_eq!(told.len(), *count);
-            assert!(told.values().all(|its| *its == revisions), "skipped, twice or in disorder");
+            assert_eq!(received.len(), *count);
+            assert!(
+                received.values().all(|its| *its == revisions),
+                "skipped, twice or in disorder"
+            );
         }
     });
 }
 
 /// Creates watches on the same key, by its name and by ranges that contain it.
-async fn create(watching: &mut Watching, count: usize) {
+async fn create(watching: &mut WatchStream, count: usize) {
     for number in 0..count {
         watching.create(match number % 4 {
             0 => prefix("hot/"),

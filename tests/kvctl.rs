@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use kvctl_home::{Home, ended, wait_until};
+use kvctl_home::{Home, decode_output, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -157,7 +157,7 @@ fn an_import_survives_its_leaders_and_every_node_exports_the_same() {
         });
         home.ok(&["node", "kill", "leader"]);
     }
-    let import = ended(import.wait_with_output().unwrap());
+    let import = decode_output(import.wait_with_output().unwrap());
     assert_eq!(import.code, 0, "{}{}", import.out, import.err);
     let done: Value = serde_json::from_str(&import.out).unwrap();
     assert_eq!((&done["loaded"], &done["complete"]), (&records.into(), &true.into()));
@@ -206,7 +206,7 @@ fn a_closed_pipe_ends_a_command_quietly() {
     let mut child =
         home.command(&["scan"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
-    let ended = ended(child.wait_with_output().unwrap());
+    let ended = decode_output(child.wait_with_output().unwrap());
     assert_eq!((ended.code, &ended.err[..]), (0, ""));
 }
 
@@ -222,7 +222,7 @@ fn cluster_run_returns_the_exit_code_and_cleans_up() {
         command.env("TMPDIR", temporary.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     };
-    let ran = ended(run(&script).output().unwrap());
+    let ran = decode_output(run(&script).output().unwrap());
     assert_eq!(ran.code, 7, "{}", ran.err);
     assert!(ran.out.starts_with("1\nunix:"), "{}", ran.out);
     let left = || std::fs::read_dir(temporary.path()).unwrap().map(|e| e.unwrap().path());

@@ -8,7 +8,7 @@ use kvctl_home::{Home, wait_until};
 
 const MIB: u64 = 1 << 20;
 
-fn put_large(home: &Home, key: &str) -> kvctl_home::Ended {
+fn put_large(home: &Home, key: &str) -> kvctl_home::CommandOutput {
     home.run_with(&["put", key, "-"], &vec![b'x'; MIB as usize])
 }
 
@@ -70,14 +70,14 @@ fn the_suggested_commands_free_an_exhausted_quota() {
     let mut puts = (0..5).map(|number| put_large(&home, &format!("large/{number}")));
     let err = puts.find(|put| put.code != 0).unwrap().err;
     assert!(err.contains("mvcc: database space exceeded"), "{err}");
-    let told = commands(&err);
-    assert_eq!(told, [&["del", "--help"][..], &["compact"], &["alarm", "disarm"]], "{err}");
+    let suggested = commands(&err);
+    assert_eq!(suggested, [&["del", "--help"][..], &["compact"], &["alarm", "disarm"]], "{err}");
     // Writes that are refused later get the same hints.
     wait_until("the alarm is not on", || home.ok(&["alarm", "list"]).contains("nospace"));
-    assert_eq!(commands(&home.fails(1, &["put", "k", "v"])), told);
-    assert!(home.ok(&told[0]).contains("--prefix"));
+    assert_eq!(commands(&home.fails(1, &["put", "k", "v"])), suggested);
+    assert!(home.ok(&suggested[0]).contains("--prefix"));
     home.ok(&["del", "--prefix", "large/"]);
-    told[1..].iter().for_each(|command| drop(home.ok(command)));
+    suggested[1..].iter().for_each(|command| drop(home.ok(command)));
     assert_eq!(put_large(&home, "large").code, 0, "there is room again, and at once");
 }
 
@@ -103,8 +103,8 @@ fn a_bench_says_how_to_delete_what_it_wrote() {
         bench.err.trim().split_once(": ").unwrap().1.to_owned()
     };
     let in_json = || home.json(&load)["clean_up"].as_str().unwrap().to_owned();
-    for told in [&in_text as &dyn Fn() -> String, &in_json] {
-        let command = told();
+    for suggested in [&in_text as &dyn Fn() -> String, &in_json] {
+        let command = suggested();
         assert_ne!(home.ok(&["scan", "--count-only"]), "0\n");
         home.ok(&command.strip_prefix("kvctl ").unwrap().split(' ').collect::<Vec<_>>());
         assert_eq!(home.ok(&["scan", "--count-only"]), "0\n");

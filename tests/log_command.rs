@@ -11,11 +11,11 @@ use kvraft::config::Durability;
 use kvraft::consensus::raft::HardState;
 use kvraft::consensus::{Configuration, Entry, Payload, Persist};
 use kvraft::storage::{FileDisk, Identity, LogEvent, LogOptions, SegmentLog};
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term};
+use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 use serde_json::Value;
 
 /// Writes a log of node 3 with entries 1–41, and returns it still open.
-fn written(directory: &Path) -> SegmentLog<FileDisk> {
+fn write_log(directory: &Path) -> SegmentLog<FileDisk> {
     let (sender, wakes) = channel();
     let waker = Box::new(move || {
         // The test may have finished already.
@@ -32,7 +32,7 @@ fn written(directory: &Path) -> SegmentLog<FileDisk> {
         let payload = Payload::Command(Bytes::from(vec![seq as u8; 200]));
         let entry = Entry { term: Term(1), index: LogIndex(seq + 1), payload };
         log.append(&Persist::<HardState> {
-            seq: Seq(seq),
+            seq: WriteId(seq),
             snapshot: None,
             discard_log: false,
             hard_state: None,
@@ -44,7 +44,7 @@ fn written(directory: &Path) -> SegmentLog<FileDisk> {
         while !durable {
             wakes.recv_timeout(Duration::from_secs(20)).expect("the disk answers");
             let events = log.poll(Instant::from_millis(1)).unwrap();
-            durable = events.contains(&LogEvent::Durable(Seq(seq)));
+            durable = events.contains(&LogEvent::Durable(WriteId(seq)));
         }
     }
     log
@@ -70,7 +70,7 @@ fn files(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 fn intact_and_damaged_logs_are_inspected_without_changes() {
     let home = tempfile::tempdir().unwrap();
     let directory = home.path().join("log");
-    let log = written(&directory);
+    let log = write_log(&directory);
     let node = home.path().to_str().unwrap();
     // The log is still open and locked.
     let before = files(&directory);

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 mod kvctl_home;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns log lines as JSON.
 fn lines(home: &Home, arguments: &[&str]) -> Vec<Value> {
@@ -19,7 +19,7 @@ fn lines(home: &Home, arguments: &[&str]) -> Vec<Value> {
 }
 
 /// Returns true if a line comes from `node` and contains `message`.
-fn says(line: &Value, node: impl Into<Value>, message: &str) -> bool {
+fn line_matches(line: &Value, node: impl Into<Value>, message: &str) -> bool {
     line["node"] == node.into() && line["line"].as_str().unwrap().contains(message)
 }
 
@@ -35,8 +35,8 @@ fn every_line_has_its_node_term_and_index() {
     home.ok(&["node", "start", &first.to_string()]);
     let followed = |home: &Home| {
         let all = lines(home, &["--node", &first.to_string()]);
-        let starts = all.iter().rposition(|line| says(line, first, "is starting")).unwrap();
-        all[starts..].iter().any(|line| says(line, first, "following a leader"))
+        let starts = all.iter().rposition(|line| line_matches(line, first, "is starting")).unwrap();
+        all[starts..].iter().any(|line| line_matches(line, first, "following a leader"))
     };
     wait_until("it does not say whom it follows", || followed(&home));
 
@@ -44,8 +44,9 @@ fn every_line_has_its_node_term_and_index() {
     let times: Vec<&str> = all.iter().map(|line| line["time"].as_str().unwrap()).collect();
     assert!(times.is_sorted(), "{times:?}");
     for node in [first, second] {
-        let leads = all.iter().find(|line| says(line, node, "became leader")).unwrap();
-        let stands = all.iter().position(|line| says(line, node, "started an election")).unwrap();
+        let leads = all.iter().find(|line| line_matches(line, node, "became leader")).unwrap();
+        let stands =
+            all.iter().position(|line| line_matches(line, node, "started an election")).unwrap();
         assert!(all[stands..].contains(leads), "it stands before it leads");
         let fields = &leads["fields"];
         assert_eq!((&fields["node"], &leads["level"]), (&node.into(), &"INFO".into()));
@@ -53,7 +54,7 @@ fn every_line_has_its_node_term_and_index() {
         assert!(fields["index"].as_u64() >= Some(2), "{fields}");
         assert!(fields["target"].as_str().unwrap().starts_with("kvraft::node"), "{fields}");
     }
-    let stopped = |line: &Value| says(line, Value::Null, "node-stopped");
+    let stopped = |line: &Value| line_matches(line, Value::Null, "node-stopped");
     assert!(all.iter().any(stopped), "the supervisor's words are missing");
     // The file contains only JSON objects, but the command prints text.
     let file = home.path().join(format!("default/nodes/{second}/node.log"));
@@ -71,13 +72,13 @@ fn every_line_has_its_node_term_and_index() {
 }
 
 /// Running `cluster logs -f`, which is killed when dropped.
-struct Following {
+struct LogFollower {
     child: Child,
     lines: mpsc::Receiver<String>,
 }
 
-impl Following {
-    fn begin(home: &Home) -> Following {
+impl LogFollower {
+    fn start(home: &Home) -> LogFollower {
         let mut command = home.command(&["cluster", "logs", "-f", "-n", "1000"]);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let (sender, lines) = mpsc::channel();
@@ -85,14 +86,14 @@ impl Following {
         std::thread::spawn(move || {
             out.lines().map_while(Result::ok).for_each(|line| drop(sender.send(line)));
         });
-        Following { child, lines }
+        LogFollower { child, lines }
     }
 
     /// Returns all lines up to the first that `wanted` accepts.
     fn until(&self, wanted: impl Fn(&str) -> bool) -> Vec<String> {
         let mut seen = Vec::new();
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|_| panic!("it does not come: {seen:#?}"));
             seen.push(line);
             if wanted(&seen[seen.len() - 1]) {
@@ -102,7 +103,7 @@ impl Following {
     }
 }
 
-impl Drop for Following {
+impl Drop for LogFollower {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
@@ -113,11 +114,13 @@ impl Drop for Following {
 fn followed_logs_stay_ordered_across_restarts_and_new_members() {
     let home = Home::with(3);
     let first = home.leader();
-    let following = Following::begin(&home);
+    let following = LogFollower::start(&home);
     let mut seen = following.until(|line| line.contains("became leader"));
     home.ok(&["node", "kill", &first.to_string()]);
     // The killed node restarts at once, so it may be elected again.
-    seen.extend(following.until(|line| !line.starts_with('s') && line.contains(" INFO became leader ")));
+    seen.extend(
+        following.until(|line| !line.starts_with('s') && line.contains(" INFO became leader ")),
+    );
     home.ok(&["member", "add"]);
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("is starting")));
     seen.extend(following.until(|line| line.starts_with("4 │") && line.contains("became a voter")));
@@ -147,7 +150,7 @@ fn truncation_of_conflicting_entries_is_logged() {
     home.ok(&["chaos", "heal"]);
     wait_until("it does not say what gave way", || {
         let all = lines(&home, &["--node", &old.to_string(), "--level", "warn"]);
-        all.iter().any(|line| says(line, old, "removed uncommitted entries"))
+        all.iter().any(|line| line_matches(line, old, "removed uncommitted entries"))
     });
     assert_eq!(home.ok(&["get", "k", "--timeout", "20s"]), "kept\n");
 }
@@ -155,8 +158,8 @@ fn truncation_of_conflicting_entries_is_logged() {
 #[test]
 fn slow_motion_delays_elections_and_messages() {
     let home = Home::new();
-    let said = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
-    assert!(said.contains("from 1 to 50"), "{said}");
+    let stderr_text = home.fails(2, &["cluster", "up", "--slow", "1000x"]);
+    assert!(stderr_text.contains("from 1 to 50"), "{stderr_text}");
     home.ok(&["cluster", "up", "-n", "3", "--slow", "5x"]);
     let status = home.json(&["cluster", "status"]);
     assert_eq!(status["slow"], 5);
@@ -190,6 +193,9 @@ fn slow_motion_delays_elections_and_messages() {
     home.ok(&["chaos", "heal"]);
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "k", "w"]);
-    let said = home.fails(2, &["cluster", "up", "--slow", "7x"]);
-    assert!(said.contains("--slow 5x, but you asked for 7x: set `slow = 7`"), "{said}");
+    let stderr_text = home.fails(2, &["cluster", "up", "--slow", "7x"]);
+    assert!(
+        stderr_text.contains("--slow 5x, but you asked for 7x: set `slow = 7`"),
+        "{stderr_text}"
+    );
 }

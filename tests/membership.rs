@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use kvraft::client::{Client, ClientError, Options};
 use kvraft::control::{NodeStatus, State, SupervisorClient};
 use kvraft::replica::Consistency;
-use kvraft::testing::{Cluster, PATIENCE};
+use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 use tokio::task::JoinHandle;
 
@@ -20,7 +20,7 @@ const WRITERS: usize = 4;
 struct Load {
     stop: Rc<Cell<bool>>,
     /// Acknowledged writes.
-    kept: Rc<RefCell<BTreeMap<String, String>>>,
+    acknowledged: Rc<RefCell<BTreeMap<String, String>>>,
     unknown: Rc<Cell<u64>>,
     writers: Vec<JoinHandle<Result<(), ClientError>>>,
     client: Client,
@@ -32,11 +32,11 @@ impl Load {
         let supervisor = cluster.supervisor().await.unwrap();
         let nodes = supervisor.status().await.unwrap().nodes;
         let endpoints: Vec<_> = nodes.into_iter().map(|node| node.client).collect();
-        let options = Options { timeout: PATIENCE, ..Options::default() };
+        let options = Options { timeout: TIMEOUT, ..Options::default() };
         let client = Client::connect(&endpoints, options).await.unwrap();
         let mut load = Load {
             stop: Rc::default(),
-            kept: Rc::default(),
+            acknowledged: Rc::default(),
             unknown: Rc::default(),
             writers: Vec::new(),
             client,
@@ -47,7 +47,7 @@ impl Load {
 
     fn writer(&self, writer: usize) -> JoinHandle<Result<(), ClientError>> {
         let (client, stop) = (self.client.clone(), self.stop.clone());
-        let (kept, unknown) = (self.kept.clone(), self.unknown.clone());
+        let (kept, unknown) = (self.acknowledged.clone(), self.unknown.clone());
         tokio::task::spawn_local(async move {
             for number in 0u64.. {
                 if stop.get() {
@@ -69,9 +69,9 @@ impl Load {
     }
 
     /// Waits for twenty more writes, to show that the load makes progress.
-    async fn goes_on(&self, cluster: &Cluster) {
+    async fn wait_for_progress(&self, cluster: &Cluster) {
         let before = self.revision(cluster).await;
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while self.revision(cluster).await < before + 20 {
             assert!(Instant::now() < end, "no write gets through any more");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -86,12 +86,12 @@ impl Load {
     }
 
     /// Stops the writers, and checks that no acknowledged write was lost.
-    async fn end(self) {
+    async fn stop_and_check(self) {
         self.stop.set(true);
         for writer in self.writers {
             writer.await.unwrap().expect("no write fails, unless its outcome is unknown");
         }
-        let kept = self.kept.take();
+        let kept = self.acknowledged.take();
         assert!(kept.len() > WRITERS * 10, "only {} writes got through", kept.len());
         for (key, value) in kept.iter() {
             let read = self.client.get(key.clone(), Consistency::Linearizable).await.unwrap();
@@ -104,7 +104,7 @@ impl Load {
 
 /// Waits for a leader with no membership change in progress, and returns its status.
 async fn leader(supervisor: &SupervisorClient) -> NodeStatus {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let status = supervisor.status().await.unwrap();
         let report = status.leader.and_then(|id| status.node(id).and_then(|it| it.report.clone()));
@@ -126,18 +126,18 @@ fn membership_changes_under_load_lose_no_write() {
     cluster.block_on(async {
         let supervisor = cluster.supervisor().await.unwrap();
         let load = Load::start(&cluster).await;
-        let voter = supervisor.member_add(None, false, PATIENCE).await.unwrap();
-        let learner = supervisor.member_add(None, true, PATIENCE).await.unwrap();
+        let voter = supervisor.member_add(None, false, TIMEOUT).await.unwrap();
+        let learner = supervisor.member_add(None, true, TIMEOUT).await.unwrap();
         assert_eq!((voter, learner), (NodeId(6), NodeId(7)));
         let view = leader(&supervisor).await;
         assert_eq!((&view.voters, &view.learners), (&ids(&[1, 2, 3, 4, 5, 6]), &ids(&[7])));
-        load.goes_on(&cluster).await;
-        supervisor.member_promote(learner, PATIENCE).await.unwrap();
+        load.wait_for_progress(&cluster).await;
+        supervisor.member_promote(learner, TIMEOUT).await.unwrap();
         let old = leader(&supervisor).await.node;
-        supervisor.member_remove(old, false, PATIENCE).await.unwrap();
+        supervisor.member_remove(old, false, TIMEOUT).await.unwrap();
         let follower = (1..=5).map(NodeId).find(|id| *id != old).unwrap();
-        supervisor.member_remove(follower, true, PATIENCE).await.unwrap();
-        load.goes_on(&cluster).await;
+        supervisor.member_remove(follower, true, TIMEOUT).await.unwrap();
+        load.wait_for_progress(&cluster).await;
         let view = leader(&supervisor).await;
         let left: Vec<_> = (1..=7).map(NodeId).filter(|id| *id != old && *id != follower).collect();
         assert_eq!((&view.voters, &view.learners), (&left, &ids(&[])));
@@ -146,7 +146,7 @@ fn membership_changes_under_load_lose_no_write() {
         assert_eq!(status.retired.len(), 2);
         assert!(cluster.directory().node(old).path().join("retired.toml").exists());
         assert!(!cluster.directory().node(follower).path().exists(), "it was purged");
-        load.end().await;
+        load.stop_and_check().await;
     });
     let kinds: Vec<String> = cluster.events().unwrap().into_iter().map(|it| it.kind).collect();
     let count = |kind: &str| kinds.iter().filter(|it| *it == kind).count();
@@ -167,12 +167,12 @@ fn the_leadership_changes_hands_twenty_times_under_load() {
             let before = leader(&supervisor).await;
             // Every second transfer names its target.
             let to = (round % 2 == 0).then(|| NodeId(before.node.0 % 5 + 1));
-            let handover = supervisor.transfer(to, PATIENCE).await.unwrap();
+            let handover = supervisor.transfer(to, TIMEOUT).await.unwrap();
             assert!(handover.term > before.term, "{handover:?} after {before:?}");
             assert!(to.is_none_or(|to| to == handover.to), "{handover:?}, and not to {to:?}");
-            load.goes_on(&cluster).await;
+            load.wait_for_progress(&cluster).await;
         }
-        load.end().await;
+        load.stop_and_check().await;
     });
     cluster.down().unwrap();
 }
@@ -190,10 +190,10 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
         let load = Load::start(&cluster).await;
         let supervisor = cluster.supervisor().await.unwrap();
         // Continue until every log has discarded the next entry that the follower needs.
-        let end = Instant::now() + 4 * PATIENCE;
+        let end = Instant::now() + 4 * TIMEOUT;
         loop {
-            load.goes_on(&cluster).await;
-            let taken = supervisor.take_snapshot(None, PATIENCE).await.unwrap();
+            load.wait_for_progress(&cluster).await;
+            let taken = supervisor.take_snapshot(None, TIMEOUT).await.unwrap();
             assert!(taken.len() == 2 && taken.iter().all(|taken| taken.done), "{taken:?}");
             let status = supervisor.status().await.unwrap();
             let mut running = status.nodes.iter().filter(|node| node.state == State::Running);
@@ -203,7 +203,7 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
             }
             assert!(Instant::now() < end, "the log is not compacted: {status:#?}");
         }
-        load.end().await;
+        load.stop_and_check().await;
     });
     cluster.start_node(follower).unwrap();
     cluster

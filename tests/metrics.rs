@@ -11,7 +11,7 @@ use kvctl_home::{Home, wait_until};
 mod kvctl_home;
 
 /// Returns the name and metrics address of each node and of the supervisor.
-fn places(home: &Home) -> Vec<(String, String)> {
+fn scrape_targets(home: &Home) -> Vec<(String, String)> {
     let status = home.json(&["cluster", "status"]);
     let nodes =
         status["nodes"].as_array().unwrap().iter().map(|node| {
@@ -44,7 +44,7 @@ fn value(text: &str, series: &str) -> f64 {
 }
 
 /// Performs every kind of operation that a metric counts.
-fn live(home: &Home) {
+fn generate_activity(home: &Home) {
     home.ok(&["put", "k", "v"]);
     home.ok(&["get", "k"]);
     home.ok(&["get", "k", "--stale"]);
@@ -70,22 +70,25 @@ fn live(home: &Home) {
 fn every_series_exists_before_its_first_event() {
     let home = Home::with(3);
     let shown = |home: &Home| -> Vec<_> {
-        places(home).into_iter().map(|(who, at)| (who, series(&scrape(&at)))).collect()
+        scrape_targets(home)
+            .into_iter()
+            .map(|(target, at)| (target, series(&scrape(&at))))
+            .collect()
     };
     let before = shown(&home);
-    live(&home);
+    generate_activity(&home);
     home.ok(&["chaos", "heal"]);
     home.ok(&["cluster", "wait"]);
-    for ((who, before), (_, after)) in before.iter().zip(shown(&home)) {
+    for ((target, before), (_, after)) in before.iter().zip(shown(&home)) {
         let new: Vec<_> = after.difference(before).collect();
-        assert!(new.is_empty(), "{who} shows what it did not show before: {new:#?}");
+        assert!(new.is_empty(), "{target} shows what it did not show before: {new:#?}");
         let gone: Vec<_> = before.difference(&after).collect();
-        assert!(gone.is_empty(), "{who} shows no more: {gone:#?}");
+        assert!(gone.is_empty(), "{target} shows no more: {gone:#?}");
     }
 }
 
 /// Metrics that the alerts and dashboards of etcd's mixin use.
-const OF_ETCDS_MIXIN: [&str; 18] = [
+const ETCD_MIXIN_METRICS: [&str; 18] = [
     "etcd_disk_backend_commit_duration_seconds_bucket",
     "etcd_disk_wal_fsync_duration_seconds_bucket",
     "etcd_mvcc_db_total_size_in_bytes",
@@ -112,9 +115,9 @@ fn all_metrics_of_the_etcd_mixin_exist() {
     let leader = home.leader();
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     home.ok(&["put", "k", "v"]);
-    let of_leader = places(&home)[leader as usize - 1].1.clone();
+    let of_leader = scrape_targets(&home)[leader as usize - 1].1.clone();
     let text = scrape(&of_leader);
-    for name in OF_ETCDS_MIXIN {
+    for name in ETCD_MIXIN_METRICS {
         let is_there =
             |line: &str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         assert!(text.lines().any(is_there), "no {name}");
@@ -136,9 +139,9 @@ fn all_metrics_of_the_etcd_mixin_exist() {
 #[test]
 fn metrics_pass_promtool_lint() {
     let home = Home::with(3);
-    live(&home);
+    generate_activity(&home);
     let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
-    for (who, at) in &places(&home) {
+    for (target, at) in &scrape_targets(&home) {
         let mut check = Command::new(&promtool)
             .args(["check", "metrics"])
             .stdin(Stdio::piped())
@@ -147,14 +150,14 @@ fn metrics_pass_promtool_lint() {
             .spawn()
             .expect("promtool is part of Debian's package prometheus; or name one: PROMTOOL");
         check.stdin.take().unwrap().write_all(scrape(at).as_bytes()).unwrap();
-        let ended = kvctl_home::ended(check.wait_with_output().unwrap());
-        assert_eq!((ended.code, ended.err.as_str()), (0, ""), "of {who}: {}", ended.out);
+        let ended = kvctl_home::decode_output(check.wait_with_output().unwrap());
+        assert_eq!((ended.code, ended.err.as_str()), (0, ""), "of {target}: {}", ended.out);
     }
 }
 
 /// Returns the value that etcd's alert `etcdDatabaseQuotaLowSpace` checks. It fires above 95.
 fn percent_of_quota(home: &Home) -> f64 {
-    let text = scrape(&places(home)[0].1);
+    let text = scrape(&scrape_targets(home)[0].1);
     let stored = value(&text, "etcd_mvcc_db_total_size_in_bytes");
     assert_eq!(stored, value(&text, "etcd_mvcc_db_total_size_in_use_in_bytes"));
     stored / value(&text, "etcd_server_quota_backend_bytes") * 100.0
@@ -184,8 +187,8 @@ fn fault_and_lag_metrics_name_the_affected_node() {
     let follower = (1..=3).find(|id| *id != leader).unwrap();
     home.ok(&["chaos", "pause", &follower.to_string()]);
     home.ok(&["put", "k", "v"]);
-    let places = places(&home);
-    let (of_leader, supervisor) = (&places[leader as usize - 1].1, &places[3].1);
+    let targets = scrape_targets(&home);
+    let (of_leader, supervisor) = (&targets[leader as usize - 1].1, &targets[3].1);
     wait_until("the lag is not seen", || {
         let text = scrape(of_leader);
         let lag = |unit| format!("kvraft_peer_lag_{unit}{{peer=\"{follower}\"}}");
@@ -215,7 +218,7 @@ fn a_trial_of_the_cluster_is_counted_by_its_verdict() {
         4 => "violation",
         code => panic!("{code}: {}{}", tried.out, tried.err),
     };
-    let text = scrape(&places(&home)[3].1);
+    let text = scrape(&scrape_targets(&home)[3].1);
     assert_eq!(value(&text, &format!("kvraft_verify_trials_total{{verdict=\"{verdict}\"}}")), 1.0);
     let violated: f64 = series(&text)
         .iter()

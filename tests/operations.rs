@@ -165,9 +165,9 @@ fn a_lost_quorum_is_recovered_from_the_survivors() {
         (&true.into(), &false.into())
     );
     assert_eq!(planned["missing"], Value::from(vec![3, 4, 5]));
-    let said = home.ok(&["cluster", "recover", "--from", "1,2", "--yes"]);
-    assert!(said.contains("LOST, if the missing nodes had them"), "{said}");
-    assert!(said.contains("the changed files are backed up in"), "{said}");
+    let output = home.ok(&["cluster", "recover", "--from", "1,2", "--yes"]);
+    assert!(output.contains("LOST, if the missing nodes had them"), "{output}");
+    assert!(output.contains("the changed files are backed up in"), "{output}");
     home.ok(&["cluster", "up"]);
     // The write with an unknown outcome may or may not have been applied.
     assert!(["200\n", "201\n"].contains(&&home.ok(&["scan", "--count-only"])[..]));

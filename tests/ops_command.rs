@@ -13,7 +13,7 @@ use serde_json::Value;
 mod kvctl_home;
 mod prometheus_api;
 
-fn side_car(home: &Home) -> Value {
+fn sidecar(home: &Home) -> Value {
     let status = home.json(&["ops", "status"]);
     assert_eq!(status["side_cars"].as_array().unwrap().len(), 1, "{status}");
     status["side_cars"][0].clone()
@@ -23,18 +23,18 @@ fn pid(process: &Value) -> i64 {
     process["pid"].as_i64().unwrap()
 }
 
-fn end(pid: i64) {
+fn kill_process(pid: i64) {
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
 }
 
 /// Returns true if a process is alive. Zombies are still listed in `/proc`, but do not count.
-fn lives(pid: i64) -> bool {
+fn is_alive(pid: i64) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
 }
 
 fn is_back(home: &Home, old: i64) -> bool {
-    let it = side_car(home);
+    let it = sidecar(home);
     it["state"] == "running" && pid(&it) != old
 }
 
@@ -42,10 +42,12 @@ fn is_back(home: &Home, old: i64) -> bool {
 fn prometheus_scrapes_all_targets_across_membership_changes() {
     let home = Home::with(1);
     home.ok(&["ops", "up", "--no-grafana"]);
-    let prometheus = Prometheus::beside(&home);
-    let asks = |whom: &[&str]| {
-        let whom: BTreeSet<String> = whom.iter().map(|it| it.to_string()).collect();
-        wait_until(&format!("Prometheus does not ask {whom:?}"), || prometheus.healthy() == whom);
+    let prometheus = Prometheus::of_cluster(&home);
+    let asks = |targets: &[&str]| {
+        let targets: BTreeSet<String> = targets.iter().map(|it| it.to_string()).collect();
+        wait_until(&format!("Prometheus does not ask {targets:?}"), || {
+            prometheus.healthy() == targets
+        });
     };
     asks(&["1", "supervisor"]);
     home.ok(&["member", "add"]);
@@ -62,10 +64,10 @@ fn a_directory_of_any_name_is_monitored() {
     let home = Home::within(directory);
     home.ok(&["cluster", "up", "-n", "1"]);
     let program = home.path().join("grafana-server");
-    fs::write(&program, GRAFANA).unwrap();
+    fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
-    let prometheus = Prometheus::beside(&home);
+    let prometheus = Prometheus::of_cluster(&home);
     let rules = prometheus.get("/api/v1/rules");
     assert!(rules["groups"].as_array().unwrap().len() > 5, "{rules}");
     wait_until("the node and the supervisor are up", || prometheus.healthy().len() == 2);
@@ -73,7 +75,7 @@ fn a_directory_of_any_name_is_monitored() {
     assert_eq!(status["problems"], Value::Array(Vec::new()), "{status}");
     let process = status["side_cars"][0]["pid"].clone();
     home.ok(&["cluster", "down"]);
-    assert!(!lives(process.as_i64().unwrap()));
+    assert!(!is_alive(process.as_i64().unwrap()));
 }
 
 #[test]
@@ -99,28 +101,28 @@ fn sidecars_start_and_stop_with_the_cluster() {
     let home = Home::with(1);
     assert!(home.run(&["ops", "status"]).err.contains("kvctl ops up"));
     home.ok(&["ops", "up", "--no-grafana"]);
-    let first = side_car(&home);
+    let first = sidecar(&home);
     // Prometheus is restarted after a crash.
-    end(pid(&first));
+    kill_process(pid(&first));
     wait_until("it does not come back", || is_back(&home, pid(&first)));
-    let second = side_car(&home);
+    let second = sidecar(&home);
     assert_eq!(second["restarts"], 1);
     assert_eq!(second["address"], first["address"]);
     // A new supervisor adopts it.
-    end(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
-    wait_until("it is not adopted", || side_car(&home)["state"] == "running");
-    assert_eq!(pid(&side_car(&home)), pid(&second));
+    kill_process(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
+    wait_until("it is not adopted", || sidecar(&home)["state"] == "running");
+    assert_eq!(pid(&sidecar(&home)), pid(&second));
     // It stops and starts with the cluster.
     home.ok(&["cluster", "down"]);
-    assert!(!lives(pid(&second)));
+    assert!(!is_alive(pid(&second)));
     home.ok(&["cluster", "up"]);
     wait_until("it does not come with the cluster", || is_back(&home, pid(&second)));
     // It keeps its data.
-    let prometheus = Prometheus::beside(&home);
+    let prometheus = Prometheus::of_cluster(&home);
     assert!(prometheus.query("count_over_time(kvraft_term[1h])").is_array());
-    let third = side_car(&home);
+    let third = sidecar(&home);
     home.ok(&["ops", "down"]);
-    assert!(!lives(pid(&third)));
+    assert!(!is_alive(pid(&third)));
     assert_eq!(home.json(&["ops", "status"])["side_cars"], Value::Array(Vec::new()));
 }
 
@@ -129,11 +131,11 @@ fn a_missing_or_failing_program_is_reported_with_a_hint() {
     let home = Home::with(1);
     let mut command = home.command(&["ops", "up"]);
     command.env_remove("PROMETHEUS").env("PATH", "/nowhere");
-    let ended = kvctl_home::ended(command.output().unwrap());
+    let ended = kvctl_home::decode_output(command.output().unwrap());
     assert_eq!(ended.code, 2);
     assert!(ended.err.contains("make ops") && ended.err.contains("--prometheus"), "{}", ended.err);
-    let said = home.fails(2, &["ops", "up", "--prometheus", "/nowhere/prometheus"]);
-    assert!(said.contains("/nowhere/prometheus"), "{said}");
+    let stderr = home.fails(2, &["ops", "up", "--prometheus", "/nowhere/prometheus"]);
+    assert!(stderr.contains("/nowhere/prometheus"), "{stderr}");
     // If a program exits at once, the error includes its last output.
     let program = home.path().join("grafana-server");
     fs::write(&program, "#!/bin/sh\necho this is no Grafana, $2 >&2\nexit 3\n").unwrap();
@@ -144,16 +146,17 @@ fn a_missing_or_failing_program_is_reported_with_a_hint() {
     assert!(ended.out.contains("grafana     backing-off"), "{}", ended.out);
     assert!(ended.err.contains("exit code 3: this is no Grafana"), "{}", ended.err);
     // Check the configuration that was written for it.
-    let place = home.path().join("default/ops/grafana");
-    assert!(ended.err.contains(place.join("grafana.ini").to_str().unwrap()), "{}", ended.err);
-    let source = fs::read_to_string(place.join("provisioning/datasources/kvraft.yaml")).unwrap();
-    let address = Prometheus::beside(&home).address;
+    let grafana_dir = home.path().join("default/ops/grafana");
+    assert!(ended.err.contains(grafana_dir.join("grafana.ini").to_str().unwrap()), "{}", ended.err);
+    let source =
+        fs::read_to_string(grafana_dir.join("provisioning/datasources/kvraft.yaml")).unwrap();
+    let address = Prometheus::of_cluster(&home).address;
     assert!(source.contains(&format!("url: http://{address}")), "{source}");
 }
 
 /// Fake Grafana that does only what the supervisor can observe: it reads its port from the
 /// configuration, and answers health checks there. (Every Debian system has Perl.)
-const GRAFANA: &str = r#"#!/usr/bin/perl
+const FAKE_GRAFANA: &str = r#"#!/usr/bin/perl
 use strict;
 use IO::Socket::INET;
 my ($config) = grep { /grafana.ini$/ } @ARGV;
@@ -175,20 +178,20 @@ while (my $guest = $door->accept) {
 #[test]
 fn grafana_is_found_and_started_under_either_name() {
     let home = Home::with(1);
-    let place = home.path().join("grafana-13");
+    let grafana_dir = home.path().join("grafana-13");
     for directory in ["bin", "conf"] {
-        fs::create_dir_all(place.join(directory)).unwrap();
+        fs::create_dir_all(grafana_dir.join(directory)).unwrap();
     }
-    fs::write(place.join("conf/defaults.ini"), "").unwrap();
+    fs::write(grafana_dir.join("conf/defaults.ini"), "").unwrap();
     let is_server = "die \"$ARGV[0]\" if $ARGV[0] ne 'server' || $ARGV[-1] !~ /grafana-13$/;";
-    let program = place.join("bin/grafana");
-    fs::write(&program, GRAFANA.replace("use strict;", &format!("use strict;\n{is_server}")))
+    let program = grafana_dir.join("bin/grafana");
+    fs::write(&program, FAKE_GRAFANA.replace("use strict;", &format!("use strict;\n{is_server}")))
         .unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     let path = std::env::var("PATH").unwrap();
     let mut command = home.command(&["ops", "up"]);
-    command.env("PATH", format!("{}:{path}", place.join("bin").display()));
-    let ended = kvctl_home::ended(command.output().unwrap());
+    command.env("PATH", format!("{}:{path}", grafana_dir.join("bin").display()));
+    let ended = kvctl_home::decode_output(command.output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     assert!(ended.out.contains("grafana     running"), "{}", ended.out);
 }
@@ -197,20 +200,20 @@ fn grafana_is_found_and_started_under_either_name() {
 fn grafana_is_restarted_adopted_and_stopped_with_the_cluster() {
     let home = Home::with(1);
     let program = home.path().join("grafana-server");
-    fs::write(&program, GRAFANA).unwrap();
+    fs::write(&program, FAKE_GRAFANA).unwrap();
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
     let grafana = || home.json(&["ops", "status"])["side_cars"][1].clone();
     let first = grafana();
     assert_eq!((&first["name"], &first["state"]), (&"grafana".into(), &"running".into()));
-    end(pid(&first));
+    kill_process(pid(&first));
     let is_back = || grafana()["state"] == "running" && pid(&grafana()) != pid(&first);
     wait_until("it does not come back", is_back);
     let second = grafana();
     assert_eq!((&second["restarts"], &second["address"]), (&1.into(), &first["address"]));
-    end(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
+    kill_process(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
     wait_until("it is not adopted", || grafana()["state"] == "running");
     assert_eq!(pid(&grafana()), pid(&second));
     home.ok(&["cluster", "down"]);
-    assert!(!lives(pid(&second)));
+    assert!(!is_alive(pid(&second)));
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use kvctl_home::{Home, ended};
+use kvctl_home::{Home, decode_output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -62,8 +62,8 @@ fn over_tcp_a_cluster_can_be_renamed_and_a_copy_is_refused() {
     home.ok(&["--name", "b", "cluster", "up"]);
     assert_eq!(home.ok(&["--name", "b", "get", "k"]), "v\n");
     copy(&home.path().join("b"), &home.path().join("c"));
-    let said = home.fails(1, &["--name", "c", "cluster", "up"]);
-    assert!(said.contains("this is a copy") && said.contains("snapshot restore"), "{said}");
+    let stderr = home.fails(1, &["--name", "c", "cluster", "up"]);
+    assert!(stderr.contains("this is a copy") && stderr.contains("snapshot restore"), "{stderr}");
 }
 
 /// A suggested command must name its cluster, or a user who copies it would act on another one.
@@ -73,14 +73,14 @@ fn suggested_commands_name_their_cluster() {
     home.ok(&["--name", "a", "cluster", "up", "-n", "1"]);
     home.ok(&["--name", "a", "cluster", "down"]);
     std::fs::rename(home.path().join("a"), home.path().join("b")).unwrap();
-    let said = home.fails(2, &["--name", "b", "cluster", "up", "-n", "3"]);
-    assert!(said.contains("kvctl cluster down --purge --name b"), "{said}");
+    let stderr = home.fails(2, &["--name", "b", "cluster", "up", "-n", "3"]);
+    assert!(stderr.contains("kvctl cluster down --purge --name b"), "{stderr}");
     home.ok(&["--name", "b", "cluster", "up"]);
-    let said = home.fails(2, &["--name", "b", "cluster", "up", "--console-port", "1"]);
-    assert!(said.contains("kvctl cluster down --name b"), "{said}");
+    let stderr = home.fails(2, &["--name", "b", "cluster", "up", "--console-port", "1"]);
+    assert!(stderr.contains("kvctl cluster down --name b"), "{stderr}");
     home.ok(&["--name", "b", "chaos", "clock", "stop", "1"]);
-    let said = home.run(&["--name", "b", "cluster", "status"]).err;
-    assert!(said.contains("kvctl --name b chaos status"), "{said}");
+    let stderr = home.run(&["--name", "b", "cluster", "status"]).err;
+    assert!(stderr.contains("kvctl --name b chaos status"), "{stderr}");
 }
 
 #[test]
@@ -92,7 +92,8 @@ fn a_symlink_to_a_home_reaches_the_same_clusters() {
     let link = elsewhere.path().join("link");
     std::os::unix::fs::symlink(home.path(), &link).unwrap();
     let through = |arguments: &[&str]| {
-        let ended = ended(home.command(arguments).env("KVRAFT_HOME", &link).output().unwrap());
+        let ended =
+            decode_output(home.command(arguments).env("KVRAFT_HOME", &link).output().unwrap());
         assert_eq!(ended.code, 0, "{arguments:?}: {}{}", ended.out, ended.err);
         ended.out
     };
@@ -115,9 +116,9 @@ fn a_paused_supervisor_is_reported_and_down_does_not_wait_for_it() {
     kill(pid, Signal::SIGSTOP).unwrap();
     for command in [&["cluster", "status"][..], &["node", "stop", "1"], &["cluster", "events"]] {
         let began = Instant::now();
-        let said = home.fails(3, command);
-        assert!(said.contains(&format!("process {pid} is stopped (SIGSTOP)")), "{said}");
-        assert!(said.contains(&format!("kill -CONT {pid}")), "{said}");
+        let stderr = home.fails(3, command);
+        assert!(stderr.contains(&format!("process {pid} is stopped (SIGSTOP)")), "{stderr}");
+        assert!(stderr.contains(&format!("kill -CONT {pid}")), "{stderr}");
         assert!(began.elapsed() < Duration::from_secs(60), "{:?}", began.elapsed());
     }
     let down = home.run(&["cluster", "down"]);
@@ -137,8 +138,8 @@ fn a_snapshot_is_restored_into_an_empty_directory_and_purged_from_a_volume() {
     let restore = ["--name", "volume", "snapshot", "restore", file, "-n", "1"];
     home.ok(&restore);
     assert_eq!(home.ok(&["--name", "volume", "get", "k"]), "v\n");
-    let said = home.fails(1, &restore);
-    assert!(said.contains("a cluster already exists") && said.contains("--purge"), "{said}");
+    let stderr = home.fails(1, &restore);
+    assert!(stderr.contains("a cluster already exists") && stderr.contains("--purge"), "{stderr}");
     let down = home.ok(&["--name", "volume", "cluster", "down", "--purge"]);
     assert!(down.contains("volume was emptied but kept"), "{down}");
     assert_eq!(std::fs::read_dir(volume.path()).unwrap().count(), 0);
@@ -154,7 +155,7 @@ fn a_failed_start_reports_its_reason_with_backtraces_enabled() {
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replace("nodes = 3", "nodes = 5")).unwrap();
     let mut up = home.command(&["cluster", "up"]);
-    let up = ended(up.env("RUST_BACKTRACE", "1").output().unwrap());
+    let up = decode_output(up.env("RUST_BACKTRACE", "1").output().unwrap());
     assert!(up.code == 1 && up.err.contains("kvctl member add"), "{}", up.err);
     assert!(!up.err.contains("backtrace"), "{}", up.err);
 }
@@ -173,21 +174,24 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     let endpoints: String = (first..first + 3).map(|at| format!("127.0.0.1:{at}\n")).collect();
     assert_eq!(home.ok(&["env", "-o", "name"]), endpoints);
     for command in ["up", "status"] {
-        let told = home.ok(&["cluster", command]);
-        assert!(told.contains(&format!("etcd clients {first}, {}", first + 1)), "{told}");
+        let stdout = home.ok(&["cluster", command]);
+        assert!(stdout.contains(&format!("etcd clients {first}, {}", first + 1)), "{stdout}");
     }
     let next = (first + 1).to_string();
-    let said = home.fails(2, &["cluster", "up", "--client-port", &next]);
-    assert!(said.contains("`kvctl cluster down --name default`"), "{said}");
+    let stderr = home.fails(2, &["cluster", "up", "--client-port", &next]);
+    assert!(stderr.contains("`kvctl cluster down --name default`"), "{stderr}");
     home.ok(&["cluster", "down"]);
     home.ok(&["cluster", "up", "--client-port", &next]);
     assert!(home.ok(&["env", "-o", "name"]).starts_with(&format!("127.0.0.1:{next}\n")));
     home.ok(&["cluster", "down"]);
     // Another process takes the port while the cluster is down.
     let _listener = TcpListener::bind(("127.0.0.1", first + 1)).unwrap();
-    let said = home.fails(1, &["cluster", "up"]);
-    assert!(said.contains(&format!("port {next} is chosen for etcd's API of node 1")), "{said}");
-    assert!(said.contains(&format!("process {}", std::process::id())), "{said}");
+    let stderr = home.fails(1, &["cluster", "up"]);
+    assert!(
+        stderr.contains(&format!("port {next} is chosen for etcd's API of node 1")),
+        "{stderr}"
+    );
+    assert!(stderr.contains(&format!("process {}", std::process::id())), "{stderr}");
 }
 
 /// The path is also too long for a socket address.

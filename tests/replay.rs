@@ -5,7 +5,7 @@ mod kvctl_home;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use kvraft::chaos::{Who, Wish};
+use kvraft::chaos::{FaultSpec, NodeSelector};
 use kvraft::consensus::raft::{Message, Raft};
 use kvraft::consensus::{Input, Payload};
 use kvraft::node::recorder::ring;
@@ -18,12 +18,12 @@ use serde_json::Value;
 
 use kvctl_home::Home;
 
-fn record(cluster: &Cluster, node: NodeId) -> PathBuf {
+fn recording_directory(cluster: &Cluster, node: NodeId) -> PathBuf {
     cluster.directory().node(node).record_directory()
 }
 
 /// Replays a recording. Returns its header, the result, and the number of inputs of each kind.
-fn replayed(path: &Path) -> (Header, Replayed, BTreeMap<&'static str, usize>) {
+fn replay_file(path: &Path) -> (Header, Replayed, BTreeMap<&'static str, usize>) {
     let file = std::fs::read(path).unwrap();
     let (header, reader) = Reader::<Raft>::open(&file).unwrap();
     let mut told = BTreeMap::new();
@@ -43,7 +43,7 @@ fn replayed(path: &Path) -> (Header, Replayed, BTreeMap<&'static str, usize>) {
 }
 
 fn files(cluster: &Cluster, node: NodeId) -> Vec<PathBuf> {
-    ring::files(&record(cluster, node))
+    ring::files(&recording_directory(cluster, node))
         .unwrap_or_default()
         .into_iter()
         .map(|(_, path)| path)
@@ -63,7 +63,7 @@ fn the_recording_of_every_node_can_be_replayed() {
     cluster.put("a", "1").unwrap();
     // A kill loses the part of the recording that is not written yet.
     let leader = cluster.leader().unwrap();
-    let written = |path: &PathBuf| replayed(path).1.steps > 5;
+    let written = |path: &PathBuf| replay_file(path).1.steps > 5;
     cluster
         .wait_until("its record has begun", |_| files(&cluster, leader).iter().any(written))
         .unwrap();
@@ -73,7 +73,8 @@ fn the_recording_of_every_node_can_be_replayed() {
     cluster.wait_ready().unwrap();
     // The other nodes continue, and compact the entries that the isolated one lacks.
     let isolated = killed;
-    let fault = cluster.inject(Wish::Isolate { nodes: vec![Who::Node(isolated)] }).unwrap();
+    let fault =
+        cluster.inject(FaultSpec::Isolate { nodes: vec![NodeSelector::Node(isolated)] }).unwrap();
     let others: Vec<_> = cluster.nodes().into_iter().filter(|node| *node != isolated).collect();
     for _ in 0..10 {
         cluster.put("large", vec![b'x'; 16 << 10]).unwrap();
@@ -99,10 +100,10 @@ fn the_recording_of_every_node_can_be_replayed() {
     let mut all = BTreeMap::new();
     for node in nodes {
         let files = files(&cluster, node);
-        let lives = if node == killed { 2 } else { 1 };
-        assert_eq!(files.len(), lives, "node {node}");
+        let incarnations = if node == killed { 2 } else { 1 };
+        assert_eq!(files.len(), incarnations, "node {node}");
         for (at, path) in files.iter().enumerate() {
-            let (header, replayed, told) = replayed(path);
+            let (header, replayed, told) = replay_file(path);
             assert_eq!((header.node, header.first_step), (node, 0));
             let killed_here = node == killed && at == 0;
             let ends_well = match &replayed.ending {
@@ -194,7 +195,7 @@ fn replay_prints_a_recording_and_detects_a_falsified_one() {
     let ended = home.run(&["replay", follower]);
     assert_eq!(ended.code, 4, "{}{}", ended.out, ended.err);
     assert!(ended.out.contains("differs: its effects"), "{}", ended.out);
-    let (_, replayed, _) = replayed(&path);
+    let (_, replayed, _) = replay_file(&path);
     let differs = matches!(replayed.ending, Ending::Diverged(Divergence::Effects { .. }));
     assert!(differs, "{replayed:?}");
     home.ok(&["cluster", "down", "--purge"]);
@@ -220,8 +221,8 @@ fn a_node_that_is_killed_is_recorded_up_to_what_its_clients_saw() {
     // Nothing is recorded between two incarnations, or before the first.
     let told = home.ok(&["replay", "1"]);
     let gap = told.lines().find_map(|line| line.strip_prefix("nothing is recorded from ")).unwrap();
-    let (_, next_life) = gap.split_once(" to ").unwrap();
-    let within = next_life.strip_suffix(": the node was killed").unwrap();
+    let (_, next_start) = gap.split_once(" to ").unwrap();
+    let within = next_start.strip_suffix(": the node was killed").unwrap();
     let before = "2001-09-09T01:46:40.000Z";
     for (at, says) in [(within, "the node was killed"), (before, "the recording begins at")] {
         let told = home.run(&["replay", "1", "--at", at]);
@@ -234,16 +235,16 @@ fn replay_explains_missing_and_unsupported_recordings() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "1"]);
     home.ok(&["cluster", "down"]);
-    let said = home.fails(1, &["replay", "1"]);
-    assert!(said.contains("has no recording") && said.contains("--record"), "{said}");
-    let said = home.fails(2, &["replay", "9"]);
-    assert!(said.contains("there is no node 9"), "{said}");
+    let stderr = home.fails(1, &["replay", "1"]);
+    assert!(stderr.contains("has no recording") && stderr.contains("--record"), "{stderr}");
+    let stderr = home.fails(2, &["replay", "9"]);
+    assert!(stderr.contains("there is no node 9"), "{stderr}");
     // The flag does not change an existing cluster.
-    let said = home.fails(2, &["cluster", "up", "--record"]);
-    assert!(said.contains("`record = true`"), "{said}");
+    let stderr = home.fails(2, &["cluster", "up", "--record"]);
+    assert!(stderr.contains("`record = true`"), "{stderr}");
     let directory = home.path().join("of-another");
     std::fs::create_dir(&directory).unwrap();
     std::fs::write(directory.join("00000000000000000001.rec"), b"kvrafrec\x09\0\0\0").unwrap();
-    let said = home.fails(1, &["replay", directory.to_str().unwrap()]);
-    assert!(said.contains("format is version 9"), "{said}");
+    let stderr = home.fails(1, &["replay", directory.to_str().unwrap()]);
+    assert!(stderr.contains("format is version 9"), "{stderr}");
 }

@@ -89,15 +89,15 @@ impl Span {
 }
 
 /// Collected spans, each with the name of its service.
-type Told = Arc<Mutex<Vec<(String, Span)>>>;
+type CollectedSpans = Arc<Mutex<Vec<(String, Span)>>>;
 
 /// Starts a collector that runs until the test's process exits.
-fn collector() -> (SocketAddr, Told) {
-    let told = Told::default();
+fn collector() -> (SocketAddr, CollectedSpans) {
+    let collected = CollectedSpans::default();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     listener.set_nonblocking(true).unwrap();
-    let heard = Arc::clone(&told);
+    let heard = Arc::clone(&collected);
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async move {
@@ -105,20 +105,24 @@ fn collector() -> (SocketAddr, Told) {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
                 let heard = Arc::clone(&heard);
-                let service =
-                    hyper::service::service_fn(move |request| hear(Arc::clone(&heard), request));
+                let service = hyper::service::service_fn(move |request| {
+                    handle_export(Arc::clone(&heard), request)
+                });
                 let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
             }
         });
     });
-    (address, told)
+    (address, collected)
 }
 
-type Answer =
+type ResponseBody =
     StreamBody<futures::stream::Iter<std::vec::IntoIter<Result<Frame<Bytes>, Infallible>>>>;
 
-async fn hear(told: Told, request: Request<Incoming>) -> Result<Response<Answer>, Infallible> {
+async fn handle_export(
+    collected: CollectedSpans,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, Infallible> {
     let path = request.uri().path().to_owned();
     assert_eq!(path, "/opentelemetry.proto.collector.trace.v1.TraceService/Export");
     let body = request.into_body().collect().await.unwrap().to_bytes();
@@ -128,7 +132,7 @@ async fn hear(told: Told, request: Request<Incoming>) -> Result<Response<Answer>
         let service = attributes.iter().find(|it| it.key == "service.name").unwrap();
         let service = service.value.clone().unwrap().text.unwrap();
         let spans = resource.scopes.into_iter().flat_map(|scope| scope.spans);
-        told.lock().unwrap().extend(spans.map(|span| (service.clone(), span)));
+        collected.lock().unwrap().extend(spans.map(|span| (service.clone(), span)));
     }
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", "0".parse().unwrap());
@@ -138,7 +142,7 @@ async fn hear(told: Told, request: Request<Incoming>) -> Result<Response<Answer>
     Ok(response.body(StreamBody::new(futures::stream::iter(frames))).unwrap())
 }
 
-const CLIENTS: &str = "00f067aa0ba902b7";
+const CLIENT_SPAN_ID: &str = "00f067aa0ba902b7";
 
 /// Returns a trace id.
 fn trace(digit: u8) -> String {
@@ -147,13 +151,13 @@ fn trace(digit: u8) -> String {
 
 /// Returns a client's `traceparent` header for a trace.
 fn trace_parent(digit: u8, flags: &str) -> String {
-    format!("00-{}-{CLIENTS}-{flags}", trace(digit))
+    format!("00-{}-{CLIENT_SPAN_ID}-{flags}", trace(digit))
 }
 
 /// Returns all collected spans of a trace.
-fn of_trace(told: &Told, digit: u8) -> Vec<(String, Span)> {
-    let told = told.lock().unwrap();
-    told.iter().filter(|(_, span)| hex::encode(&span.trace) == trace(digit)).cloned().collect()
+fn of_trace(collected: &CollectedSpans, digit: u8) -> Vec<(String, Span)> {
+    let collected = collected.lock().unwrap();
+    collected.iter().filter(|(_, span)| hex::encode(&span.trace) == trace(digit)).cloned().collect()
 }
 
 fn named<'s>(spans: &'s [(String, Span)], name: &str) -> Vec<&'s Span> {
@@ -177,7 +181,7 @@ fn post(node: &Value, path: &str, trace_parent: &str, body: &str) {
 
 #[test]
 fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
-    let (address, told) = collector();
+    let (address, collected) = collector();
     let home = Home::new();
     let run = |arguments: &[&str], trace: &str| {
         let mut command = home.command(arguments);
@@ -195,12 +199,12 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     // A write from kvctl, which contacts the leader directly.
     run(&["put", "k", "v"], &trace_parent(4, "01"));
     wait_until("kvctl and the leader say nothing", || {
-        let spans = of_trace(&told, 4);
+        let spans = of_trace(&collected, 4);
         !named(&spans, "kvctl").is_empty() && !named(&spans, "kvraft.write").is_empty()
     });
-    let spans = of_trace(&told, 4);
+    let spans = of_trace(&collected, 4);
     let client = named(&spans, "kvctl")[0];
-    assert_eq!(hex::encode(&client.parent), CLIENTS);
+    assert_eq!(hex::encode(&client.parent), CLIENT_SPAN_ID);
     let services: Vec<&str> = spans.iter().map(|(service, _)| &service[..]).collect();
     assert!(services.contains(&"kvctl") && services.contains(&"kvnode"), "{services:?}");
 
@@ -208,14 +212,14 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     let put = r#"{"key": "aw==", "value": "dg=="}"#;
     post(node(other), "/v3/kv/put", &trace_parent(5, "01"), put);
     wait_until("not both nodes say what they did", || {
-        named(&of_trace(&told, 5), "kvraft.write").len() == 2
+        named(&of_trace(&collected, 5), "kvraft.write").len() == 2
     });
-    let spans = of_trace(&told, 5);
+    let spans = of_trace(&collected, 5);
     let writes = named(&spans, "kvraft.write");
     let by: BTreeMap<i64, &Span> =
         writes.iter().map(|span| (span.number("kvraft.node").unwrap(), *span)).collect();
     let (first, second) = (by[&(other as i64)], by[&(leader as i64)]);
-    assert_eq!(hex::encode(&first.parent), CLIENTS);
+    assert_eq!(hex::encode(&first.parent), CLIENT_SPAN_ID);
     assert_eq!(second.parent, first.id);
     let relay = named(&spans, "kvraft.relay")[0];
     assert_eq!((&relay.parent, relay.number("kvraft.node")), (&first.id, Some(leader as i64)));
@@ -238,16 +242,16 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     // A read, for which a majority confirms the leader.
     post(node(other), "/v3/kv/range", &trace_parent(6, "01"), r#"{"key": "aw=="}"#);
     wait_until("nothing is told of a read", || {
-        !named(&of_trace(&told, 6), "kvraft.read").is_empty()
+        !named(&of_trace(&collected, 6), "kvraft.read").is_empty()
     });
-    let spans = of_trace(&told, 6);
+    let spans = of_trace(&collected, 6);
     assert_eq!(named(&spans, "kvraft.confirm")[0].parent, named(&spans, "kvraft.read")[0].id);
 
     // The first request is not sampled. Its spans would have arrived by the time of the second's.
     post(node(leader), "/v3/kv/put", &trace_parent(7, "00"), put);
     post(node(leader), "/v3/kv/put", &trace_parent(8, "01"), put);
-    wait_until("nothing is told", || !named(&of_trace(&told, 8), "kvraft.write").is_empty());
-    assert!(of_trace(&told, 7).is_empty());
+    wait_until("nothing is told", || !named(&of_trace(&collected, 8), "kvraft.write").is_empty());
+    assert!(of_trace(&collected, 7).is_empty());
 }
 
 #[test]

@@ -5,7 +5,7 @@ mod kvctl_home;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use kvctl_home::{Home, ended, wait_until};
+use kvctl_home::{Home, decode_output, wait_until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -46,12 +46,12 @@ fn expectations_are_evaluated_and_reported() {
     let (_directory, path) = write(&short("at least 1 election", "then = \"ready within 3s\"\n"));
     let (code, out, err) = kvctl(&["chaos", "run", &path, "--up", "-o", "json"]);
     assert!(code == 0 || code == 5, "{code}: {out} {err}");
-    let told: serde_json::Value = serde_json::from_str(&out).unwrap();
-    assert_eq!(told["scenario"], "short");
-    assert_eq!(told["expectations"][0]["text"], "at least 1 election");
-    assert_eq!(told["expectations"][0]["held"], "yes", "{out}");
-    assert!(told["steps"][0]["began_seconds"].is_number(), "{out}");
-    assert_eq!(told["expectations"][2]["held"], "yes", "the verdict: {out}");
+    let report: serde_json::Value = serde_json::from_str(&out).unwrap();
+    assert_eq!(report["scenario"], "short");
+    assert_eq!(report["expectations"][0]["text"], "at least 1 election");
+    assert_eq!(report["expectations"][0]["held"], "yes", "{out}");
+    assert!(report["steps"][0]["began_seconds"].is_number(), "{out}");
+    assert_eq!(report["expectations"][2]["held"], "yes", "the verdict: {out}");
 }
 
 #[test]
@@ -68,15 +68,15 @@ fn a_failed_expectation_exits_with_4() {
 fn a_scenario_that_does_not_fit_the_cluster_is_refused_with_its_line() {
     let home = Home::with(3);
     let five = shipped("paused-leader.toml").display().to_string();
-    let said = home.fails(2, &["chaos", "run", &five]);
-    assert!(said.contains("the scenario is for 5 nodes, but the cluster has 3"), "{said}");
-    assert!(said.contains("paused-leader.toml:7:9"), "{said}");
-    assert!(said.contains("--up"), "{said}");
+    let message = home.fails(2, &["chaos", "run", &five]);
+    assert!(message.contains("the scenario is for 5 nodes, but the cluster has 3"), "{message}");
+    assert!(message.contains("paused-leader.toml:7:9"), "{message}");
+    assert!(message.contains("--up"), "{message}");
     let (code, _, err) = kvctl(&["chaos", "run", &five]);
     assert!(code == 1 && err.contains("cluster up") && err.contains("--up"), "{err}");
     let (_directory, path) = write(&short("no election", "\n[[step]]\ndo = \"isolate 7\"\n"));
-    let said = home.fails(2, &["chaos", "run", &path]);
-    assert!(said.contains("there is no node 7") && said.contains("no end"), "{said}");
+    let message = home.fails(2, &["chaos", "run", &path]);
+    assert!(message.contains("there is no node 7") && message.contains("no end"), "{message}");
 }
 
 /// Runs on an existing cluster, where no fault may remain active afterwards.
@@ -126,19 +126,20 @@ fn clock_drift_beyond_the_lease_bound_is_caught() {
 fn clock_drift_within_the_lease_bound_is_harmless() {
     let (_directory, path) = write(&lease("0.98"));
     let home = Home::new();
-    let told = home.json(&["chaos", "run", &path, "--up"]);
-    assert_eq!(told["verdict"], "valid", "{told:#}");
-    let history = told["history"]["path"].as_str().unwrap();
+    let report = home.json(&["chaos", "run", &path, "--up"]);
+    assert_eq!(report["verdict"], "valid", "{report:#}");
+    let history = report["history"]["path"].as_str().unwrap();
     assert!(history.starts_with(home.path().join(".verify").to_str().unwrap()), "{history}");
     home.ok(&["check", history]);
 }
 
 /// Starts a scenario, and waits until one of its faults is active.
-fn under_way(home: &Home, scenario: &str) -> std::process::Child {
+fn start_scenario(home: &Home, scenario: &str) -> std::process::Child {
     let mut command = home.command(&["chaos", "run", scenario]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let in_force = || !home.json(&["chaos", "status"])["faults"].as_array().unwrap().is_empty();
-    wait_until("a fault is in force", in_force);
+    let has_active_fault =
+        || !home.json(&["chaos", "status"])["faults"].as_array().unwrap().is_empty();
+    wait_until("a fault is in force", has_active_fault);
     child
 }
 
@@ -146,10 +147,10 @@ fn under_way(home: &Home, scenario: &str) -> std::process::Child {
 fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
     let home = Home::with(3);
     let path = shipped("half-dead-leader.toml").display().to_string();
-    let child = under_way(&home, &path);
+    let child = start_scenario(&home, &path);
     let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
-    let ended = ended(child.wait_with_output().unwrap());
+    let ended = decode_output(child.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     assert!(ended.err.contains("a new one has adopted the nodes"), "{}", ended.err);
     assert_eq!(home.ok(&["chaos", "status"]), "no fault is active\n");
@@ -159,7 +160,7 @@ fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
 fn killing_the_command_leaves_no_fault() {
     let home = Home::with(3);
     let (_directory, path) = write(&short("at least 1 election", ""));
-    let mut child = under_way(&home, &path);
+    let mut child = start_scenario(&home, &path);
     child.kill().unwrap();
     child.wait().unwrap();
     wait_until("it ends in its time", || home.ok(&["chaos", "status"]) == "no fault is active\n");
@@ -175,6 +176,6 @@ fn a_node_that_was_already_stopped_is_ignored() {
                 expect = [\"the verdict holds\", \"at least 5 writes\"]\n\n\
                 [[step]]\nwait = \"1s\"\nexpect = \"no election\"\n";
     let (_directory, path) = write(text);
-    let told = home.json(&["chaos", "run", &path]);
-    assert_eq!(told["verdict"], "valid", "{told:#}");
+    let report = home.json(&["chaos", "run", &path]);
+    assert_eq!(report["verdict"], "valid", "{report:#}");
 }

@@ -24,7 +24,9 @@ fn lint(path: &Path) -> String {
     let source = Source { name: &name, text: &text };
     match read(source) {
         Ok(_) => String::new(),
-        Err(mistakes) => mistakes.iter().map(|it| source.show(it)).collect::<Vec<_>>().join("\n"),
+        Err(diagnostics) => {
+            diagnostics.iter().map(|it| source.show(it)).collect::<Vec<_>>().join("\n")
+        }
     }
 }
 
@@ -34,14 +36,14 @@ fn each_invalid_file_gets_the_expected_diagnostics() {
     let files = files("tests/golden/lint");
     assert!(files.len() > 10, "{files:?}");
     for path in files {
-        let said = lint(&path);
+        let actual = lint(&path);
         let golden = path.with_extension("txt");
         if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-            std::fs::write(&golden, &said).unwrap();
+            std::fs::write(&golden, &actual).unwrap();
         }
-        assert!(!said.is_empty(), "{}: nothing is wrong", name(&path));
-        let agreed = std::fs::read_to_string(&golden).unwrap_or_default();
-        assert_eq!(said, agreed, "{}", name(&path));
+        assert!(!actual.is_empty(), "{}: nothing is wrong", name(&path));
+        let expected = std::fs::read_to_string(&golden).unwrap_or_default();
+        assert_eq!(actual, expected, "{}", name(&path));
     }
 }
 

@@ -6,31 +6,32 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvraft::scenario::{Scenario, Source, read};
-use kvraft::sim::{self, Plan, Report};
+use kvraft::sim::{self, Report, SimulationOptions};
 
 /// Number of seeds per scenario: enough to check that its expectations still hold.
 const SEEDS: u64 = 1;
 
 fn parse(name: &str, text: &str) -> Scenario {
     let source = Source { name, text };
-    read(source).unwrap_or_else(|mistakes| panic!("{}", source.show(&mistakes[0])))
+    read(source).unwrap_or_else(|diagnostics| panic!("{}", source.show(&diagnostics[0])))
 }
 
-fn live(scenario: &Arc<Scenario>, seed: u64) -> Report {
-    let plan = Plan { scenario: Some(Arc::clone(scenario)), ..Plan::default() };
+fn simulate(scenario: &Arc<Scenario>, seed: u64) -> Report {
+    let plan =
+        SimulationOptions { scenario: Some(Arc::clone(scenario)), ..SimulationOptions::default() };
     sim::run(seed, &plan)
 }
 
-fn perform(name: &str) {
+fn run_shipped(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("ops/scenarios").join(name);
     let text = std::fs::read_to_string(&path).unwrap();
-    holds(parse(&format!("ops/scenarios/{name}"), &text), SEEDS);
+    assert_holds(parse(&format!("ops/scenarios/{name}"), &text), SEEDS);
 }
 
-fn holds(scenario: Scenario, seeds: u64) {
+fn assert_holds(scenario: Scenario, seeds: u64) {
     let scenario = Arc::new(scenario);
     for seed in 0..seeds {
-        let report = live(&scenario, seed);
+        let report = simulate(&scenario, seed);
         if let Some((broken, at)) = &report.broken {
             let (file, rule) = (&scenario.file, broken.rule.name);
             panic!(
@@ -53,16 +54,16 @@ fn small(name: &str, steps: &str) -> Scenario {
 /// As on a real cluster, an operator's action on a node ends the faults that keep it from running.
 #[test]
 fn starting_or_killing_a_node_manually_ends_its_faults() {
-    for (name, fault, order) in [
+    for (name, fault, action) in [
         ("started", "kill 2", "node start 2"),
         ("killed", "pause 2", "node kill 2"),
         ("restarted", "pause 2", "node restart 2"),
     ] {
         let steps = format!(
             "[[step]]\ndo = \"{fault}\"\nfor = \"7s\"\n\
-             [[step]]\nwait = \"1s\"\ndo = \"{order}\"\nexpect = \"ready within 4s\"\n"
+             [[step]]\nwait = \"1s\"\ndo = \"{action}\"\nexpect = \"ready within 4s\"\n"
         );
-        holds(small(name, &steps), 5);
+        assert_holds(small(name, &steps), 5);
     }
 }
 
@@ -70,12 +71,12 @@ fn starting_or_killing_a_node_manually_ends_its_faults() {
 fn a_new_learner_can_be_promoted_or_removed() {
     let steps = "[[step]]\ndo = \"member add --learner\"\n\
                  [[step]]\ndo = \"member promote 4\"\nexpect = \"4 voters\"\n";
-    holds(small("promoted", steps), 5);
+    assert_holds(small("promoted", steps), 5);
     let steps = "[[step]]\ndo = \"member add --learner\"\n\
                  [[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"member remove 4\"\n\
                  [[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"member add\"\n\
                  expect = \"4 voters\"\n";
-    holds(small("removed", steps), 5);
+    assert_holds(small("removed", steps), 5);
 }
 
 /// A node does not count as ready just because it was ready before all nodes were killed.
@@ -83,7 +84,7 @@ fn a_new_learner_can_be_promoted_or_removed() {
 fn readiness_from_before_a_kill_does_not_count() {
     let steps = "[[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"node kill all\"\n\
                  expect = \"ready within 1ms\"\n";
-    let report = live(&Arc::new(small("at-once", steps)), 0);
+    let report = simulate(&Arc::new(small("at-once", steps)), 0);
     let (broken, _) = report.broken.expect("nobody is ready within a millisecond");
     assert!(broken.how.contains("all members had caught up after"), "{}", broken.how);
 }
@@ -91,7 +92,7 @@ fn readiness_from_before_a_kill_does_not_count() {
 /// Declares one test per scenario, so that they run in parallel.
 macro_rules! performed {
     ($($test:ident $file:literal,)*) => {
-        $(#[test] fn $test() { perform($file) })*
+        $(#[test] fn $test() { run_shipped($file) })*
 
         #[test]
         fn every_scenario_has_a_test() {
@@ -153,14 +154,14 @@ for = "2s"
 expect = "writes resume within 100ms"
 "#;
     let scenario = Arc::new(parse("too-much.toml", text));
-    let report = live(&scenario, 1);
+    let report = simulate(&scenario, 1);
     let (broken, _) = report.broken.as_ref().expect("nobody can write");
     assert_eq!(broken.rule.name, "expectation");
     assert!(
         broken.how.starts_with("too-much.toml:11: `writes resume within 100ms`: "),
         "{broken:?}"
     );
-    let again = live(&scenario, 1);
+    let again = simulate(&scenario, 1);
     assert_eq!((again.digest, again.steps), (report.digest, report.steps), "a seed is a life");
 }
 
@@ -178,7 +179,7 @@ when = "1,000,000 writes"
 do = "isolate leader"
 for = "1s"
 "#;
-    let report = live(&Arc::new(parse("waits.toml", text)), 1);
+    let report = simulate(&Arc::new(parse("waits.toml", text)), 1);
     let how = report.broken.map(|(broken, _)| broken.how).unwrap_or_default();
     let says = "waits.toml:7: this step never began: it waits for 1000000 more writes";
     assert!(how.starts_with(says), "{how}");

@@ -7,17 +7,17 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::museum::{Bug, Bugs};
-use kvraft::sim::saved::SavedLife;
-use kvraft::sim::steering::steering;
-use kvraft::sim::{self, Coverage, Plan, Report, Seen};
+use kvraft::known_bugs::{Bug, EnabledBug};
+use kvraft::sim::bug_search::search_for;
+use kvraft::sim::saved::SavedRun;
+use kvraft::sim::{self, Coverage, CoverageEvent, Report, SimulationOptions};
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
-fn short() -> Plan {
-    Plan { duration: Duration::from_secs(6), ..Plan::default() }
+fn short() -> SimulationOptions {
+    SimulationOptions { duration: Duration::from_secs(6), ..SimulationOptions::default() }
 }
 
-fn expect_whole(report: &Report) {
+fn assert_no_violation(report: &Report) {
     if let Some((broken, at)) = &report.broken {
         let (rule, seed) = (broken.rule, report.seed);
         panic!(
@@ -29,19 +29,19 @@ fn expect_whole(report: &Report) {
 }
 
 /// Combinations of events that exposed bugs only when they occurred in the same run.
-const COMBINATIONS: [&[Seen]; 3] = [
-    &[Seen::RepairCutShort, Seen::Repaired],
-    &[Seen::Waited, Seen::Unknown, Seen::SnapshotTaken],
-    &[Seen::Waited, Seen::SnapshotInstalled],
+const COMBINATIONS: [&[CoverageEvent]; 3] = [
+    &[CoverageEvent::RepairCutShort, CoverageEvent::Repaired],
+    &[CoverageEvent::Waited, CoverageEvent::Unknown, CoverageEvent::SnapshotTaken],
+    &[CoverageEvent::Waited, CoverageEvent::SnapshotInstalled],
 ];
 
 /// Simulates a hundred seeds, on two threads because that takes a minute or two.
-fn hundred_lives() -> Vec<Report> {
-    let live =
+fn hundred_runs() -> Vec<Report> {
+    let simulate =
         |seeds: Range<u64>| -> Vec<Report> { seeds.map(|seed| sim::run(seed, &short())).collect() };
     std::thread::scope(|scope| {
-        let rest = scope.spawn(|| live(50..100));
-        let mut reports = live(0..50);
+        let rest = scope.spawn(|| simulate(50..100));
+        let mut reports = simulate(0..50);
         reports.extend(rest.join().unwrap());
         reports
     })
@@ -50,21 +50,23 @@ fn hundred_lives() -> Vec<Report> {
 #[test]
 fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
-    let mut lives_with = [0; COMBINATIONS.len()];
-    for report in hundred_lives() {
-        expect_whole(&report);
-        for (lives, kinds) in lives_with.iter_mut().zip(COMBINATIONS) {
-            *lives += u32::from(kinds.iter().all(|kind| report.coverage.of(*kind) > 0));
+    let mut runs_with = [0; COMBINATIONS.len()];
+    for report in hundred_runs() {
+        assert_no_violation(&report);
+        for (runs, kinds) in runs_with.iter_mut().zip(COMBINATIONS) {
+            *runs += u32::from(kinds.iter().all(|kind| report.coverage.of(*kind) > 0));
         }
         coverage += &report.coverage;
     }
-    let is_rare = lives_with.iter().any(|lives| *lives < 3);
-    assert!(!is_rare, "of 100 lives, {lives_with:?} have {COMBINATIONS:?}");
+    let is_rare = runs_with.iter().any(|runs| *runs < 3);
+    assert!(!is_rare, "of 100 lives, {runs_with:?} have {COMBINATIONS:?}");
     // Short runs rarely produce a torn tail or keep a disk full for long enough. `make soak` covers
     // those.
-    let seldom = |seen: &Seen| matches!(seen, Seen::TornTail | Seen::NoSpace | Seen::Dropped);
+    let is_exempt = |seen: &CoverageEvent| {
+        matches!(seen, CoverageEvent::TornTail | CoverageEvent::NoSpace | CoverageEvent::Dropped)
+    };
     let never: Vec<_> =
-        coverage.iter().filter(|(seen, count)| *count == 0 && !seldom(seen)).collect();
+        coverage.iter().filter(|(seen, count)| *count == 0 && !is_exempt(seen)).collect();
     assert!(never.is_empty(), "a quiet world proves nothing: {never:?} never happened");
 }
 
@@ -72,7 +74,7 @@ fn runs_with_random_faults_violate_no_property() {
 /// timeout. That would limit replication to four large entries per second.
 #[test]
 fn logs_have_room_for_large_entries_while_they_grow() {
-    let plan = Plan { nodes: (3, 3), faults: false, ..short() };
+    let plan = SimulationOptions { nodes: (3, 3), faults: false, ..short() };
     let mut dropped = 0;
     for seed in 0..10 {
         let mut schedule = sim::draw(seed, &plan);
@@ -84,10 +86,10 @@ fn logs_have_room_for_large_entries_while_they_grow() {
         for client in &mut schedule.clients {
             (client.reads, client.timeout) = (0.0, Duration::from_secs(2));
         }
-        let report = sim::live(schedule, false);
-        expect_whole(&report);
+        let report = sim::run_schedule(schedule, false);
+        assert_no_violation(&report);
         assert!(report.acknowledged > 20, "seed {seed}: {} writes", report.acknowledged);
-        dropped += report.coverage.of(Seen::Dropped);
+        dropped += report.coverage.of(CoverageEvent::Dropped);
     }
     // Without preallocation, these runs drop 45 entries.
     assert!(dropped < 10, "{dropped} dropped");
@@ -103,14 +105,14 @@ fn saved_regression_runs_pass() {
     assert!(!files.is_empty());
     for file in files {
         let text = std::fs::read_to_string(&file).unwrap();
-        let life =
-            SavedLife::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
-        if let Some((broken, at)) = sim::live(life.schedule, false).broken {
+        let saved_run =
+            SavedRun::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
+        if let Some((broken, at)) = sim::run_schedule(saved_run.schedule, false).broken {
             let (file, rule) = (file.display(), broken.rule);
             panic!(
                 "{file}, after {at}: {} ({}): {}\nit once went wrong like this: {}\nreplay: kvctl \
                  sim --life {file} --trace",
-                rule.name, rule.section, broken.how, life.about
+                rule.name, rule.section, broken.how, saved_run.about
             );
         }
     }
@@ -128,7 +130,7 @@ fn a_seed_determines_the_run() {
 
 #[test]
 fn disks_that_ignore_syncs_are_detected() {
-    let plan = Plan { lying_disks: true, ..short() };
+    let plan = SimulationOptions { lying_disks: true, ..short() };
     let caught = (0..30).find(|seed| sim::run(*seed, &plan).broken.is_some());
     assert!(caught.is_some(), "thirty lives without a single sync, and nothing was missed");
 }
@@ -146,12 +148,12 @@ fn known_bugs_are_caught() {
         Bug::NoSessions,
         Bug::DivergentApply,
     ] {
-        let steering = steering(bug);
+        let steering = search_for(bug);
         let caught = (0..steering.seeds).find_map(|seed| sim::run(seed, &steering.plan).broken);
         assert!(caught.is_some(), "{bug}: {} seeds, and nobody noticed", steering.seeds);
         // Without the bug, the biased search must find nothing.
-        let honest = Plan { bugs: Bugs::none(), ..steering.plan };
-        (0..2).for_each(|seed| expect_whole(&sim::run(seed, &honest)));
+        let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
+        (0..2).for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
     }
 }
 
@@ -160,11 +162,11 @@ fn known_bugs_are_caught() {
 fn a_failure_is_shrunk() {
     // Each shrinking step is a complete run, so keep the runs small.
     let (nodes, duration) = ((3, 3), Duration::from_secs(10));
-    let plan = Plan { nodes, duration, ..steering(Bug::ReadBeforeNoop).plan };
+    let plan = SimulationOptions { nodes, duration, ..search_for(Bug::ReadBeforeNoop).plan };
     let seed = (0..500).find(|seed| sim::run(*seed, &plan).broken.is_some());
     let schedule = sim::draw(seed.expect("a stale read"), &plan);
     let rule = |report: &Report| report.broken.as_ref().map(|(broken, _)| broken.rule.name);
-    let first = rule(&sim::live(schedule.clone(), false));
+    let first = rule(&sim::run_schedule(schedule.clone(), false));
     let (small, report) = sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
     assert_eq!(rule(&report), first, "another failure would be another story");
     assert!(small.faults.len() < schedule.faults.len(), "{} faults", small.faults.len());

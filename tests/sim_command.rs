@@ -37,8 +37,8 @@ fn interrupted(arguments: &[&str], line: &str, signal: Signal) -> Option<i32> {
 #[test]
 fn a_long_run_can_be_interrupted() {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
-        let life = ["--seed", "1", "--duration", "10h", "--trace"];
-        assert_eq!(interrupted(&life, "What happens", signal), Some(130), "{signal}");
+        let long_run = ["--seed", "1", "--duration", "10h", "--trace"];
+        assert_eq!(interrupted(&long_run, "What happens", signal), Some(130), "{signal}");
     }
 }
 
@@ -54,7 +54,7 @@ fn shrinking_can_be_interrupted() {
 fn the_search_for_a_bug_can_be_interrupted() {
     let mut command = sim(&["--bug", "figure-8", "--duration", "10h"]);
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    while !catches(child.id(), Signal::SIGINT) {
+    while !has_signal_handler(child.id(), Signal::SIGINT) {
         assert_eq!(child.try_wait().unwrap(), None, "it has ended by itself");
         std::thread::yield_now();
     }
@@ -63,7 +63,7 @@ fn the_search_for_a_bug_can_be_interrupted() {
 }
 
 /// Returns true if a process has installed a handler for `signal`.
-fn catches(process: u32, signal: Signal) -> bool {
+fn has_signal_handler(process: u32, signal: Signal) -> bool {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
     let caught = caught.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());

@@ -15,19 +15,19 @@ use std::{fs, thread};
 
 use kvraft::config::{ClusterConfig, ClusterDirectory};
 use kvraft::control::{
-    Action, ClusterStatus, ControlError, Event, NodeState, Retired, Standing, State, Stopped,
-    SupervisorClient,
+    Action, ClusterStatus, ControlError, Event, MembershipIntent, NodeState, Retired, State,
+    Stopped, SupervisorClient,
 };
+use kvraft::supervisor::leak_check;
 use kvraft::supervisor::process::{self, Identity};
-use kvraft::supervisor::receipt;
 use kvraft::supervisor::state::{Retirement, StateFile};
 use kvraft::types::NodeId;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Fake node, controlled by files in its directory: `exit` (exit at once with this code),
 /// `stubborn` (ignore SIGTERM), `no-init` (fail to initialise).
-const STAND_IN: &str = r#"#!/bin/sh
+const FAKE_NODE: &str = r#"#!/bin/sh
 directory=$(dirname "$3")
 if [ "$1" = init ]; then
     [ -e "$directory/no-init" ] && { echo "the disk is full of eels" >&2; exit 78; }
@@ -58,7 +58,7 @@ impl Cluster {
         let temporary = tempfile::tempdir().unwrap();
         let programs = temporary.path().join("bin");
         fs::create_dir(&programs).unwrap();
-        fs::write(programs.join("kvnode"), STAND_IN).unwrap();
+        fs::write(programs.join("kvnode"), FAKE_NODE).unwrap();
         fs::set_permissions(programs.join("kvnode"), fs::Permissions::from_mode(0o755)).unwrap();
         let directory = ClusterDirectory::at(temporary.path().join("cluster")).unwrap();
         directory.create().unwrap();
@@ -100,11 +100,11 @@ impl Cluster {
         node.pid.is_some() && self.directory.node(node.node).path().join("up").exists()
     }
 
-    fn ask<T, F: Future<Output = T>>(&self, ask: impl FnOnce(SupervisorClient) -> F) -> T {
+    fn with_client<T, F: Future<Output = T>>(&self, ask: impl FnOnce(SupervisorClient) -> F) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let address = self.directory.supervisor_address();
         tokio::task::LocalSet::new().block_on(&runtime, async {
-            let end = Instant::now() + PATIENCE;
+            let end = Instant::now() + TIMEOUT;
             loop {
                 // A killed supervisor's stale socket remains until the new one replaces it.
                 match SupervisorClient::connect(&address).await {
@@ -117,25 +117,25 @@ impl Cluster {
     }
 
     fn status(&self) -> ClusterStatus {
-        self.ask(|client| async move { client.status().await.unwrap() })
+        self.with_client(|client| async move { client.status().await.unwrap() })
     }
 
     fn events(&self) -> Vec<Event> {
         let ask = |client: SupervisorClient| async move {
             client.events(0, 1000, Duration::ZERO).await.unwrap()
         };
-        self.ask(ask)
+        self.with_client(ask)
     }
 
     fn act(&self, node: u64, action: Action) -> Result<NodeId, String> {
-        self.ask(|client| async move { client.act(Some(NodeId(node)), action, true).await })
+        self.with_client(|client| async move { client.act(Some(NodeId(node)), action, true).await })
             .map_err(|error| error.to_string())
     }
 
     fn down(&mut self) -> Vec<Stopped> {
-        let stopped = self.ask(|client| async move { client.down(None).await.unwrap() });
+        let stopped = self.with_client(|client| async move { client.down(None).await.unwrap() });
         assert!(self.supervisor.take().unwrap().wait().unwrap().success());
-        assert!(receipt::look(&self.directory).unwrap().is_clean());
+        assert!(leak_check::find_leaks(&self.directory).unwrap().is_clean());
         stopped
     }
 
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     fn wait(&self, what: &str, test: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             let status = self.status();
             if test(&status) {
@@ -193,7 +193,7 @@ fn send(pid: u32, signal: nix::sys::signal::Signal) {
 }
 
 fn wait_for(what: &str, test: impl Fn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !test() {
         assert!(Instant::now() < end, "waited in vain for {what}");
         thread::sleep(Duration::from_millis(5));
@@ -290,8 +290,8 @@ fn a_node_that_cannot_be_initialised_says_why_and_is_initialised_once() {
     fs::write(cluster.file(1, "no-init"), "").unwrap();
     // `nodes/` without `supervisor.json` is not a new cluster, so nothing is started.
     let output = cluster.command().stderr(Stdio::piped()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("is missing although"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(!output.status.success() && message.contains("is missing although"), "{message}");
 
     let config = ClusterConfig::read(&cluster.directory.cluster_toml()).unwrap();
     let state = StateFile::new(&config, &cluster.directory).unwrap();
@@ -386,8 +386,11 @@ fn a_second_supervisor_is_refused_and_harms_nothing() {
     let mut cluster = Cluster::up(1);
     let before = pids(&cluster.status());
     let output = cluster.command().stderr(Stdio::piped()).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && said.contains("another supervisor is running"), "{said}");
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(
+        !output.status.success() && message.contains("another supervisor is running"),
+        "{message}"
+    );
     assert_eq!(pids(&cluster.status()), before);
     cluster.down();
 }
@@ -432,7 +435,7 @@ fn a_signal_stops_the_nodes_only_in_the_foreground() {
     assert_eq!(pids(&cluster.status()), before);
     send(cluster.supervisor.as_ref().unwrap().id(), nix::sys::signal::SIGINT);
     assert!(cluster.supervisor.take().unwrap().wait().unwrap().success());
-    assert!(receipt::look(&cluster.directory).unwrap().is_clean());
+    assert!(leak_check::find_leaks(&cluster.directory).unwrap().is_clean());
 }
 
 #[test]
@@ -454,7 +457,7 @@ fn events_are_recorded_and_can_be_awaited() {
     let last = cluster.events().last().unwrap().sequence;
     let news = thread::scope(|scope| {
         let waiting = scope.spawn(|| {
-            cluster.ask(|client| async move {
+            cluster.with_client(|client| async move {
                 client.events(last, 1, Duration::from_secs(20)).await.unwrap()
             })
         });
@@ -487,15 +490,16 @@ fn events_are_recorded_and_can_be_awaited() {
 #[test]
 fn adding_a_member_without_a_leader_creates_nothing() {
     let mut cluster = Cluster::up(2);
-    let patience = Duration::from_millis(200);
-    let added = cluster.ask(|client| async move { client.member_add(None, false, patience).await });
+    let timeout = Duration::from_millis(200);
+    let added =
+        cluster.with_client(|client| async move { client.member_add(None, false, timeout).await });
     assert!(matches!(&added, Err(ControlError::Unfinished(why)) if why == "there is no leader"));
     assert_eq!(cluster.status().nodes.len(), 2);
     assert!(!cluster.directory.node(NodeId(3)).path().exists());
     let finish = |client: SupervisorClient| async move {
-        client.member_add(Some(NodeId(2)), true, patience).await
+        client.member_add(Some(NodeId(2)), true, timeout).await
     };
-    let why = cluster.ask(finish).unwrap_err().to_string();
+    let why = cluster.with_client(finish).unwrap_err().to_string();
     assert_eq!(why, "node 2 has already been added");
     cluster.down();
 }
@@ -516,7 +520,10 @@ fn joining_nodes_are_restarted_and_removed_nodes_are_not() {
         status.nodes.len() == 3 && status.nodes.iter().all(|node| cluster.is_up(node))
     });
     let joining: Vec<_> = status.nodes.iter().map(|node| node.standing).collect();
-    assert_eq!(joining, [Standing::Member, Standing::Member, Standing::Joining]);
+    assert_eq!(
+        joining,
+        [MembershipIntent::Member, MembershipIntent::Member, MembershipIntent::Joining]
+    );
     assert_eq!(status.retired, [Retired { node: NodeId(3), since_millis: 7, purged: true }]);
     let arguments = fs::read_to_string(cluster.file(4, "initialised")).unwrap();
     assert!(arguments.ends_with("--join\n"), "{arguments}");

@@ -59,8 +59,8 @@ fn the_last_two_minutes_are_shown_from_the_start() {
     let home = Home::with(1);
     home.ok(&["bench", "--duration", "2s", "--clients", "4"]);
     let terminal = Terminal::run(&home, "top", "");
-    let has_past = |line: &str| line.contains("2 min") && line.contains('█');
-    let screen = terminal.until("the past is empty", |it| it.lines().any(has_past));
+    let has_history = |line: &str| line.contains("2 min") && line.contains('█');
+    let screen = terminal.until("the past is empty", |it| it.lines().any(has_history));
     assert!(screen.lines().all(|line| line.chars().count() <= 80), "{screen}");
     terminal.press("q");
 }
@@ -117,6 +117,9 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
 #[test]
 fn top_requires_a_terminal() {
     let home = Home::with(1);
-    let said = home.fails(2, &["top"]);
-    assert!(said.contains("needs a terminal") && said.contains("kvctl cluster status"), "{said}");
+    let stderr = home.fails(2, &["top"]);
+    assert!(
+        stderr.contains("needs a terminal") && stderr.contains("kvctl cluster status"),
+        "{stderr}"
+    );
 }

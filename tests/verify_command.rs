@@ -4,9 +4,9 @@ mod kvctl_home;
 
 use std::process::{Child, Stdio};
 
-use kvctl_home::{Home, ended, wait_until};
+use kvctl_home::{Home, decode_output, wait_until};
 use kvraft::config::ClusterDirectory;
-use kvraft::supervisor::receipt;
+use kvraft::supervisor::leak_check;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -16,15 +16,15 @@ fn path(home: &Home, name: &str) -> String {
     home.path().join(name).to_str().unwrap().to_owned()
 }
 
-fn in_force(home: &Home) -> usize {
+fn active_faults(home: &Home) -> usize {
     home.json(&["chaos", "status"])["faults"].as_array().unwrap().len()
 }
 
 /// Starts a long run, and waits until one of its faults is active.
-fn under_way(home: &Home, arguments: &[&str]) -> Child {
+fn start_run(home: &Home, arguments: &[&str]) -> Child {
     let mut command = home.command(&[&["verify", "--duration", "5m"], arguments].concat());
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    wait_until("a fault is in force", || in_force(home) > 0);
+    wait_until("a fault is in force", || active_faults(home) > 0);
     child
 }
 
@@ -55,7 +55,7 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
     let faults: u64 = json["faults"].as_array().unwrap().iter().map(injected).sum();
     assert!(faults > 0, "{json:#}");
     assert!(json["final_reads"].as_u64().unwrap() >= 5, "{json:#}");
-    assert_eq!(in_force(&home), 0);
+    assert_eq!(active_faults(&home), 0);
 
     let lines = std::fs::read(&history).unwrap();
     assert_eq!(json["history"]["xxh3"], format!("{:016x}", xxh3_64(&lines)));
@@ -76,22 +76,22 @@ fn a_valid_run_writes_all_reports_and_leaves_no_fault() {
 #[test]
 fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
     let home = Home::with(3);
-    let child = under_way(&home, &["--faults", "partition,pause", "-o", "json"]);
-    end(child.id(), Signal::SIGINT);
-    let interrupted = ended(child.wait_with_output().unwrap());
+    let child = start_run(&home, &["--faults", "partition,pause", "-o", "json"]);
+    send_signal(child.id(), Signal::SIGINT);
+    let interrupted = decode_output(child.wait_with_output().unwrap());
     assert_eq!(interrupted.code, 0, "{}{}", interrupted.out, interrupted.err);
     let json: Value = serde_json::from_str(&interrupted.out).unwrap();
     assert_eq!((&json["interrupted"], &json["verdict"]), (&true.into(), &"valid".into()));
-    assert_eq!(in_force(&home), 0);
+    assert_eq!(active_faults(&home), 0);
     // The history is saved even without `--history`.
     let history = json["history"]["path"].as_str().unwrap();
     assert!(history.starts_with(home.path().join("default/verify").to_str().unwrap()));
     home.ok(&["check", history]);
 
-    let mut child = under_way(&home, &["--faults", "partition,pause,delay"]);
+    let mut child = start_run(&home, &["--faults", "partition,pause,delay"]);
     child.kill().unwrap();
     child.wait().unwrap();
-    wait_until("faults end by themselves", || in_force(&home) == 0);
+    wait_until("faults end by themselves", || active_faults(&home) == 0);
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "a", "b"]);
 }
@@ -99,10 +99,10 @@ fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
 /// Finds the supervisor's process without kvctl, which would start a new one.
 fn supervisor(home: &Home) -> Option<u32> {
     let directory = ClusterDirectory::at(home.path().join("default")).unwrap();
-    receipt::supervisor_of(&directory).unwrap().map(|process| process.pid)
+    leak_check::supervisor_of(&directory).unwrap().map(|process| process.pid)
 }
 
-fn end(pid: u32, signal: Signal) {
+fn send_signal(pid: u32, signal: Signal) {
     kill(Pid::from_raw(pid as i32), signal).unwrap();
 }
 
@@ -110,46 +110,46 @@ fn end(pid: u32, signal: Signal) {
 fn a_run_reaches_its_verdict_despite_a_supervisor_crash() {
     let home = Home::with(3);
     let faults = ["--faults", "partition,pause,kill,delay", "-o", "json"];
-    let child = under_way(&home, &faults);
+    let child = start_run(&home, &faults);
     let another = |before: Option<u32>| {
         wait_until("there is another", || supervisor(&home).is_some_and(|pid| Some(pid) != before));
     };
     let before = supervisor(&home);
-    end(before.unwrap(), Signal::SIGKILL);
+    send_signal(before.unwrap(), Signal::SIGKILL);
     another(before);
     // Now kill all nodes as well, as a fault might have done at the same time.
     let status = home.json(&["cluster", "status"]);
     let before = supervisor(&home);
-    end(before.unwrap(), Signal::SIGKILL);
+    send_signal(before.unwrap(), Signal::SIGKILL);
     for node in status["nodes"].as_array().unwrap() {
         let pid = node["pid"].as_u64().map(|pid| Pid::from_raw(pid as i32));
         // A fault may have killed this node already.
         let _ = pid.map(|pid| kill(pid, Signal::SIGKILL));
     }
     another(before);
-    wait_until("another fault is in force", || in_force(&home) > 0);
-    end(child.id(), Signal::SIGINT);
-    let ended = ended(child.wait_with_output().unwrap());
+    wait_until("another fault is in force", || active_faults(&home) > 0);
+    send_signal(child.id(), Signal::SIGINT);
+    let ended = decode_output(child.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     let json: Value = serde_json::from_str(&ended.out).unwrap();
     assert_eq!(json["verdict"], "valid", "{json:#}");
-    assert_eq!(in_force(&home), 0);
+    assert_eq!(active_faults(&home), 0);
     home.ok(&["cluster", "wait", "--ready"]);
 }
 
 #[test]
 fn cluster_down_gives_an_unknown_verdict_and_leaves_no_fault() {
     let home = Home::with(3);
-    let child = under_way(&home, &["--faults", "partition,delay,disk", "-o", "json"]);
+    let child = start_run(&home, &["--faults", "partition,delay,disk", "-o", "json"]);
     home.ok(&["cluster", "down"]);
-    let ended = ended(child.wait_with_output().unwrap());
+    let ended = decode_output(child.wait_with_output().unwrap());
     assert_eq!(ended.code, 5, "{}{}", ended.out, ended.err);
     assert!(ended.err.contains("the cluster was taken down"), "{}", ended.err);
     let json: Value = serde_json::from_str(&ended.out).unwrap();
     assert_eq!(json["verdict"], "unknown", "{json:#}");
     assert!(home.fails(1, &["chaos", "status"]).contains("kvctl cluster up"));
     home.ok(&["cluster", "up"]);
-    wait_until("what was in force ends in its time", || in_force(&home) == 0);
+    wait_until("what was in force ends in its time", || active_faults(&home) == 0);
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "a", "b"]);
     // The history of the operations before the shutdown must still be valid.
@@ -209,8 +209,11 @@ fn writes_of_other_clients_cause_no_violation() {
 #[test]
 fn invalid_arguments_are_refused_before_the_run() {
     let home = Home::new();
-    let said = home.fails(2, &["verify", "--faults", "earthquake"]);
-    assert!(said.contains("`earthquake` is not a kind of fault; choose from partition"), "{said}");
+    let message = home.fails(2, &["verify", "--faults", "earthquake"]);
+    assert!(
+        message.contains("`earthquake` is not a kind of fault; choose from partition"),
+        "{message}"
+    );
     assert_eq!(home.run(&["verify", "--workloads", "queue"]).code, 2);
     assert!(home.fails(1, &["verify"]).contains("there is no cluster"));
 }

@@ -4,18 +4,18 @@ mod kvctl_home;
 
 use std::process::{Command, Stdio};
 
-use kvctl_home::{Home, ended, wait_until};
+use kvctl_home::{Home, decode_output, wait_until};
 use serde_json::Value;
 
 /// Starts a cluster that keeps very short logs, so that a node that misses a few seconds needs a
 /// snapshot.
-fn forgetful() -> Home {
+fn cluster_with_short_logs() -> Home {
     let home = Home::new();
     home.up_with(3, &["snapshot_log_bytes = 65536", "keep_entries = 10"]);
     home
 }
 
-fn of<'j>(json: &'j Value, list: &str, name: &str, is: &str) -> &'j Value {
+fn find_item<'j>(json: &'j Value, list: &str, name: &str, is: &str) -> &'j Value {
     let found = json[list].as_array().unwrap().iter().find(|it| it[name] == is);
     found.unwrap_or_else(|| panic!("no {is} in {list}: {json:#}"))
 }
@@ -26,7 +26,7 @@ fn state(status: &Value, node: u64) -> &Value {
 
 #[test]
 fn transactions_leases_locks_and_watches_hold_under_faults() {
-    let home = forgetful();
+    let home = cluster_with_short_logs();
     let json = home.json(&[
         "verify",
         "--duration",
@@ -40,11 +40,11 @@ fn transactions_leases_locks_and_watches_hold_under_faults() {
     ]);
     assert_eq!(json["verdict"], "valid", "{json:#}");
     for f in ["write", "txn", "lease", "lock", "watch"] {
-        let done = of(&json, "operations", "f", f)["ok"].as_u64().unwrap();
+        let done = find_item(&json, "operations", "f", f)["ok"].as_u64().unwrap();
         assert!(done > 0, "{f}");
     }
     for name in ["leases", "watches", "recovery", "final reads"] {
-        assert_eq!(of(&json, "expectations", "name", name)["held"], "yes", "{json:#}");
+        assert_eq!(find_item(&json, "expectations", "name", name)["held"], "yes", "{json:#}");
     }
     let number = |name: &str| json["watches"][name].as_u64().unwrap();
     assert!(number("watches") >= 6 && number("events") > 100, "{json:#}");
@@ -65,7 +65,7 @@ fn transactions_leases_locks_and_watches_hold_under_faults() {
 
 #[test]
 fn a_follower_installs_a_snapshot_while_watches_go_on() {
-    let home = forgetful();
+    let home = cluster_with_short_logs();
     let status = || home.json(&["cluster", "status"]);
     let leader = status()["leader"].as_u64().unwrap();
     let behind = if leader == 1 { 2 } else { 1 };
@@ -107,17 +107,17 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
     }
     let interrupted = Command::new("kill").args(["-INT", &verify.id().to_string()]).status();
     assert!(interrupted.unwrap().success());
-    let ended = ended(verify.wait_with_output().unwrap());
+    let ended = decode_output(verify.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     let json: Value = serde_json::from_str(&ended.out).unwrap();
     let number = |name: &str| json["casualties"][name].as_u64().unwrap();
     assert!(number("snapshots_installed") > 0, "{json:#}");
-    assert_eq!(of(&json, "expectations", "name", "watches")["held"], "yes", "{json:#}");
+    assert_eq!(find_item(&json, "expectations", "name", "watches")["held"], "yes", "{json:#}");
 }
 
 #[test]
 fn the_watch_workload_alone_is_refused() {
     let home = Home::with(1);
-    let said = home.fails(2, &["verify", "--workloads", "watch"]);
-    assert!(said.contains("add another workload"), "{said}");
+    let message = home.fails(2, &["verify", "--workloads", "watch"]);
+    assert!(message.contains("add another workload"), "{message}");
 }

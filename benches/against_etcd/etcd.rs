@@ -15,7 +15,7 @@ use crate::grpc::{self, Connection};
 use crate::system::System;
 
 /// Maximum time to wait for a cluster that should be working.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the path of etcd, which `make bench` sets.
 fn binary() -> PathBuf {
@@ -57,25 +57,29 @@ impl System for Etcd {
     const NAME: &'static str = "etcd";
     type Connection = Connection;
 
-    async fn start(members: usize, place: &Path) -> Result<Etcd> {
-        Etcd::start_with(members, place, &[]).await
+    async fn start(members: usize, parent_dir: &Path) -> Result<Etcd> {
+        Etcd::start_with(members, parent_dir, &[]).await
     }
 
-    async fn start_keeping(members: usize, place: &Path, kept: Retention) -> Result<Etcd> {
+    async fn start_with_retention(
+        members: usize,
+        parent_dir: &Path,
+        kept: Retention,
+    ) -> Result<Etcd> {
         let (mode, retention) = match kept {
-            Retention::All => return Etcd::start(members, place).await,
+            Retention::All => return Etcd::start(members, parent_dir).await,
             // etcd supports only one of the two limits at a time.
             Retention::Revisions(revisions) | Retention::RevisionsAndTime(revisions, _) => {
                 ("revision", revisions.to_string())
             }
             Retention::Time(time) => ("periodic", format!("{}ms", time.as_millis())),
         };
-        let further =
+        let extra_options =
             [("--auto-compaction-mode", mode), ("--auto-compaction-retention", &retention)];
-        Etcd::start_with(members, place, &further).await
+        Etcd::start_with(members, parent_dir, &extra_options).await
     }
 
-    fn started_in(&self) -> Duration {
+    fn startup_time(&self) -> Duration {
         self.started_in
     }
 
@@ -102,7 +106,7 @@ impl System for Etcd {
         let took = next_write(&survivors, killed).await?;
         victim.process.wait()?;
         victim.process = spawn(&victim.arguments, self.directory.path())?;
-        self.all_answer().await?;
+        self.wait_until_caught_up().await?;
         Ok(took)
     }
 
@@ -160,14 +164,14 @@ impl Etcd {
     /// Starts a cluster like [`System::start`], with additional etcd options.
     pub async fn start_with(
         members: usize,
-        place: &Path,
-        further: &[(&str, &str)],
+        parent_dir: &Path,
+        extra_options: &[(&str, &str)],
     ) -> Result<Etcd> {
-        let directory = tempfile::Builder::new().prefix("etcd-").tempdir_in(place)?;
+        let directory = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent_dir)?;
         let ports = free_ports(2 * members)?;
         let (peers, clients) = ports.split_at(members);
         let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let everyone: Vec<String> =
+        let initial_cluster: Vec<String> =
             (0..members).map(|n| format!("m{n}={}", url(peers[n]))).collect();
         let began = Instant::now();
         let mut running = Vec::new();
@@ -182,18 +186,18 @@ impl Etcd {
                 ("--initial-advertise-peer-urls", &peer),
                 ("--listen-client-urls", &client),
                 ("--advertise-client-urls", &client),
-                ("--initial-cluster", &everyone.join(",")),
+                ("--initial-cluster", &initial_cluster.join(",")),
                 ("--initial-cluster-state", "new"),
                 ("--logger", "zap"),
             ];
-            let arguments = arguments.iter().chain(further);
+            let arguments = arguments.iter().chain(extra_options);
             let arguments: Vec<String> =
                 arguments.flat_map(|(a, b)| [a.to_string(), b.to_string()]).collect();
             let process = spawn(&arguments, directory.path())?;
             running.push(Member { arguments, client_port: clients[n], process });
         }
         let mut etcd = Etcd { members: running, started_in: Duration::ZERO, directory };
-        etcd.first_write(began).await.with_context(|| etcd.last_words())?;
+        etcd.first_write(began).await.with_context(|| etcd.log_tail())?;
         etcd.started_in = began.elapsed();
         Ok(etcd)
     }
@@ -212,14 +216,14 @@ impl Etcd {
             {
                 break;
             }
-            ensure!(began.elapsed() < PATIENCE, "no write was acknowledged in {PATIENCE:?}");
+            ensure!(began.elapsed() < TIMEOUT, "no write was acknowledged in {TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         Ok(())
     }
 
     /// Returns the tail of a member's log, for an error message.
-    fn last_words(&self) -> String {
+    fn log_tail(&self) -> String {
         let log = fs::read_to_string(self.directory.path().join("m0.log")).unwrap_or_default();
         let lines: Vec<&str> = log.lines().rev().take(5).collect();
         format!("etcd did not start; the log of its first member ends:\n{}", lines.join("\n"))
@@ -228,7 +232,7 @@ impl Etcd {
     /// Returns the index of the leader.
     async fn leader(&self) -> Result<usize> {
         let began = Instant::now();
-        while began.elapsed() < PATIENCE {
+        while began.elapsed() < TIMEOUT {
             for (n, member) in self.members.iter().enumerate() {
                 if let Ok(connection) = member.connect().await
                     && let Ok(status) = connection.status().await
@@ -244,7 +248,7 @@ impl Etcd {
     }
 
     /// Waits until a linearizable read succeeds at every member: each has caught up.
-    async fn all_answer(&self) -> Result<()> {
+    async fn wait_until_caught_up(&self) -> Result<()> {
         let began = Instant::now();
         for member in &self.members {
             loop {
@@ -253,7 +257,7 @@ impl Etcd {
                 {
                     break;
                 }
-                ensure!(began.elapsed() < PATIENCE, "a restarted member does not answer");
+                ensure!(began.elapsed() < TIMEOUT, "a restarted member does not answer");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
@@ -266,7 +270,7 @@ impl Etcd {
 async fn next_write(survivors: &[Connection], killed: Instant) -> Result<Duration> {
     let mut probes = JoinSet::new();
     for n in 0.. {
-        ensure!(killed.elapsed() < PATIENCE, "no write was acknowledged in {PATIENCE:?}");
+        ensure!(killed.elapsed() < TIMEOUT, "no write was acknowledged in {TIMEOUT:?}");
         let survivor = survivors[n % survivors.len()].clone();
         probes.spawn_local(async move {
             survivor.put_one("probe".into(), "x".into()).await.map(|_| killed.elapsed())

@@ -13,14 +13,14 @@ use h2::client::SendRequest;
 use http::header::{CONTENT_TYPE, TE};
 use http::uri::{self, Authority, PathAndQuery, Scheme, Uri};
 use http::{HeaderMap, HeaderValue, Request, Response};
-use kvraft::client::load::Target;
-use kvraft::grpc::Gather;
+use kvraft::client::load_generator::Target;
+use kvraft::grpc::Unvectored;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
 use tokio::net::TcpStream;
 
-use crate::system::Swap;
+use crate::system::CompareAndSwap;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -29,17 +29,17 @@ const COMPACT: &str = "/etcdserverpb.KV/Compact";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 
 /// Timeout of a call.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Length of a message's prefix: a compression flag of one byte, and a length of four.
-const PREFIX: usize = 5;
+const PREFIX_BYTES: usize = 5;
 
 /// Flow-control windows in bytes, the same as in hyper's clients.
 const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 5 * 1024 * 1024;
 
 /// Number of connections per member. All clients share them; gRPC multiplexes their requests.
-const TO_EACH: usize = 4;
+const CONNECTIONS_PER_MEMBER: usize = 4;
 
 /// HTTP/2 connection, which can have many requests in flight.
 #[derive(Clone)]
@@ -57,7 +57,9 @@ pub async fn connections(
 ) -> Result<Vec<Connection>> {
     addresses.rotate_left(leader);
     let mut connections = Vec::new();
-    for address in addresses.iter().cycle().take(clients.min(TO_EACH * addresses.len())) {
+    for address in
+        addresses.iter().cycle().take(clients.min(CONNECTIONS_PER_MEMBER * addresses.len()))
+    {
         connections.push(Connection::open(address).await?);
     }
     Ok(connections)
@@ -72,13 +74,13 @@ impl Connection {
             let (requests, connection) = h2::client::Builder::new()
                 .initial_window_size(STREAM_WINDOW)
                 .initial_connection_window_size(CONNECTION_WINDOW)
-                .handshake(Gather(stream))
+                .handshake(Unvectored(stream))
                 .await?;
             // If the connection fails, the pending calls report the error.
             tokio::spawn(connection);
             anyhow::Ok(Connection { requests, authority: address.parse()? })
         };
-        let connected = tokio::time::timeout(PATIENCE, connect).await;
+        let connected = tokio::time::timeout(TIMEOUT, connect).await;
         connected.with_context(|| format!("{address} does not answer"))?
     }
 
@@ -109,8 +111,8 @@ impl Connection {
         Q: prost::Message,
         A: prost::Message + Default,
     {
-        let answer = tokio::time::timeout(PATIENCE, self.exchange(path, request));
-        answer.await.map_err(|_| format!("{path} was not answered within {PATIENCE:?}"))?
+        let answer = tokio::time::timeout(TIMEOUT, self.exchange(path, request));
+        answer.await.map_err(|_| format!("{path} was not answered within {TIMEOUT:?}"))?
     }
 
     async fn exchange<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
@@ -118,9 +120,9 @@ impl Connection {
         Q: prost::Message,
         A: prost::Message + Default,
     {
-        let message = framed(&request)?;
+        let message = encode_frame(&request)?;
         let answer = self.send(path, message).await.map_err(|error| format!("{path}: {error}"))?;
-        let message = received(answer).await.map_err(|error| format!("{path}: {error}"))?;
+        let message = read_message(answer).await.map_err(|error| format!("{path}: {error}"))?;
         A::decode(&message[..]).map_err(|error| format!("{path}: {error}"))
     }
 
@@ -142,7 +144,7 @@ impl Connection {
 }
 
 /// Reads the message in a response.
-async fn received(answer: Response<RecvStream>) -> Result<Bytes> {
+async fn read_message(answer: Response<RecvStream>) -> Result<Bytes> {
     let (head, mut body) = answer.into_parts();
     let mut whole = Bytes::new();
     while let Some(piece) = body.data().await {
@@ -152,17 +154,17 @@ async fn received(answer: Response<RecvStream>) -> Result<Bytes> {
         whole = if whole.is_empty() { piece } else { [whole, piece].concat().into() };
     }
     let trailers = body.trailers().await?;
-    if let Some(refused) = refusal(trailers.as_ref().unwrap_or(&head.headers)) {
+    if let Some(refused) = grpc_error(trailers.as_ref().unwrap_or(&head.headers)) {
         bail!(refused);
     }
-    ensure!(whole.len() >= PREFIX, "the response has no message");
-    Ok(whole.split_off(PREFIX))
+    ensure!(whole.len() >= PREFIX_BYTES, "the response has no message");
+    Ok(whole.split_off(PREFIX_BYTES))
 }
 
 /// Encodes a message with gRPC's framing.
-fn framed(message: &impl prost::Message) -> Result<Bytes, String> {
+fn encode_frame(message: &impl prost::Message) -> Result<Bytes, String> {
     let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(PREFIX + length);
+    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).map_err(|_| "a message is too large".to_owned())?);
     message.encode(&mut bytes).map_err(|error| error.to_string())?;
@@ -170,7 +172,7 @@ fn framed(message: &impl prost::Message) -> Result<Bytes, String> {
 }
 
 /// Returns the error of a failed call.
-fn refusal(trailers: &HeaderMap) -> Option<String> {
+fn grpc_error(trailers: &HeaderMap) -> Option<String> {
     let text = |name| trailers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("missing");
     match text("grpc-status") {
         "0" => None,
@@ -196,7 +198,7 @@ impl Target for Connection {
     }
 }
 
-impl Swap for Connection {
+impl CompareAndSwap for Connection {
     async fn swap(&self, key: Bytes, since: u64, value: Bytes) -> Result<Result<u64, u64>, String> {
         let compare = pb::Compare {
             result: CompareResult::Equal.into(),

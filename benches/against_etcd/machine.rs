@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use kvraft::observe::Figures;
+use kvraft::observe::ProcessStats;
 use serde::Serialize;
 
 /// Hardware and software needed to interpret the results.
@@ -19,11 +19,11 @@ pub struct Machine {
 
 impl Machine {
     /// Describes this machine, and the file system that holds the given directory.
-    pub fn describe(place: &Path) -> Result<Machine> {
+    pub fn describe(directory: &Path) -> Result<Machine> {
         let cpuinfo = fs::read_to_string("/proc/cpuinfo")?;
         let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name"));
         let kernel = fs::read_to_string("/proc/sys/kernel/osrelease")?;
-        let kind = Command::new("df").arg("--output=fstype").arg(place).output();
+        let kind = Command::new("df").arg("--output=fstype").arg(directory).output();
         Ok(Machine {
             cores: std::thread::available_parallelism()?.get(),
             processor: model.map_or("unknown", |m| m.trim_start_matches([':', '\t', ' '])).into(),
@@ -46,9 +46,9 @@ impl Machine {
         let mut cpu_seconds = 0.0;
         let mut resident_bytes = 0;
         for pid in pids {
-            let figures = Figures::of_process(*pid)?;
-            cpu_seconds += figures.cpu_seconds;
-            resident_bytes += figures.resident_bytes;
+            let stats = ProcessStats::of_process(*pid)?;
+            cpu_seconds += stats.cpu_seconds;
+            resident_bytes += stats.resident_bytes;
         }
         let total = ticks.iter().take(8).sum();
         let idle: u64 = ticks.iter().skip(3).take(2).sum();
@@ -58,7 +58,7 @@ impl Machine {
             busy: total - idle - steal,
             steal,
             cpu_seconds,
-            own_seconds: Figures::of_self()?.cpu_seconds,
+            own_seconds: ProcessStats::of_self()?.cpu_seconds,
             resident_bytes,
         })
     }
@@ -77,7 +77,7 @@ pub struct Reading {
 
 /// Resource usage between two readings.
 #[derive(Clone, Copy, Debug)]
-pub struct Span {
+pub struct ResourceUsage {
     /// Total CPU time of the processes.
     pub cpu_seconds: f64,
     /// Total resident memory of the processes at the end.
@@ -89,12 +89,12 @@ pub struct Span {
 }
 
 impl Reading {
-    pub fn until(&self, later: &Reading) -> Span {
+    pub fn until(&self, later: &Reading) -> ResourceUsage {
         let total = later.total.saturating_sub(self.total).max(1);
         let cpu_seconds = later.cpu_seconds - self.cpu_seconds;
         let ours = (cpu_seconds + later.own_seconds - self.own_seconds) * 100.0;
         let busy = later.busy.saturating_sub(self.busy) as f64;
-        Span {
+        ResourceUsage {
             cpu_seconds,
             resident_bytes: later.resident_bytes,
             steal: later.steal.saturating_sub(self.steal) as f64 / total as f64,

@@ -20,14 +20,14 @@
 //! timeout is 1 s and kvraft's is 150–300 ms, which explains most of the difference in failover.
 
 mod etcd;
-mod forgetting;
 mod grpc;
+mod kvraft_cluster;
 mod machine;
 mod many_keys;
-mod nothing;
-mod ours;
+mod noop_server;
 mod over_grpc;
 mod report;
+mod retention_memory;
 mod sample;
 mod system;
 mod throughput;
@@ -42,8 +42,8 @@ use kvraft::retention::Retention;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::etcd::Etcd;
+use crate::kvraft_cluster::KvraftCluster;
 use crate::machine::Machine;
-use crate::ours::Ours;
 use crate::over_grpc::OverGrpc;
 use crate::report::{Report, Times};
 use crate::system::System;
@@ -58,7 +58,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 pub struct Options {
     /// Protocol used to reach kvraft.
     #[arg(long, default_value = "native")]
-    over: Over,
+    over: Protocol,
     /// Sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [3, 5])]
     members: Vec<usize>,
@@ -115,18 +115,18 @@ pub struct Options {
 
 /// Protocol used to reach kvraft.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
-pub enum Over {
+pub enum Protocol {
     /// kvraft's own client, over Unix sockets.
     Native,
     /// etcd's API.
     Grpc,
 }
 
-impl Over {
+impl Protocol {
     fn as_str(self) -> &'static str {
         match self {
-            Over::Native => "native",
-            Over::Grpc => "grpc",
+            Protocol::Native => "native",
+            Protocol::Grpc => "grpc",
         }
     }
 }
@@ -165,7 +165,7 @@ fn main() -> ExitCode {
     let outcome = local.block_on(&runtime, async {
         // The first future to finish drops the other, with its clusters and directories.
         tokio::select! {
-            outcome = begin(&options) => outcome.map(|()| ExitCode::SUCCESS),
+            outcome = run_all(&options) => outcome.map(|()| ExitCode::SUCCESS),
             signal = interrupted() => signal.map(|()| ExitCode::from(130)),
         }
     });
@@ -186,9 +186,9 @@ async fn interrupted() -> Result<()> {
     Ok(())
 }
 
-async fn begin(options: &Options) -> Result<()> {
+async fn run_all(options: &Options) -> Result<()> {
     if let Some(value_bytes) = options.serve_nothing {
-        return nothing::serve(value_bytes).await;
+        return noop_server::serve(value_bytes).await;
     }
     ensure!(options.rounds > 0 && options.seconds > 0.0, "--rounds and --seconds must be positive");
     ensure!(options.keys > 0, "--keys must be positive");
@@ -196,27 +196,27 @@ async fn begin(options: &Options) -> Result<()> {
     ensure!(!options.members.contains(&0), "--members must be positive");
     let only_grpc = options.forgetting > 0 || options.many_keys > 0 || options.watchers > 0;
     ensure!(
-        !only_grpc || options.over == Over::Grpc,
+        !only_grpc || options.over == Protocol::Grpc,
         "--forgetting, --many-keys and --watchers require --over grpc"
     );
-    let place = tempfile::Builder::new()
+    let directory = tempfile::Builder::new()
         .prefix("against-etcd-")
         .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
         .context("creating a temporary directory in the build directory")?;
-    let mut report = Report::new(options, Machine::describe(place.path())?, etcd::version()?);
-    report.print_head();
+    let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
+    report.print_header();
     match options.over {
-        Over::Native => run::<Ours>(options, &place, &mut report).await?,
-        Over::Grpc => run::<OverGrpc>(options, &place, &mut report).await?,
+        Protocol::Native => run::<KvraftCluster>(options, &directory, &mut report).await?,
+        Protocol::Grpc => run::<OverGrpc>(options, &directory, &mut report).await?,
     }
     if options.forgetting > 0 {
-        forgetting::run(options, &place, &mut report).await?;
+        retention_memory::run(options, &directory, &mut report).await?;
     }
     if options.watchers > 0 {
-        watchers::run(options, &place, &mut report).await?;
+        watchers::run(options, &directory, &mut report).await?;
     }
     if options.many_keys > 0 {
-        many_keys::run(options, &place, &mut report).await?;
+        many_keys::run(options, &directory, &mut report).await?;
     }
     if let Some(path) = &options.json {
         report.write_json(path)?;
@@ -226,48 +226,48 @@ async fn begin(options: &Options) -> Result<()> {
 
 async fn run<O: System>(
     options: &Options,
-    place: &tempfile::TempDir,
+    directory: &tempfile::TempDir,
     report: &mut Report,
 ) -> Result<()> {
     for &members in &options.members {
-        throughput::run::<O>(options, members, place, report).await?;
+        throughput::run::<O>(options, members, directory, report).await?;
     }
     let most = options.members.iter().copied().max().unwrap_or(5);
     if options.starts > 0 {
-        report.times(starts::<O>(options.starts, most, place).await?);
+        report.times(measure_startup::<O>(options.starts, most, directory).await?);
     }
     if options.failovers > 0 || !options.no_memory {
-        loaded::<O>(options, most, place, report).await?;
+        measure_with_sample_data::<O>(options, most, directory, report).await?;
     }
     Ok(())
 }
 
-async fn starts<O: System>(
+async fn measure_startup<O: System>(
     count: usize,
     members: usize,
-    place: &tempfile::TempDir,
+    directory: &tempfile::TempDir,
 ) -> Result<Times> {
     let mut times = Times::new("from start to the first acknowledged write", members);
     for _ in 0..count {
-        let ours = O::start(members, place.path()).await?;
-        times.ours.push(ours.started_in());
+        let ours = O::start(members, directory.path()).await?;
+        times.ours.push(ours.startup_time());
         ours.stop().await?;
-        let etcd = Etcd::start(members, place.path()).await?;
-        times.etcd.push(etcd.started_in());
+        let etcd = Etcd::start(members, directory.path()).await?;
+        times.etcd.push(etcd.startup_time());
         etcd.stop().await?;
     }
     Ok(times)
 }
 
 /// Measures memory and failover time of new clusters that hold the sample data.
-async fn loaded<O: System>(
+async fn measure_with_sample_data<O: System>(
     options: &Options,
     members: usize,
-    place: &tempfile::TempDir,
+    directory: &tempfile::TempDir,
     report: &mut Report,
 ) -> Result<()> {
-    let mut ours = O::start(members, place.path()).await?;
-    let mut etcd = Etcd::start(members, place.path()).await?;
+    let mut ours = O::start(members, directory.path()).await?;
+    let mut etcd = Etcd::start(members, directory.path()).await?;
     let data = sample::read(SAMPLE.as_ref()).await?;
     sample::load(&ours.connections(64).await?, &data).await.context("kvraft")?;
     sample::load(&etcd.connections(64).await?, &data).await.context("etcd")?;

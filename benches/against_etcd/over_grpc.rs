@@ -7,11 +7,11 @@ use anyhow::{Context, Result};
 use kvraft::retention::Retention;
 
 use crate::grpc::{self, Connection};
-use crate::ours::Ours;
+use crate::kvraft_cluster::KvraftCluster;
 use crate::system::System;
 
 /// A running kvraft cluster whose clients speak etcd's API.
-pub struct OverGrpc(pub Ours);
+pub struct OverGrpc(pub KvraftCluster);
 
 impl OverGrpc {
     /// Returns the addresses at which the nodes serve etcd's API.
@@ -27,16 +27,20 @@ impl System for OverGrpc {
     const NAME: &'static str = "kvraft";
     type Connection = Connection;
 
-    async fn start(members: usize, place: &Path) -> Result<OverGrpc> {
-        Ok(OverGrpc(Ours::start(members, place).await?))
+    async fn start(members: usize, directory: &Path) -> Result<OverGrpc> {
+        Ok(OverGrpc(KvraftCluster::start(members, directory).await?))
     }
 
-    async fn start_keeping(members: usize, place: &Path, kept: Retention) -> Result<OverGrpc> {
-        Ok(OverGrpc(Ours::start_keeping(members, place, kept).await?))
+    async fn start_with_retention(
+        members: usize,
+        directory: &Path,
+        kept: Retention,
+    ) -> Result<OverGrpc> {
+        Ok(OverGrpc(KvraftCluster::start_with_retention(members, directory, kept).await?))
     }
 
-    fn started_in(&self) -> Duration {
-        self.0.started_in()
+    fn startup_time(&self) -> Duration {
+        self.0.startup_time()
     }
 
     async fn connections(&self, clients: usize) -> Result<Vec<Connection>> {

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kvraft::client::load::Report as Measured;
+use kvraft::client::load_generator::Report as Measured;
 use kvraft::retention::Retention;
 use serde_json::{Value, json};
 
-use crate::machine::{Machine, Span};
+use crate::machine::{Machine, ResourceUsage};
 use crate::{Op, Options};
 
 /// The rounds of one operation with one number of clients.
@@ -16,16 +16,16 @@ pub struct Comparison {
     members: usize,
     op: Op,
     clients: usize,
-    pub ours: Vec<(Measured, Span)>,
-    pub etcd: Vec<(Measured, Span)>,
+    pub ours: Vec<(Measured, ResourceUsage)>,
+    pub etcd: Vec<(Measured, ResourceUsage)>,
     /// Rounds of the no-op server, if it was measured.
-    pub nothing: Vec<(Measured, Span)>,
+    pub noop: Vec<(Measured, ResourceUsage)>,
 }
 
 impl Comparison {
     pub fn new(members: usize, op: Op, clients: usize) -> Comparison {
-        let (ours, etcd, nothing) = Default::default();
-        Comparison { members, op, clients, ours, etcd, nothing }
+        let (ours, etcd, noop) = Default::default();
+        Comparison { members, op, clients, ours, etcd, noop }
     }
 }
 
@@ -68,8 +68,8 @@ struct Medians {
 }
 
 impl Medians {
-    fn of(rounds: &[(Measured, Span)]) -> Medians {
-        let mid = |figure: &dyn Fn(&Measured, &Span) -> f64| {
+    fn of(rounds: &[(Measured, ResourceUsage)]) -> Medians {
+        let mid = |figure: &dyn Fn(&Measured, &ResourceUsage) -> f64| {
             median(rounds.iter().map(|(measured, span)| figure(measured, span)))
         };
         let rates = || rounds.iter().map(|(measured, _)| measured.rate());
@@ -117,7 +117,7 @@ fn millis(measured: &Measured, quantile: f64) -> f64 {
 }
 
 /// Returns the CPU time of all nodes per operation, in microseconds.
-fn cpu_micros(measured: &Measured, span: &Span) -> f64 {
+fn cpu_micros(measured: &Measured, span: &ResourceUsage) -> f64 {
     span.cpu_seconds * 1e6 / measured.operations as f64
 }
 
@@ -150,7 +150,7 @@ impl Report {
         }
     }
 
-    pub fn print_head(&self) {
+    pub fn print_header(&self) {
         let Machine { cores, processor, kernel, file_system } = &self.machine;
         let options = &self.options;
         println!(
@@ -172,7 +172,7 @@ impl Report {
     }
 
     pub fn comparison(&mut self, comparison: Comparison) {
-        let Comparison { members, op, clients, ours, etcd, nothing } = comparison;
+        let Comparison { members, op, clients, ours, etcd, noop } = comparison;
         let (a, b) = (Medians::of(&ours), Medians::of(&etcd));
         println!("\n{members} members, {}, {clients} client(s)", op.as_str());
         println!(
@@ -189,17 +189,18 @@ impl Report {
             a.cpu_micros / b.cpu_micros,
             a.resident_mib / b.resident_mib
         );
-        let ceiling = (!nothing.is_empty()).then(|| Medians::of(&nothing));
+        let ceiling = (!noop.is_empty()).then(|| Medians::of(&noop));
         if let Some(ceiling) = &ceiling {
             ceiling.print("no-op");
             println!("  kvraft / no-op ratio{:>6.2}", a.per_second / ceiling.per_second);
         }
-        for (name, rounds) in [("kvraft", &ours), ("etcd", &etcd), ("no-op", &nothing)] {
+        for (name, rounds) in [("kvraft", &ours), ("etcd", &etcd), ("no-op", &noop)] {
             if let Some(error) = rounds.iter().find_map(|(m, _)| m.first_error.as_ref()) {
                 println!("  first error of {name}: {error}");
             }
         }
-        let rounds = |all: &[(Measured, Span)]| all.iter().map(round_json).collect::<Vec<_>>();
+        let rounds =
+            |all: &[(Measured, ResourceUsage)]| all.iter().map(round_json).collect::<Vec<_>>();
         self.comparisons.push(json!({
             "members": members, "operation": op.as_str(), "clients": clients,
             "kvraft": { "median": a.json(), "rounds": rounds(&ours) },
@@ -209,7 +210,7 @@ impl Report {
                 "p50": a.p50 / b.p50, "p99": a.p99 / b.p99,
                 "cpu": a.cpu_micros / b.cpu_micros,
             },
-            "nothing": ceiling.map(|it| json!({ "median": it.json(), "rounds": rounds(&nothing) })),
+            "nothing": ceiling.map(|it| json!({ "median": it.json(), "rounds": rounds(&noop) })),
         }));
     }
 
@@ -269,7 +270,7 @@ impl Report {
     }
 }
 
-fn round_json((measured, span): &(Measured, Span)) -> Value {
+fn round_json((measured, span): &(Measured, ResourceUsage)) -> Value {
     json!({
         "operations": measured.operations, "errors": measured.errors,
         "seconds": measured.duration.as_secs_f64(),

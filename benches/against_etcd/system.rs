@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use kvraft::client::load::Target;
+use kvraft::client::load_generator::Target;
 use kvraft::retention::Retention;
 
 /// Store that supports compare-and-swap.
-pub trait Swap {
+pub trait CompareAndSwap {
     /// Sets `key` to `value` if its mod revision is `since` (0: if it does not exist). Returns the
     /// new revision, or the key's actual mod revision if the comparison fails.
     fn swap(
@@ -25,16 +25,20 @@ pub trait Swap {
 pub trait System: Sized {
     const NAME: &'static str;
     /// One of the connections that clients share.
-    type Connection: Target + Swap;
+    type Connection: Target + CompareAndSwap;
 
     /// Starts a new cluster in the given directory, and waits until it has acknowledged a write.
-    async fn start(members: usize, place: &Path) -> Result<Self>;
+    async fn start(members: usize, directory: &Path) -> Result<Self>;
 
     /// Starts a cluster like [`System::start`], with a limit on the history that it keeps.
-    async fn start_keeping(members: usize, place: &Path, kept: Retention) -> Result<Self>;
+    async fn start_with_retention(
+        members: usize,
+        directory: &Path,
+        kept: Retention,
+    ) -> Result<Self>;
 
     /// Returns the time from the first process's start to the first acknowledged write.
-    fn started_in(&self) -> Duration;
+    fn startup_time(&self) -> Duration;
 
     /// Opens connections for `clients` clients, spread over the members.
     async fn connections(&self, clients: usize) -> Result<Vec<Self::Connection>>;
@@ -53,7 +57,7 @@ pub trait System: Sized {
         self.pids()
             .await?
             .into_iter()
-            .map(|pid| Ok(kvraft::observe::Figures::of_process(pid)?.resident_bytes))
+            .map(|pid| Ok(kvraft::observe::ProcessStats::of_process(pid)?.resident_bytes))
             .collect()
     }
 }

@@ -6,28 +6,28 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
-use kvraft::client::load::{self, Mix, Report as Measured, Target, Workload};
+use kvraft::client::load_generator::{self, Mix, Report as Measured, Target, Workload};
 use kvraft::types::Random;
 
 use crate::etcd::Etcd;
-use crate::machine::{Machine, Span};
-use crate::nothing::Nothing;
+use crate::machine::{Machine, ResourceUsage};
+use crate::noop_server::NoopCluster;
 use crate::report::{Comparison, Report};
-use crate::system::{Swap, System};
-use crate::{Op, Options, Over};
+use crate::system::{CompareAndSwap, System};
+use crate::{Op, Options, Protocol};
 
 /// Measures every operation with every number of clients, on two clusters of the same size.
 pub async fn run<O: System>(
     options: &Options,
     members: usize,
-    place: &tempfile::TempDir,
+    directory: &tempfile::TempDir,
     report: &mut Report,
 ) -> Result<()> {
     if options.ops.is_empty() || options.clients.is_empty() {
         return Ok(());
     }
-    let ours = start::<O>(options, members, place.path()).await?;
-    let etcd = start::<Etcd>(options, members, place.path()).await?;
+    let ours = start::<O>(options, members, directory.path()).await?;
+    let etcd = start::<Etcd>(options, members, directory.path()).await?;
     let mut workload = Workload {
         mix: Mix::Put,
         clients: 64,
@@ -41,8 +41,10 @@ pub async fn run<O: System>(
     fill(&etcd, &workload).await?;
     for &op in &options.ops {
         // The no-op server is only comparable with stale reads, which need almost no work.
-        let nothing = match (options.over, op) {
-            (Over::Grpc, Op::StaleGet) => Some(Nothing::start(members, options.value_bytes).await?),
+        let noop = match (options.over, op) {
+            (Protocol::Grpc, Op::StaleGet) => {
+                Some(NoopCluster::start(members, options.value_bytes).await?)
+            }
             _ => None,
         };
         for &clients in &options.clients {
@@ -54,10 +56,10 @@ pub async fn run<O: System>(
                 workload.seed = n as u64;
                 comparison.ours.push(round(&ours, &our_connections, &workload, op).await?);
                 comparison.etcd.push(round(&etcd, &etcd_connections, &workload, op).await?);
-                if let Some(nothing) = &nothing {
-                    let connections = nothing.connections(clients).await?;
-                    let pids = nothing.pids();
-                    comparison.nothing.push(timed(&pids, &connections, &workload, op).await?);
+                if let Some(noop) = &noop {
+                    let connections = noop.connections(clients).await?;
+                    let pids = noop.pids();
+                    comparison.noop.push(timed(&pids, &connections, &workload, op).await?);
                 }
             }
             report.comparison(comparison);
@@ -67,17 +69,17 @@ pub async fn run<O: System>(
     etcd.stop().await
 }
 
-async fn start<S: System>(options: &Options, members: usize, place: &Path) -> Result<S> {
+async fn start<S: System>(options: &Options, members: usize, directory: &Path) -> Result<S> {
     match options.keep {
-        Some(kept) => S::start_keeping(members, place, kept).await,
-        None => S::start(members, place).await,
+        Some(kept) => S::start_with_retention(members, directory, kept).await,
+        None => S::start(members, directory).await,
     }
 }
 
 /// Writes every key once.
 async fn fill<S: System>(system: &S, workload: &Workload) -> Result<()> {
     let connections = system.connections(64).await?;
-    let filled = load::fill(&connections, workload).await;
+    let filled = load_generator::fill(&connections, workload).await;
     filled.map_err(|error| anyhow!("filling {}: {error}", S::NAME))
 }
 
@@ -87,7 +89,7 @@ async fn round<S: System>(
     connections: &[S::Connection],
     workload: &Workload,
     op: Op,
-) -> Result<(Measured, Span)> {
+) -> Result<(Measured, ResourceUsage)> {
     let measured = timed(&system.pids().await?, connections, workload, op).await?;
     ensure!(
         measured.0.operations > 0,
@@ -99,35 +101,39 @@ async fn round<S: System>(
     Ok(measured)
 }
 
-async fn timed<C: Target + Swap>(
+async fn timed<C: Target + CompareAndSwap>(
     pids: &[u32],
     connections: &[C],
     workload: &Workload,
     op: Op,
-) -> Result<(Measured, Span)> {
+) -> Result<(Measured, ResourceUsage)> {
     // The first half second fills caches and windows and is not counted.
     let warm_up = Workload { duration: Duration::from_millis(500), ..workload.clone() };
-    operate(connections, &warm_up, op).await;
+    run_load(connections, &warm_up, op).await;
     let before = Machine::now(pids)?;
-    let measured = operate(connections, workload, op).await;
+    let measured = run_load(connections, workload, op).await;
     Ok((measured, before.until(&Machine::now(pids)?)))
 }
 
-async fn operate<C: Target + Swap>(connections: &[C], workload: &Workload, op: Op) -> Measured {
+async fn run_load<C: Target + CompareAndSwap>(
+    connections: &[C],
+    workload: &Workload,
+    op: Op,
+) -> Measured {
     let mix = match op {
         Op::Put => Mix::Put,
         Op::Get => Mix::Get,
         Op::StaleGet => Mix::StaleGet,
         Op::Swap => return swaps(connections, workload).await,
     };
-    load::run(connections, &Workload { mix, ..workload.clone() }).await
+    load_generator::run(connections, &Workload { mix, ..workload.clone() }).await
 }
 
 /// Runs compare-and-swap operations. Each client has its own key and tracks its revision.
-async fn swaps<C: Swap>(connections: &[C], workload: &Workload) -> Measured {
-    let value = load::value(workload.value_bytes);
+async fn swaps<C: CompareAndSwap>(connections: &[C], workload: &Workload) -> Measured {
+    let value = load_generator::value(workload.value_bytes);
     let known = RefCell::new(vec![0; workload.clients]);
-    load::drive(connections, workload, async |connection: &C, client, _: &mut Random| {
+    load_generator::drive(connections, workload, async |connection: &C, client, _: &mut Random| {
         let key = Bytes::from(format!("swap/{client:012}"));
         let since = known.borrow()[client];
         let swapped = connection.swap(key.clone(), since, value.clone()).await?;

@@ -26,7 +26,7 @@ use tonic_prost::ProstCodec;
 use crate::Options;
 use crate::etcd::Etcd;
 use crate::grpc::Connection;
-use crate::machine::{Machine, Span};
+use crate::machine::{Machine, ResourceUsage};
 use crate::over_grpc::OverGrpc;
 use crate::report::Report;
 use crate::system::System;
@@ -37,20 +37,20 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const STREAMS: usize = 10;
 
 /// Interval between puts.
-const BETWEEN: Duration = Duration::from_millis(500);
+const PUT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Time after which an event counts as lost.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 const PREFIX: &str = "watched/";
 
 /// Results of one system.
-struct Seen {
+struct WatchResults {
     events: u64,
     missing: u64,
     /// Latencies in microseconds.
     delays: Histogram<u64>,
-    span: Span,
+    span: ResourceUsage,
 }
 
 pub async fn run(options: &Options, place: &tempfile::TempDir, report: &mut Report) -> Result<()> {
@@ -79,7 +79,7 @@ struct Stream {
     _requests: mpsc::UnboundedSender<pb::WatchRequest>,
 }
 
-async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<Seen> {
+async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<WatchResults> {
     let count = options.watchers as usize;
     let streams = (STREAMS * addresses.len()).min(count);
     let mut open = Vec::new();
@@ -87,7 +87,7 @@ async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<
         let watches = count / streams + usize::from(number < count % streams);
         open.push(Stream::open(&addresses[number % addresses.len()], watches).await?);
     }
-    let puts = (options.seconds / BETWEEN.as_secs_f64()).ceil().max(1.0) as u64;
+    let puts = (options.seconds / PUT_INTERVAL.as_secs_f64()).ceil().max(1.0) as u64;
     let sent: Rc<RefCell<Vec<Instant>>> = Rc::default();
     let delays = Histogram::new_with_bounds(1, 120_000_000, 3)?;
     let delays = Rc::new(RefCell::new(delays));
@@ -97,7 +97,7 @@ async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<
         readers.spawn_local(stream.read(puts, Rc::clone(&sent), Rc::clone(&delays)));
     }
     let connection = Connection::open(&addresses[0]).await?;
-    let mut tick = tokio::time::interval(BETWEEN);
+    let mut tick = tokio::time::interval(PUT_INTERVAL);
     for number in 0..puts {
         tick.tick().await;
         sent.borrow_mut().push(Instant::now());
@@ -111,7 +111,7 @@ async fn watch(options: &Options, addresses: &[String], pids: &[u32]) -> Result<
     }
     let span = before.until(&Machine::now(pids)?);
     let delays = delays.borrow().clone();
-    Ok(Seen { events: delays.len(), missing, delays, span })
+    Ok(WatchResults { events: delays.len(), missing, delays, span })
 }
 
 impl Stream {
@@ -144,7 +144,7 @@ impl Stream {
         let mut stream =
             Stream { next: vec![0; watches], incoming: answered.into_inner(), _requests: requests };
         for _ in 0..watches {
-            let created = tokio::time::timeout(PATIENCE, stream.incoming.message()).await;
+            let created = tokio::time::timeout(TIMEOUT, stream.incoming.message()).await;
             let created = created.context("a watch was not created in time")??;
             ensure!(created.is_some_and(|it| it.created && !it.canceled), "a watch was refused");
         }
@@ -161,7 +161,7 @@ impl Stream {
     ) -> Result<u64> {
         let mut left = puts * self.next.len() as u64;
         while left > 0 {
-            let message = tokio::time::timeout(PATIENCE, self.incoming.message()).await;
+            let message = tokio::time::timeout(TIMEOUT, self.incoming.message()).await;
             let Ok(message) = message else { break };
             let message = message?.context("a watch stream ended")?;
             let place = usize::try_from(message.watch_id).unwrap_or(usize::MAX);
@@ -182,7 +182,7 @@ impl Stream {
     }
 }
 
-impl Seen {
+impl WatchResults {
     fn millis(&self, quantile: f64) -> f64 {
         self.delays.value_at_quantile(quantile) as f64 / 1e3
     }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use kvraft::client::load::{self, Mix, Target, Workload};
+use kvraft::client::load_generator::{self, Mix, Target, Workload};
 use kvraft::client::{Client, Options as ClientOptions, Range};
 use kvraft::config::Address;
 use kvraft::control::Action;
@@ -33,17 +33,17 @@ use kvraft::types::NodeId;
 use crate::{Options, workload};
 
 /// Bytes of an entry on disk, and roughly on the wire: value, key and metadata.
-const ENTRY: u64 = 380;
-const MARKS: u64 = 10;
+const ENTRY_BYTES: u64 = 380;
+const MARKERS: u64 = 10;
 /// Time until the load is steady.
-const SWING: Duration = Duration::from_secs(2);
-const GLANCE: Duration = Duration::from_millis(2);
+const RAMP_UP: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A client whose acknowledged puts are counted.
-struct Counted(Client, Rc<Cell<u64>>);
+struct CountingClient(Client, Rc<Cell<u64>>);
 
-impl Target for Counted {
+impl Target for CountingClient {
     async fn put(&self, key: Bytes, value: Bytes) -> Result<(), String> {
         self.0.put(key, value).await.map_err(|error| error.to_string())?;
         self.1.set(self.1.get() + 1);
@@ -57,11 +57,11 @@ impl Target for Counted {
 
 /// Measurements of a follower that catches up.
 #[derive(Debug, Default)]
-struct Return {
+struct CatchUp {
     /// Time from its start until it had caught up.
     took: Duration,
     /// Speed between the first observed marker and the last.
-    bytes_a_second: f64,
+    bytes_per_second: f64,
     /// Acknowledged writes per second: before its start, while it caught up, and afterwards.
     puts: [f64; 3],
 }
@@ -71,15 +71,16 @@ pub fn measure(options: &Options) -> Result<()> {
         let cluster = Cluster::start(3)?;
         let leader = cluster.leader()?;
         let nodes = cluster.nodes();
-        let place = nodes.iter().position(|id| *id != leader).context("no follower")?;
-        let follower = (nodes[place], cluster.endpoints()?[place].clone());
+        let index = nodes.iter().position(|id| *id != leader).context("no follower")?;
+        let follower = (nodes[index], cluster.endpoints()?[index].clone());
         let disk = disk_speed(&cluster)?;
 
-        miss(&cluster, follower.0, "alone/", options)?;
+        fall_behind(&cluster, follower.0, "alone/", options)?;
         let nobody = Cell::new(0);
-        let alone = cluster.block_on(come_back(&cluster, &follower, "alone/", options, &nobody))?;
+        let alone = cluster
+            .block_on(restart_and_catch_up(&cluster, &follower, "alone/", options, &nobody))?;
         let steady = crate::measure(&cluster, &workload(options, 10_000, 256, options.seconds))?;
-        miss(&cluster, follower.0, "loaded/", options)?;
+        fall_behind(&cluster, follower.0, "loaded/", options)?;
         let loaded = under_load(&cluster, &follower, "loaded/", options)?;
         cluster.down()?;
 
@@ -90,10 +91,10 @@ pub fn measure(options: &Options) -> Result<()> {
              done after {:.2?}. Puts/s: {:.0} with three nodes, {before:.0} with two, \
              {meanwhile:.0} during catch-up ({:.2} and {:.2}), then {after:.0}",
             options.missed,
-            alone.bytes_a_second / 1e6,
+            alone.bytes_per_second / 1e6,
             alone.took,
-            loaded.bytes_a_second / 1e6,
-            loaded.bytes_a_second / alone.bytes_a_second,
+            loaded.bytes_per_second / 1e6,
+            loaded.bytes_per_second / alone.bytes_per_second,
             disk / 1e6,
             loaded.took,
             steady.rate(),
@@ -112,8 +113,8 @@ fn disk_speed(cluster: &Cluster) -> Result<f64> {
     file.sync_all()?;
     let chunk = vec![7; 1 << 20];
     let began = Instant::now();
-    for place in 0..64 {
-        file.write_all_at(&chunk, place << 20)?;
+    for index in 0..64 {
+        file.write_all_at(&chunk, index << 20)?;
         file.sync_data()?;
     }
     let speed = f64::from(64 << 20) / began.elapsed().as_secs_f64();
@@ -122,13 +123,13 @@ fn disk_speed(cluster: &Cluster) -> Result<f64> {
 }
 
 /// Stops `follower`, and writes the entries that it will miss, including the markers.
-fn miss(cluster: &Cluster, follower: NodeId, marks: &str, options: &Options) -> Result<()> {
+fn fall_behind(cluster: &Cluster, follower: NodeId, marks: &str, options: &Options) -> Result<()> {
     cluster.stop(follower)?;
     let targets = [cluster.client()?];
-    let tenth = Workload { mix: Mix::Get, ..workload(options, options.missed / MARKS, 256, 0) };
+    let tenth = Workload { mix: Mix::Get, ..workload(options, options.missed / MARKERS, 256, 0) };
     cluster.block_on(async {
-        for mark in 0..MARKS {
-            load::fill(&targets, &tenth).await.map_err(|error| anyhow!(error))?;
+        for mark in 0..MARKERS {
+            load_generator::fill(&targets, &tenth).await.map_err(|error| anyhow!(error))?;
             targets[0].put(format!("{marks}{mark}"), "").await?;
         }
         anyhow::Ok(())
@@ -140,17 +141,17 @@ fn under_load(
     follower: &(NodeId, Address),
     marks: &str,
     options: &Options,
-) -> Result<Return> {
+) -> Result<CatchUp> {
     let puts = Rc::new(Cell::new(0));
     let targets = (0..4)
-        .map(|_| Ok(Counted(cluster.client()?, Rc::clone(&puts))))
+        .map(|_| Ok(CountingClient(cluster.client()?, Rc::clone(&puts))))
         .collect::<Result<Vec<_>>>()?;
-    let seconds = options.seconds + 2 * SWING.as_secs();
+    let seconds = options.seconds + 2 * RAMP_UP.as_secs();
     let load = workload(options, 10_000, 256, seconds);
     let (report, seen) = cluster.block_on(async {
         tokio::join!(
-            load::run(&targets, &load),
-            come_back(cluster, follower, marks, options, &puts)
+            load_generator::run(&targets, &load),
+            restart_and_catch_up(cluster, follower, marks, options, &puts)
         )
     });
     ensure!(report.errors == 0, "{} errors: {:?}", report.errors, report.first_error);
@@ -158,21 +159,21 @@ fn under_load(
 }
 
 /// Starts the follower, and polls it until it has caught up. `puts` counts acknowledged writes.
-async fn come_back(
+async fn restart_and_catch_up(
     cluster: &Cluster,
     (node, address): &(NodeId, Address),
     marks: &str,
     options: &Options,
     puts: &Cell<u64>,
-) -> Result<Return> {
+) -> Result<CatchUp> {
     let rate = async |time: Duration| {
         let (began, had) = (Instant::now(), puts.get());
         tokio::time::sleep(time).await;
         (puts.get() - had) as f64 / began.elapsed().as_secs_f64()
     };
     let supervisor = cluster.supervisor().await?;
-    tokio::time::sleep(SWING / 2).await;
-    let before = rate(SWING / 2).await;
+    tokio::time::sleep(RAMP_UP / 2).await;
+    let before = rate(RAMP_UP / 2).await;
     let (began, had) = (Instant::now(), puts.get());
     supervisor.act(Some(*node), Action::Start, true).await?;
     let client = loop {
@@ -180,7 +181,7 @@ async fn come_back(
         let address = std::slice::from_ref(address);
         match Client::connect(address, ClientOptions::default()).await {
             Ok(client) => break client,
-            Err(_) => tokio::time::sleep(GLANCE).await,
+            Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
     let mut first: Option<(Instant, u64)> = None;
@@ -190,18 +191,18 @@ async fn come_back(
         let applied = client.range(range, Consistency::Stale).await?.answer.count;
         let now = Instant::now();
         first = first.or((applied > 0).then_some((now, applied)));
-        if applied == MARKS {
+        if applied == MARKERS {
             let took = began.elapsed();
             let meanwhile = (puts.get() - had) as f64 / took.as_secs_f64();
-            let by_entries = first.filter(|(_, seen)| *seen < MARKS);
+            let by_entries = first.filter(|(_, seen)| *seen < MARKERS);
             let (since, seen) = by_entries.unwrap_or((began, 0));
-            let bytes = ENTRY * options.missed * (applied - seen) / MARKS;
-            return Ok(Return {
+            let bytes = ENTRY_BYTES * options.missed * (applied - seen) / MARKERS;
+            return Ok(CatchUp {
                 took,
-                bytes_a_second: bytes as f64 / now.duration_since(since).as_secs_f64(),
-                puts: [before, meanwhile, rate(SWING / 2).await],
+                bytes_per_second: bytes as f64 / now.duration_since(since).as_secs_f64(),
+                puts: [before, meanwhile, rate(RAMP_UP / 2).await],
             });
         }
-        tokio::time::sleep(GLANCE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

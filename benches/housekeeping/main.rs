@@ -13,13 +13,13 @@
 //!   [`catch_up`].
 //! - *dead follower*: `--dead` entries with one follower down. Reports the leader's resident memory
 //!   and log size.
-//! - *watched*: puts without and with metric scrapes and open console pages: see [`watched`].
+//! - *watched*: puts without and with metric scrapes and open console pages: see [`monitoring`].
 //!
 //! **The caveats.** The load generator and the nodes share the machine's cores. The disk's speed is
 //! measured on the same file system, with one writer that syncs after each MiB.
 
 mod catch_up;
-mod watched;
+mod monitoring;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -28,8 +28,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use clap::Parser;
 use kvraft::client::Client;
-use kvraft::client::load::{self, Mix, Report, Target, Workload};
-use kvraft::observe::Figures;
+use kvraft::client::load_generator::{self, Mix, Report, Target, Workload};
+use kvraft::observe::ProcessStats;
 use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
 use kvraft::types::{LogIndex, NodeId};
@@ -90,7 +90,7 @@ fn main() -> Result<()> {
             "snapshot" => snapshot(&options)?,
             "catch-up" => catch_up::measure(&options)?,
             "dead-follower" => dead_follower(&options)?,
-            "watched" => watched::measure_pairs(&options)?,
+            "watched" => monitoring::measure_pairs(&options)?,
             other => bail!("unknown part `{other}`"),
         }
     }
@@ -115,7 +115,7 @@ fn connections(cluster: &Cluster) -> Result<Vec<Connection>> {
 
 fn measure(cluster: &Cluster, workload: &Workload) -> Result<Report> {
     let targets = connections(cluster)?;
-    let report = cluster.block_on(load::run(&targets, workload));
+    let report = cluster.block_on(load_generator::run(&targets, workload));
     ensure!(report.errors == 0, "{} errors: {:?}", report.errors, report.first_error);
     Ok(report)
 }
@@ -136,7 +136,7 @@ fn snapshot(options: &Options) -> Result<()> {
     let cluster = Cluster::start(3)?;
     let targets = connections(&cluster)?;
     let fill = Workload { mix: Mix::Get, ..workload(options, keys, VALUE, 0) };
-    cluster.block_on(load::fill(&targets, &fill)).map_err(|error| anyhow!(error))?;
+    cluster.block_on(load_generator::fill(&targets, &fill)).map_err(|error| anyhow!(error))?;
     println!("snapshot: loaded {keys} keys of {VALUE} B");
     let load = workload(options, keys, 256, options.seconds);
     for round in 1..=options.rounds {
@@ -201,7 +201,7 @@ fn dead_follower(options: &Options) -> Result<()> {
         println!(
             "dead follower: {written} entries, the leader uses {:.0} MiB of memory, its log {:.0} \
              MiB in {} segments",
-            Figures::of_process(pid)?.resident_bytes as f64 / f64::from(1 << 20),
+            ProcessStats::of_process(pid)?.resident_bytes as f64 / f64::from(1 << 20),
             report.log_bytes as f64 / f64::from(1 << 20),
             report.segments,
         );

@@ -11,7 +11,7 @@ const MAX_JUMP: Duration = Duration::from_secs(24 * 3600);
 /// Maximum factor by which a clock can run fast or slow.
 const MAX_DRIFT: f64 = 100.0;
 
-/// Fault of a node's monotonic clock (see [`Clock`](super::Clock)).
+/// Fault of a node's monotonic clock (see [`SkewedClock`](super::SkewedClock)).
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ClockFault {
@@ -93,10 +93,12 @@ impl ClockFault {
     /// was made.
     pub(super) fn natural_millis(self) -> Option<u64> {
         /// Time in which every node learns of the fault, even a slow one.
-        const HEARD: u64 = 1000;
+        const PROPAGATION_MILLIS: u64 = 1000;
         match self {
-            ClockFault::Jump { millis: back @ ..0 } => Some(back.unsigned_abs().max(HEARD)),
-            ClockFault::Jump { .. } => Some(HEARD),
+            ClockFault::Jump { millis: back @ ..0 } => {
+                Some(back.unsigned_abs().max(PROPAGATION_MILLIS))
+            }
+            ClockFault::Jump { .. } => Some(PROPAGATION_MILLIS),
             _ => None,
         }
     }

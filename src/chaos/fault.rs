@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::table::{Table, TableFault};
-use super::who::Who;
-use super::{Directed, NodeFault, shape};
+use super::fault_table::{FaultTable, FaultTableEntry};
+use super::node_selector::NodeSelector;
+use super::{DirectedLink, NodeFault, partition};
 use crate::link::{MAX_DELAY, Policy};
 use crate::types::{LogIndex, NodeId, Term};
 use crate::units::parse_positive_duration;
@@ -29,16 +29,16 @@ impl fmt::Display for FaultId {
 /// Link between two selected nodes, or all links between two groups of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LinkWish {
-    pub from: Who,
-    pub to: Who,
+pub struct LinkSelector {
+    pub from: NodeSelector,
+    pub to: NodeSelector,
     /// Includes the opposite direction.
     pub both: bool,
 }
 
-impl fmt::Display for LinkWish {
+impl fmt::Display for LinkSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let LinkWish { from, to, both } = self;
+        let LinkSelector { from, to, both } = self;
         write!(f, "{from}{}{to}", if *both { '-' } else { ':' })
     }
 }
@@ -48,42 +48,42 @@ impl fmt::Display for LinkWish {
 #[serde(rename_all = "kebab-case")]
 pub enum Links {
     All,
-    These(Vec<LinkWish>),
+    These(Vec<LinkSelector>),
 }
 
 /// Requested fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
-pub enum Wish {
+pub enum FaultSpec {
     /// Groups that do not reach each other. Nodes outside of all groups form another one.
-    Partition { groups: Vec<Vec<Who>> },
+    Partition { groups: Vec<Vec<NodeSelector>> },
     /// Nodes that reach no other node, and that no other node reaches.
-    Isolate { nodes: Vec<Who> },
+    Isolate { nodes: Vec<NodeSelector> },
     /// Messages from `from` do not reach `to`. The opposite direction works.
-    OneWay { from: Vec<Who>, to: Vec<Who> },
+    OneWay { from: Vec<NodeSelector>, to: Vec<NodeSelector> },
     /// Every node reaches a majority, and no two nodes reach the same one.
     Rings,
     /// Two halves, and one node that reaches both.
-    Bridge { node: Who },
+    Bridge { node: NodeSelector },
     /// Any disturbance of links, from a delay to a cut of individual links.
     Link { links: Links, policy: Policy },
     /// Fault of the nodes themselves, not of their links.
-    Node { nodes: Vec<Who>, fault: NodeFault },
+    Node { nodes: Vec<NodeSelector>, fault: NodeFault },
     /// Hidden fault of a drill. It can only be shown, not requested.
     Hidden,
 }
 
 /// Effect of a requested fault.
 #[derive(Default)]
-struct Meant {
-    links: BTreeSet<Directed>,
+struct Resolved {
+    links: BTreeSet<DirectedLink>,
     policy: Policy,
     nodes: BTreeSet<NodeId>,
 }
 
 /// Progress of a cluster. The difference between two values shows what the cluster did in between.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct ClusterProgress {
     pub term: Term,
     pub leader: Option<NodeId>,
     /// Highest commit index that any node knows.
@@ -115,7 +115,7 @@ impl std::str::FromStr for Flap {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Injection {
-    pub wish: Wish,
+    pub wish: FaultSpec,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flap: Option<Flap>,
     /// Duration of the fault. Without one, it lasts until `heal`.
@@ -133,9 +133,9 @@ pub struct Injection {
 pub struct Fault {
     pub id: FaultId,
     /// Fault as it was requested.
-    pub wish: Wish,
+    pub wish: FaultSpec,
     /// Affected links, each in one direction.
-    pub links: BTreeSet<Directed>,
+    pub links: BTreeSet<DirectedLink>,
     pub policy: Policy,
     /// Affected nodes.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -155,7 +155,7 @@ pub struct Fault {
     pub blind: bool,
     /// Progress of the cluster at the start of the fault.
     #[serde(default)]
-    pub at_begin: Standing,
+    pub at_begin: ClusterProgress,
 }
 
 /// Fault that has ended, for the output of `heal`.
@@ -166,8 +166,8 @@ pub struct Healed {
     /// Time for which the fault was active.
     pub lasted_millis: u64,
     /// Progress of the cluster at the start and at the end of the fault.
-    pub at_begin: Standing,
-    pub at_end: Standing,
+    pub at_begin: ClusterProgress,
+    pub at_end: ClusterProgress,
 }
 
 /// Formats what the cluster did meanwhile: `12 entries committed, 1 new term (2 to 3), leader 1 to
@@ -200,20 +200,20 @@ impl fmt::Display for Healed {
 
 /// Nodes and leader of a cluster at the start of a fault.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub struct ClusterView {
     pub all: BTreeSet<NodeId>,
     pub voters: BTreeSet<NodeId>,
     pub leader: Option<NodeId>,
-    pub standing: Standing,
+    pub standing: ClusterProgress,
 }
 
 /// Maximum duration of a fault: a year.
 const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
-const MAX_BY: usize = 200;
+const MAX_OWNER: usize = 200;
 
-impl View {
+impl ClusterView {
     /// Returns the selected nodes.
-    fn resolve(&self, who: Who) -> Result<BTreeSet<NodeId>, String> {
+    fn resolve(&self, who: NodeSelector) -> Result<BTreeSet<NodeId>, String> {
         let leader = || self.leader.ok_or_else(|| format!("`{who}`: no leader is known"));
         let majority = || -> Result<BTreeSet<NodeId>, String> {
             let leader = leader()?;
@@ -221,16 +221,16 @@ impl View {
             Ok(std::iter::once(leader).chain(others).take(self.voters.len() / 2 + 1).collect())
         };
         Ok(match who {
-            Who::Node(id) if self.all.contains(&id) => BTreeSet::from([id]),
-            Who::Node(id) => {
+            NodeSelector::Node(id) if self.all.contains(&id) => BTreeSet::from([id]),
+            NodeSelector::Node(id) => {
                 let known: Vec<_> = self.all.iter().map(NodeId::to_string).collect();
                 return Err(format!("there is no node {id}; there are {}", known.join(", ")));
             }
-            Who::Leader => BTreeSet::from([leader()?]),
-            Who::Followers => self.without(&[leader()?].into()),
-            Who::Majority => majority()?,
-            Who::Minority => self.without(&majority()?),
-            Who::All => self.all.clone(),
+            NodeSelector::Leader => BTreeSet::from([leader()?]),
+            NodeSelector::Followers => self.without(&[leader()?].into()),
+            NodeSelector::Majority => majority()?,
+            NodeSelector::Minority => self.without(&majority()?),
+            NodeSelector::All => self.all.clone(),
         })
     }
 
@@ -239,7 +239,7 @@ impl View {
     }
 
     /// Returns the nodes selected by any of `whos`, in the current state of the cluster.
-    pub fn resolve_all(&self, whos: &[Who]) -> Result<BTreeSet<NodeId>, String> {
+    pub fn resolve_all(&self, whos: &[NodeSelector]) -> Result<BTreeSet<NodeId>, String> {
         let mut nodes = BTreeSet::new();
         for who in whos {
             nodes.extend(self.resolve(*who)?);
@@ -250,14 +250,16 @@ impl View {
         }
     }
 
-    fn resolve_links(&self, links: &Links) -> Result<BTreeSet<Directed>, String> {
-        let Links::These(wishes) = links else { return Ok(shape::one_way(&self.all, &self.all)) };
+    fn resolve_links(&self, links: &Links) -> Result<BTreeSet<DirectedLink>, String> {
+        let Links::These(specs) = links else {
+            return Ok(partition::one_way(&self.all, &self.all));
+        };
         let mut found = BTreeSet::new();
-        for LinkWish { from, to, both } in wishes {
+        for LinkSelector { from, to, both } in specs {
             let (from, to) = (self.resolve(*from)?, self.resolve(*to)?);
-            found.extend(shape::one_way(&from, &to));
+            found.extend(partition::one_way(&from, &to));
             if *both {
-                found.extend(shape::one_way(&to, &from));
+                found.extend(partition::one_way(&to, &from));
             }
         }
         Ok(found)
@@ -265,7 +267,7 @@ impl View {
 
     /// Returns true if some running voter is connected in both directions to a majority of the
     /// voters, itself included, with `cut` active. Otherwise, no write can be acknowledged.
-    pub fn has_quorum(&self, runs: &BTreeSet<NodeId>, cut: &BTreeSet<Directed>) -> bool {
+    pub fn has_quorum(&self, runs: &BTreeSet<NodeId>, cut: &BTreeSet<DirectedLink>) -> bool {
         let up: Vec<NodeId> = self.voters.intersection(runs).copied().collect();
         let sees = |a: &NodeId, b: &NodeId| !cut.contains(&(*a, *b)) && !cut.contains(&(*b, *a));
         up.iter().any(|center| {
@@ -274,7 +276,7 @@ impl View {
     }
 }
 
-impl Wish {
+impl FaultSpec {
     /// Returns true if the fault happens in one moment and ends by itself.
     pub fn is_momentary(&self) -> bool {
         self.natural_millis().is_some()
@@ -283,16 +285,16 @@ impl Wish {
     /// Returns the duration of such a fault.
     pub fn natural_millis(&self) -> Option<u64> {
         match self {
-            Wish::Node { fault: NodeFault::Clock(clock), .. } => clock.natural_millis(),
+            FaultSpec::Node { fault: NodeFault::Clock(clock), .. } => clock.natural_millis(),
             _ => None,
         }
     }
 
     /// Determines the affected links and nodes, in the current state of the cluster.
-    fn resolve(&self, view: &View) -> Result<Meant, String> {
-        let cut = |links| Ok(Meant { links, policy: Policy::cut(), ..Meant::default() });
+    fn resolve(&self, view: &ClusterView) -> Result<Resolved, String> {
+        let cut = |links| Ok(Resolved { links, policy: Policy::cut(), ..Resolved::default() });
         match self {
-            Wish::Partition { groups } => {
+            FaultSpec::Partition { groups } => {
                 let sets: Vec<_> =
                     groups.iter().map(|group| view.resolve_all(group)).collect::<Result<_, _>>()?;
                 let mut seen = BTreeSet::new();
@@ -300,33 +302,35 @@ impl Wish {
                 if let Some(id) = twice {
                     return Err(format!("node {id} would be in two groups"));
                 }
-                cut(shape::partition(&sets, &view.all))
+                cut(partition::partition(&sets, &view.all))
             }
-            Wish::Isolate { nodes } => cut(shape::isolate(&view.resolve_all(nodes)?, &view.all)),
-            Wish::OneWay { from, to } => {
-                cut(shape::one_way(&view.resolve_all(from)?, &view.resolve_all(to)?))
+            FaultSpec::Isolate { nodes } => {
+                cut(partition::isolate(&view.resolve_all(nodes)?, &view.all))
             }
-            Wish::Rings => cut(shape::rings(&view.all)?),
-            Wish::Bridge { node } => {
+            FaultSpec::OneWay { from, to } => {
+                cut(partition::one_way(&view.resolve_all(from)?, &view.resolve_all(to)?))
+            }
+            FaultSpec::Rings => cut(partition::rings(&view.all)?),
+            FaultSpec::Bridge { node } => {
                 let nodes = view.resolve(*node)?;
                 let mut nodes = nodes.into_iter();
                 match (nodes.next(), nodes.next()) {
-                    (Some(node), None) => cut(shape::bridge(node, &view.all)?),
+                    (Some(node), None) => cut(partition::bridge(node, &view.all)?),
                     _ => Err(format!("a bridge must be one node, but `{node}` is not")),
                 }
             }
-            Wish::Link { links, policy } => {
+            FaultSpec::Link { links, policy } => {
                 policy.validate().map_err(|error| error.to_string())?;
                 match policy.is_empty() {
                     true => Err("this link policy contains no fault".to_owned()),
                     false => {
                         let (links, policy) = (view.resolve_links(links)?, policy.clone());
-                        Ok(Meant { links, policy, ..Meant::default() })
+                        Ok(Resolved { links, policy, ..Resolved::default() })
                     }
                 }
             }
-            Wish::Hidden => Err("a hidden fault cannot be requested".to_owned()),
-            Wish::Node { nodes, fault } => {
+            FaultSpec::Hidden => Err("a hidden fault cannot be requested".to_owned()),
+            FaultSpec::Node { nodes, fault } => {
                 fault.validate()?;
                 let nodes = view.resolve_all(nodes)?;
                 match (fault, nodes.len()) {
@@ -334,7 +338,7 @@ impl Wish {
                         Err("corrupt one node at a time: data damaged on several may be lost"
                             .to_owned())
                     }
-                    _ => Ok(Meant { nodes, ..Meant::default() }),
+                    _ => Ok(Resolved { nodes, ..Resolved::default() }),
                 }
             }
         }
@@ -343,10 +347,10 @@ impl Wish {
 
 impl Injection {
     /// Returns the fault, which starts now. The error explains why it cannot.
-    pub fn begin(self, id: FaultId, view: &View, now_millis: u64) -> Result<Fault, String> {
+    pub fn begin(self, id: FaultId, view: &ClusterView, now_millis: u64) -> Result<Fault, String> {
         let Injection { wish, flap, duration_millis, by, blind } = self;
-        if by.len() > MAX_BY {
-            return Err(format!("the owner's name can have at most {MAX_BY} bytes"));
+        if by.len() > MAX_OWNER {
+            return Err(format!("the owner's name can have at most {MAX_OWNER} bytes"));
         }
         if let Some(Flap { on_millis, off_millis }) = flap {
             let longest = MAX_DELAY.as_millis() as u64;
@@ -361,11 +365,11 @@ impl Injection {
             }
             _ => {}
         }
-        let Meant { links, policy, nodes } = wish.resolve(view)?;
+        let Resolved { links, policy, nodes } = wish.resolve(view)?;
         if links.is_empty() && nodes.is_empty() {
             return Err("the fault would affect no link or node".to_owned());
         }
-        if let Wish::Node { fault, .. } = &wish
+        if let FaultSpec::Node { fault, .. } = &wish
             && flap.is_some()
             && !matches!(fault, NodeFault::Disk(_))
         {
@@ -401,7 +405,7 @@ impl Fault {
         match self.blind {
             false => self.clone(),
             true => Fault {
-                wish: Wish::Hidden,
+                wish: FaultSpec::Hidden,
                 links: BTreeSet::new(),
                 policy: Policy::default(),
                 nodes: BTreeSet::new(),
@@ -413,7 +417,7 @@ impl Fault {
     /// Returns the fault of `node` itself, if it has one.
     pub fn on(&self, node: NodeId) -> Option<&NodeFault> {
         match &self.wish {
-            Wish::Node { fault, .. } if self.nodes.contains(&node) => Some(fault),
+            FaultSpec::Node { fault, .. } if self.nodes.contains(&node) => Some(fault),
             _ => None,
         }
     }
@@ -421,13 +425,13 @@ impl Fault {
     /// Returns the nodes that cannot take part in the cluster while the fault is active.
     pub fn taken_away(&self) -> BTreeSet<NodeId> {
         match &self.wish {
-            Wish::Node { fault, .. } if fault.takes_away() => self.nodes.clone(),
+            FaultSpec::Node { fault, .. } if fault.takes_away() => self.nodes.clone(),
             _ => BTreeSet::new(),
         }
     }
 
     /// Returns the summary of a fault that ends now. `at_end` is the progress of the cluster.
-    pub fn healed(&self, now_millis: u64, at_end: Standing) -> Healed {
+    pub fn healed(&self, now_millis: u64, at_end: ClusterProgress) -> Healed {
         let end = self.until_millis.map_or(now_millis, |until| until.min(now_millis));
         let lasted_millis = end.saturating_sub(self.since_millis);
         let (what, at_begin) = (self.to_string(), self.at_begin);
@@ -439,18 +443,18 @@ impl Fault {
         version: u64,
         faults: impl IntoIterator<Item = &'f Fault>,
         of: NodeId,
-    ) -> Table {
+    ) -> FaultTable {
         let part = |fault: &Fault| {
             let here = fault.links.iter().filter(|(from, _)| *from == of);
             let to: BTreeSet<NodeId> = here.map(|(_, to)| *to).collect();
-            let own = fault.on(of).filter(|own| own.is_the_nodes()).cloned();
+            let own = fault.on(of).filter(|own| own.is_enforced_by_node()).cloned();
             let own = own.filter(|_| !fault.spent.contains(&of));
             let Fault { id, policy, flap, since_millis, until_millis, .. } = fault.clone();
             let concerned = !to.is_empty() || own.is_some();
-            let part = TableFault { id, to, policy, own, flap, since_millis, until_millis };
+            let part = FaultTableEntry { id, to, policy, own, flap, since_millis, until_millis };
             concerned.then_some(part)
         };
-        Table { version, faults: faults.into_iter().filter_map(part).collect() }
+        FaultTable { version, faults: faults.into_iter().filter_map(part).collect() }
     }
 }
 
@@ -467,30 +471,32 @@ impl fmt::Display for Fault {
     }
 }
 
-impl fmt::Display for Wish {
+impl fmt::Display for FaultSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let list = |whos: &[Who]| whos.iter().map(Who::to_string).collect::<Vec<_>>().join(",");
+        let list = |whos: &[NodeSelector]| {
+            whos.iter().map(NodeSelector::to_string).collect::<Vec<_>>().join(",")
+        };
         match self {
-            Wish::Partition { groups } => {
+            FaultSpec::Partition { groups } => {
                 let groups: Vec<_> = groups.iter().map(|group| list(group)).collect();
                 let rest = if groups.len() == 1 { " | the rest" } else { "" };
                 write!(f, "partition {}{rest}", groups.join(" | "))
             }
-            Wish::Isolate { nodes } => write!(f, "isolate {}", list(nodes)),
-            Wish::OneWay { from, to } => write!(f, "one-way {} to {}", list(from), list(to)),
-            Wish::Rings => write!(f, "rings"),
-            Wish::Hidden => write!(f, "something"),
-            Wish::Node { nodes, fault } => {
+            FaultSpec::Isolate { nodes } => write!(f, "isolate {}", list(nodes)),
+            FaultSpec::OneWay { from, to } => write!(f, "one-way {} to {}", list(from), list(to)),
+            FaultSpec::Rings => write!(f, "rings"),
+            FaultSpec::Hidden => write!(f, "something"),
+            FaultSpec::Node { nodes, fault } => {
                 let (nodes, details) = (list(nodes), fault.details());
                 write!(f, "{fault} {nodes}{}{details}", if details.is_empty() { "" } else { ": " })
             }
-            Wish::Bridge { node } => write!(f, "bridge {node}"),
-            Wish::Link { links, policy } => {
+            FaultSpec::Bridge { node } => write!(f, "bridge {node}"),
+            FaultSpec::Link { links, policy } => {
                 write!(f, "{policy}")?;
                 match links {
                     Links::All => write!(f, " on all links"),
                     Links::These(links) => {
-                        let links: Vec<_> = links.iter().map(LinkWish::to_string).collect();
+                        let links: Vec<_> = links.iter().map(LinkSelector::to_string).collect();
                         write!(f, " on {}", links.join(","))
                     }
                 }

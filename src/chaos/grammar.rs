@@ -11,49 +11,49 @@
 //! the same. Spaces around `,` and `|` are ignored. There is no `>` for a direction, because the
 //! shell uses it, too.
 //!
-//! [`Pointed`] shows the position of an error.
+//! [`ParseError`] shows the position of an error.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::LinkWish;
-use super::who::Who;
+use super::LinkSelector;
+use super::node_selector::NodeSelector;
 use crate::types::NodeId;
 
 /// Error in a text, with its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Pointed {
+pub struct ParseError {
     pub text: String,
     /// Number of characters before the error.
     pub at: usize,
     pub why: String,
 }
 
-impl fmt::Display for Pointed {
+impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Pointed { text, at, why } = self;
+        let ParseError { text, at, why } = self;
         write!(f, "{why}\n  {text}\n  {:at$}^", "")
     }
 }
 
-impl std::error::Error for Pointed {}
+impl std::error::Error for ParseError {}
 
 /// Selected nodes, with their position in the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Named {
-    pub who: Who,
+pub struct SpannedSelector {
+    pub who: NodeSelector,
     /// Number of characters before them.
     pub at: usize,
 }
 
-impl Named {
+impl SpannedSelector {
     /// Refuses a node that is not one of `members`.
-    pub fn check(&self, text: &str, members: &BTreeSet<NodeId>) -> Result<(), Pointed> {
+    pub fn check(&self, text: &str, members: &BTreeSet<NodeId>) -> Result<(), ParseError> {
         match self.who {
-            Who::Node(id) if !members.contains(&id) => {
+            NodeSelector::Node(id) if !members.contains(&id) => {
                 let known: Vec<_> = members.iter().map(NodeId::to_string).collect();
                 let why = format!("there is no node {id}; there are {}", known.join(", "));
-                Err(Pointed { text: text.to_owned(), at: self.at, why })
+                Err(ParseError { text: text.to_owned(), at: self.at, why })
             }
             _ => Ok(()),
         }
@@ -93,7 +93,7 @@ fn tokens(text: &str) -> Vec<(usize, Token)> {
             }
             (last, token) => {
                 let apart = matches!((&last, &token), (Some((_, Token::Word(_))), Token::Word(_)));
-                tokens.extend(space.filter(|_| apart).map(|place| (place, Token::Bar)));
+                tokens.extend(space.filter(|_| apart).map(|position| (position, Token::Bar)));
                 tokens.push((at, token));
             }
         }
@@ -117,14 +117,14 @@ impl<'t> Parser<'t> {
         self.tokens.next().unwrap_or((self.text.chars().count(), Token::End))
     }
 
-    fn fail<T>(&self, at: usize, why: impl Into<String>) -> Result<T, Pointed> {
-        Err(Pointed { text: self.text.to_owned(), at, why: why.into() })
+    fn fail<T>(&self, at: usize, why: impl Into<String>) -> Result<T, ParseError> {
+        Err(ParseError { text: self.text.to_owned(), at, why: why.into() })
     }
 
-    fn who(&mut self) -> Result<Named, Pointed> {
+    fn selector(&mut self) -> Result<SpannedSelector, ParseError> {
         match self.next() {
             (at, Token::Word(word)) => match word.parse() {
-                Ok(who) => Ok(Named { who, at }),
+                Ok(who) => Ok(SpannedSelector { who, at }),
                 Err(why) => self.fail(at, why),
             },
             (at, _) => self.fail(at, "expected a node's number or a role"),
@@ -133,12 +133,12 @@ impl<'t> Parser<'t> {
 }
 
 /// Parses nodes with any separators, in the order of the text.
-pub fn nodes(text: &str) -> Result<Vec<Named>, Pointed> {
+pub fn nodes(text: &str) -> Result<Vec<SpannedSelector>, ParseError> {
     Ok(any_groups(&mut Parser::new(text))?.concat())
 }
 
 /// Parses groups of nodes. No node may be in two of them.
-pub fn groups(text: &str) -> Result<Vec<Vec<Named>>, Pointed> {
+pub fn groups(text: &str) -> Result<Vec<Vec<SpannedSelector>>, ParseError> {
     let mut parser = Parser::new(text);
     let groups = any_groups(&mut parser)?;
     let mut seen = BTreeSet::new();
@@ -150,14 +150,14 @@ pub fn groups(text: &str) -> Result<Vec<Vec<Named>>, Pointed> {
     Ok(groups)
 }
 
-fn any_groups(parser: &mut Parser<'_>) -> Result<Vec<Vec<Named>>, Pointed> {
-    let mut groups = vec![vec![parser.who()?]];
+fn any_groups(parser: &mut Parser<'_>) -> Result<Vec<Vec<SpannedSelector>>, ParseError> {
+    let mut groups = vec![vec![parser.selector()?]];
     loop {
         match parser.next() {
             (_, Token::End) => return Ok(groups),
-            (_, Token::Bar) => groups.push(vec![parser.who()?]),
+            (_, Token::Bar) => groups.push(vec![parser.selector()?]),
             (_, Token::Comma) => {
-                let named = parser.who()?;
+                let named = parser.selector()?;
                 groups.last_mut().into_iter().for_each(|group| group.push(named));
             }
             (at, Token::Arrow(_)) => {
@@ -169,22 +169,22 @@ fn any_groups(parser: &mut Parser<'_>) -> Result<Vec<Vec<Named>>, Pointed> {
 }
 
 /// Parses links, each with the positions of its two ends.
-pub fn links(text: &str) -> Result<Vec<(LinkWish, [Named; 2])>, Pointed> {
+pub fn links(text: &str) -> Result<Vec<(LinkSelector, [SpannedSelector; 2])>, ParseError> {
     let mut parser = Parser::new(text);
     let mut links = Vec::new();
     loop {
-        let from = parser.who()?;
+        let from = parser.selector()?;
         let both = match parser.next() {
             (_, Token::Arrow(both)) => both,
             (at, _) => return parser.fail(at, "`:` (one way) or `-` (both ways) is missing here"),
         };
-        let to = parser.who()?;
-        if let (Who::Node(a), Who::Node(b)) = (from.who, to.who)
+        let to = parser.selector()?;
+        if let (NodeSelector::Node(a), NodeSelector::Node(b)) = (from.who, to.who)
             && a == b
         {
             return parser.fail(to.at, format!("node {a} has no link to itself"));
         }
-        links.push((LinkWish { from: from.who, to: to.who, both }, [from, to]));
+        links.push((LinkSelector { from: from.who, to: to.who, both }, [from, to]));
         match parser.next() {
             (_, Token::End) => return Ok(links),
             (_, Token::Comma | Token::Bar) => {}
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     fn plain(text: &str) -> Vec<Vec<String>> {
-        let word = |named: &Named| named.who.to_string();
+        let word = |named: &SpannedSelector| named.who.to_string();
         let groups = groups(text).unwrap_or_else(|error| panic!("{error}"));
         groups.iter().map(|group| group.iter().map(word).collect()).collect()
     }

@@ -18,7 +18,7 @@
 //!
 //! - *Faults of links.* Node i enforces the faults of the link from i to j, because the messages
 //!   leave there ([`link`](crate::link)). Each node therefore needs only its own part of every
-//!   fault, its [`Table`].
+//!   fault, its [`FaultTable`].
 //! - *Faults of nodes.* A node itself enforces the faults of its clock and its disk, which are in
 //!   the same table. The supervisor stops, kills or slows down its process ([`NodeFault`]).
 //! - *End.* The node ends a fault by its own clock when the fault's time is over, because the
@@ -30,29 +30,32 @@
 //!   fault begins. A partition that followed the leader around would be another fault.
 //!
 //! Faults add up: a link with two faults is cut if either cuts it, has the delays of both, and so
-//! on ([`Table`]).
+//! on ([`FaultTable`]).
 //!
 //! This module uses neither a clock nor a socket. Times are Unix milliseconds, because faults
 //! outlive processes.
 
-mod clock;
 mod clock_fault;
 mod fault;
+mod fault_table;
 mod grammar;
-mod kind;
+mod labels;
 mod node_fault;
-mod shape;
-mod table;
-mod who;
+mod node_selector;
+mod partition;
+mod skewed_clock;
 
-pub use clock::Clock;
 pub use clock_fault::ClockFault;
-pub use fault::{Fault, FaultId, Flap, Healed, Injection, LinkWish, Links, Standing, View, Wish};
-pub use grammar::{Named, Pointed, groups, links, nodes};
-pub use kind::{HIDDEN, LINK_KINDS, NODE_KINDS};
+pub use fault::{
+    ClusterProgress, ClusterView, Fault, FaultId, FaultSpec, Flap, Healed, Injection, LinkSelector,
+    Links,
+};
+pub use fault_table::{FaultTable, FaultTableEntry};
+pub use grammar::{ParseError, SpannedSelector, groups, links, nodes};
+pub use labels::{HIDDEN, LINK_KINDS, NODE_KINDS};
 pub use node_fault::NodeFault;
-pub use table::{Table, TableFault};
-pub use who::Who;
+pub use node_selector::NodeSelector;
+pub use skewed_clock::SkewedClock;
 
 /// Link in one direction: from, to.
-pub type Directed = (crate::types::NodeId, crate::types::NodeId);
+pub type DirectedLink = (crate::types::NodeId, crate::types::NodeId);

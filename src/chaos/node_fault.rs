@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ClockFault;
 use crate::link::MAX_DELAY;
-use crate::storage::Trouble;
+use crate::storage::DiskFaultPolicy;
 
 /// Fault of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub enum NodeFault {
     /// Disturbs the clock.
     Clock(ClockFault),
     /// Disturbs the disk.
-    Disk(Trouble),
+    Disk(DiskFaultPolicy),
     /// Kills the process and flips a bit of its log while it is down: in this segment (counted from
     /// the oldest, 0), or in any.
     Corrupt { segment: Option<u64> },
@@ -51,7 +51,7 @@ impl NodeFault {
                 Err("the memory limit must be above zero: kill the node instead".to_owned())
             }
             NodeFault::Clock(clock) => clock.validate(),
-            NodeFault::Disk(trouble) => trouble.validate().map_err(|error| error.to_string()),
+            NodeFault::Disk(disk) => disk.validate().map_err(|error| error.to_string()),
             _ => Ok(()),
         }
     }
@@ -68,7 +68,7 @@ impl NodeFault {
     }
 
     /// Returns true if the node itself enforces the fault, and ends it when its time is over.
-    pub(super) fn is_the_nodes(&self) -> bool {
+    pub(super) fn is_enforced_by_node(&self) -> bool {
         matches!(self, NodeFault::Clock(_) | NodeFault::Disk(_))
     }
 }
@@ -99,7 +99,7 @@ impl NodeFault {
             NodeFault::SlowCpu { share } => format!("to {} %", (share * 1e4).round() / 1e2),
             NodeFault::Memory { bytes } => format!("limited to {bytes} bytes"),
             NodeFault::Clock(clock) => clock.to_string(),
-            NodeFault::Disk(trouble) => trouble.to_string(),
+            NodeFault::Disk(disk) => disk.to_string(),
             NodeFault::Corrupt { segment: None } => "a bit of its log".to_owned(),
             NodeFault::Corrupt { segment: Some(segment) } => {
                 format!("a bit of segment {segment} of its log")

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdReach};
-use super::failure::Outcome;
+use super::etcd::{self, EtcdConnectOptions};
+use super::failure::CommandResult;
 use super::output::{self, Format};
 use crate::etcd_client::pb::{AlarmMember, AlarmType};
 use crate::types::NodeId;
@@ -29,7 +29,7 @@ Examples:
 JSON fields: schema_version, alarms: node, alarm (nospace, corrupt)")]
 pub struct List {
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// Clear all alarms
@@ -44,44 +44,44 @@ Examples:
 JSON fields: schema_version, alarms (those that were cleared): node, alarm")]
 pub struct Disarm {
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
-    alarms: Vec<One>,
+struct JsonOutput {
+    alarms: Vec<AlarmRow>,
 }
 
 #[derive(Serialize)]
-struct One {
+struct AlarmRow {
     node: NodeId,
     alarm: String,
 }
 
-pub async fn run(global: &Global, command: Alarm) -> Outcome {
+pub async fn run(global: &Global, command: Alarm) -> CommandResult {
     let (reach, disarm) = match command {
         Alarm::List(List { reach }) => (reach, false),
         Alarm::Disarm(Disarm { reach }) => (reach, true),
     };
     let etcd = etcd::client(global, &reach)?;
-    let on = match etcd.client.alarms().await {
-        Ok(on) => on,
+    let active = match etcd.client.alarms().await {
+        Ok(active) => active,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let mut alarms: Vec<One> = Vec::new();
-    for alarm in &on {
+    let mut alarms: Vec<AlarmRow> = Vec::new();
+    for alarm in &active {
         if !disarm {
-            alarms.push(show(alarm));
+            alarms.push(alarm_row(alarm));
             continue;
         }
         match etcd.client.disarm(alarm).await {
-            Ok(off) => alarms.extend(off.iter().map(show)),
+            Ok(cleared) => alarms.extend(cleared.iter().map(alarm_row)),
             Err(error) => return Err(etcd.explain(error).await),
         }
     }
     match global.output {
-        Format::Json => output::json(&Printed { alarms })?,
+        Format::Json => output::json(&JsonOutput { alarms })?,
         Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
         Format::Table => {
             if alarms.is_empty() {
@@ -96,12 +96,12 @@ pub async fn run(global: &Global, command: Alarm) -> Outcome {
     Ok(0)
 }
 
-fn show(alarm: &AlarmMember) -> One {
+fn alarm_row(alarm: &AlarmMember) -> AlarmRow {
     let name = match AlarmType::try_from(alarm.alarm) {
         Ok(AlarmType::Nospace) => "nospace".to_owned(),
         Ok(AlarmType::Corrupt) => "corrupt".to_owned(),
         Ok(AlarmType::None) => "none".to_owned(),
         Err(_) => format!("alarm {}", alarm.alarm),
     };
-    One { node: NodeId(alarm.member_id), alarm: name }
+    AlarmRow { node: NodeId(alarm.member_id), alarm: name }
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::connection::{self, ClusterConnection, ConnectOptions};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
-use super::reach::{self, Cluster, Reach};
 use super::units::{self, short_duration};
-use crate::client::load::{self, Mix, Report, Workload};
+use crate::client::load_generator::{self, Mix, Report, Workload};
 use crate::client::{Client, Options};
 use crate::control::State;
 
@@ -62,7 +62,7 @@ pub struct Bench {
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// Operation that the clients repeat.
@@ -96,7 +96,7 @@ impl Op {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     op: &'static str,
     clients: u16,
     connections: u16,
@@ -109,7 +109,7 @@ struct Printed {
     first_error: Option<String>,
     latency_seconds: Latency,
     gap_seconds: Gaps,
-    cluster: Measured,
+    cluster: MeasuredCluster,
     build: &'static str,
     /// Command that deletes the keys written by the benchmark.
     clean_up: String,
@@ -135,7 +135,7 @@ struct Gaps {
 
 /// Cluster that was measured.
 #[derive(Serialize)]
-struct Measured {
+struct MeasuredCluster {
     name: Option<String>,
     nodes: usize,
     running: usize,
@@ -144,26 +144,26 @@ struct Measured {
     build: Option<String>,
 }
 
-pub async fn run(global: &Global, command: Bench) -> Outcome {
+pub async fn run(global: &Global, command: Bench) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     tokio::select! {
         outcome = measure(global, &command) => outcome,
         () = interrupt.wait() => {
             let failure = Failure::new(Exit::Interrupted, "interrupted; benchmark keys may remain");
-            Err(failure.next(how_to_clean_up(global, &command)))
+            Err(failure.next(cleanup_hint(global, &command)))
         }
     }
 }
 
-async fn measure(global: &Global, command: &Bench) -> Outcome {
+async fn measure(global: &Global, command: &Bench) -> CommandResult {
     let max_in_flight = usize::from(command.clients.div_ceil(command.connections)).max(1);
     let options = Options {
         timeout: command.reach.timeout,
         max_in_flight: max_in_flight.max(32),
         ..Options::default()
     };
-    let cluster = reach::connect_with(global, &command.reach, None, options.clone()).await?;
-    let measured = measured(&cluster).await;
+    let cluster = connection::connect_with(global, &command.reach, None, options.clone()).await?;
+    let measured = describe_cluster(&cluster).await;
     let addresses: Vec<_> = cluster.client.endpoints().into_iter().map(|e| e.address).collect();
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
@@ -183,18 +183,18 @@ async fn measure(global: &Global, command: &Bench) -> Outcome {
     };
     if workload.mix != Mix::Put {
         let _progress = Progress::spinner(format!("writing {} keys first", command.keys));
-        let filled = load::fill(&clients, &workload).await;
-        filled.map_err(|error| Failure::failed(error).next(how_to_clean_up(global, command)))?;
+        let filled = load_generator::fill(&clients, &workload).await;
+        filled.map_err(|error| Failure::failed(error).next(cleanup_hint(global, command)))?;
     }
     let report = {
         let time = short_duration(command.warm_up + command.duration);
         let _progress = Progress::spinner(format!("measuring {} for {time}", command.op.as_str()));
-        load::run(&clients, &workload).await
+        load_generator::run(&clients, &workload).await
     };
     print(global, command, clients.len() as u16, &report, measured)?;
     let has_written = workload.mix != Mix::Put || !report.latency.is_empty();
     if has_written && global.output != Format::Json {
-        output::note(how_to_clean_up(global, command));
+        output::note(cleanup_hint(global, command));
     }
     match (report.operations, report.first_error) {
         (0, Some(error)) => {
@@ -205,19 +205,19 @@ async fn measure(global: &Global, command: &Bench) -> Outcome {
     }
 }
 
-fn how_to_clean_up(global: &Global, command: &Bench) -> String {
-    format!("delete the keys that were written: {}", clean_up(global, command))
+fn cleanup_hint(global: &Global, command: &Bench) -> String {
+    format!("delete the keys that were written: {}", cleanup_command(global, command))
 }
 
 /// Returns the command that deletes the keys written by the benchmark.
-fn clean_up(global: &Global, command: &Bench) -> String {
-    let endpoints = reach::endpoints_flag(&command.reach.endpoints);
+fn cleanup_command(global: &Global, command: &Bench) -> String {
+    let endpoints = connection::endpoints_flag(&command.reach.endpoints);
     format!("kvctl{} del --prefix bench/{endpoints}", global.flag())
 }
 
-async fn measured(cluster: &Cluster<'_>) -> Measured {
+async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
     let hellos = cluster.client.hellos();
-    let mut measured = Measured {
+    let mut measured = MeasuredCluster {
         name: None,
         nodes: cluster.client.endpoints().len(),
         running: hellos.len(),
@@ -248,12 +248,12 @@ fn print(
     command: &Bench,
     connections: u16,
     report: &Report,
-    cluster: Measured,
+    cluster: MeasuredCluster,
 ) -> Result<(), Failure> {
     let at = |quantile| report.latency_at(quantile);
     if global.output == Format::Json {
         let mean = report.latency.mean();
-        return output::json(&Printed {
+        return output::json(&JsonOutput {
             op: command.op.as_str(),
             clients: command.clients,
             connections,
@@ -279,7 +279,7 @@ fn print(
             },
             cluster,
             build: env!("CARGO_PKG_VERSION"),
-            clean_up: clean_up(global, command),
+            clean_up: cleanup_command(global, command),
         });
     }
     let head =

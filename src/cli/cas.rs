@@ -7,12 +7,12 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonItem, JsonKey, printable};
-use super::failure::{Exit, Failure, Outcome};
+use super::connection::{self, ConnectOptions};
+use super::failure::{CommandResult, Exit, Failure};
+use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::output::{self, Format};
 use super::put::read_value;
-use super::reach::{self, Reach};
-use crate::client::Swap;
+use crate::client::CasResponse;
 use crate::kv::{Expected, KeyValue};
 use crate::types::Revision;
 
@@ -47,12 +47,12 @@ pub struct Cas {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     swapped: bool,
@@ -60,7 +60,7 @@ struct Printed<'a> {
     found: Option<JsonItem<'a>>,
 }
 
-pub async fn run(global: &Global, command: Cas) -> Outcome {
+pub async fn run(global: &Global, command: Cas) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = read_value(&command.new)?;
     let expected = match (&command.expect, command.expect_revision) {
@@ -68,20 +68,20 @@ pub async fn run(global: &Global, command: Cas) -> Outcome {
         (None, Some(revision)) => Expected::ModRevision(Revision(revision)),
         (None, None) => Expected::Absent,
     };
-    let cluster = reach::connect(global, &command.reach, None).await?;
+    let cluster = connection::connect(global, &command.reach, None).await?;
     let swap = match cluster.client.compare_and_swap(key.clone(), expected, value).await {
         Ok(swap) => swap,
         Err(error) => return Err(cluster.explain(error).await),
     };
     let (swapped, revision, found) = match &swap {
-        Swap::Swapped { revision } => (true, *revision, None),
-        Swap::Unchanged { revision, found } => (false, *revision, found.as_ref()),
+        CasResponse::Swapped { revision } => (true, *revision, None),
+        CasResponse::Unchanged { revision, found } => (false, *revision, found.as_ref()),
     };
     let shown = command.encoding.show(&key);
     match global.output {
         Format::Json => {
             let found = found.map(|item| JsonItem { item, key_only: false });
-            output::json(&Printed { key: JsonKey(&key), swapped, revision, found })?;
+            output::json(&JsonOutput { key: JsonKey(&key), swapped, revision, found })?;
         }
         Format::Name if swapped => output::line(&shown)?,
         Format::Table if swapped => output::line(format!("ok, swapped at revision {revision}"))?,
@@ -89,11 +89,11 @@ pub async fn run(global: &Global, command: Cas) -> Outcome {
     }
     match swapped {
         true => Ok(0),
-        false => Err(unchanged(&shown, found)),
+        false => Err(mismatch_failure(&shown, found)),
     }
 }
 
-fn unchanged(key: &str, found: Option<&KeyValue>) -> Failure {
+fn mismatch_failure(key: &str, found: Option<&KeyValue>) -> Failure {
     let instead = match found {
         None => "it does not exist".to_owned(),
         Some(item) => {

@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::Global;
-use super::failure::Outcome;
+use super::connection::{self, ConnectOptions};
+use super::failure::CommandResult;
 use super::output::{self, Format};
-use super::reach::{self, Reach};
 use crate::client::ClientError;
 use crate::kv::{Operation, Query, Refusal};
 use crate::replica::Consistency;
@@ -27,18 +27,18 @@ pub struct Compact {
     #[arg(value_name = "REV")]
     pub revision: Option<u64>,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     compacted: Revision,
     revision: Revision,
 }
 
-pub async fn run(global: &Global, command: Compact) -> Outcome {
-    let cluster = reach::connect(global, &command.reach, None).await?;
+pub async fn run(global: &Global, command: Compact) -> CommandResult {
+    let cluster = connection::connect(global, &command.reach, None).await?;
     let newest = || cluster.client.query(&Query::Revision, Consistency::Linearizable);
     let compacted = match command.revision {
         Some(revision) => Revision(revision),
@@ -58,7 +58,7 @@ pub async fn run(global: &Global, command: Compact) -> Outcome {
         Err(error) => return Err(cluster.explain(error).await),
     };
     match global.output {
-        Format::Json => output::json(&Printed { compacted, revision })?,
+        Format::Json => output::json(&JsonOutput { compacted, revision })?,
         Format::Name => output::line(compacted.to_string())?,
         Format::Table => {
             output::line(format!("ok, compacted history before revision {compacted}"))?

@@ -2,7 +2,7 @@
 
 use clap::CommandFactory;
 
-use super::failure::Outcome;
+use super::failure::CommandResult;
 use super::{Arguments, output};
 
 /// Print shell completions
@@ -17,7 +17,7 @@ pub struct Completions {
     pub shell: clap_complete::Shell,
 }
 
-pub fn run(command: &Completions) -> Outcome {
+pub fn run(command: &Completions) -> CommandResult {
     let mut text = Vec::new();
     clap_complete::generate(command.shell, &mut Arguments::command(), "kvctl", &mut text);
     output::write(&text)?;

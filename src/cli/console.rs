@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::process::Command;
 
-use super::failure::{Failure, Outcome};
+use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
-use super::{Global, cluster, reach};
+use super::{Global, cluster, connection};
 use crate::config::replace_file;
 use crate::supervisor::console::Token;
 
@@ -35,42 +35,42 @@ pub struct Console {
 }
 
 /// Time within which `xdg-open` reports that it cannot open a browser.
-const REFUSES_WITHIN: Duration = Duration::from_secs(2);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'u> {
+struct JsonOutput<'u> {
     url: &'u str,
 }
 
-pub async fn run(global: &Global, command: Console) -> Outcome {
-    let directory = reach::directory(global)?;
+pub async fn run(global: &Global, command: Console) -> CommandResult {
+    let directory = connection::directory(global)?;
     let status = cluster::status(global).await?;
     let token = Token::read(&directory.console_token())
         .map_err(|error| Failure::failed(error.to_string()))?;
     let url = format!("http://{}/console#token={}", status.http_address, token.as_str());
     match global.output {
-        Format::Json => output::json(&Printed { url: &url })?,
+        Format::Json => output::json(&JsonOutput { url: &url })?,
         Format::Name | Format::Table => output::line(&url)?,
     }
-    if !command.no_open && global.output == Format::Table && is_at_a_screen() {
+    if !command.no_open && global.output == Format::Table && has_display() {
         open(&url, &directory.path().join("console.html")).await;
     }
     Ok(0)
 }
 
 /// Returns true if the command runs in a terminal on a graphical desktop.
-fn is_at_a_screen() -> bool {
+fn has_display() -> bool {
     let has = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
     std::io::stdout().is_terminal() && (has("DISPLAY") || has("WAYLAND_DISPLAY"))
 }
 
 /// Opens the page through a file that only its owner can read. Program arguments are visible to
 /// every user of this machine and would reveal the token.
-async fn open(url: &str, by: &Path) {
+async fn open(url: &str, redirect_file: &Path) {
     let page = format!("<!doctype html><meta http-equiv=\"refresh\" content=\"0; url={url}\">\n");
-    let opened = match replace_file(by, page.as_bytes()) {
-        Ok(()) => show(by).await,
+    let opened = match replace_file(redirect_file, page.as_bytes()) {
+        Ok(()) => launch_browser(redirect_file).await,
         Err(error) => Err(error.to_string()),
     };
     if let Err(why) = opened {
@@ -80,11 +80,11 @@ async fn open(url: &str, by: &Path) {
 
 /// Shows a file in the user's browser. `xdg-open` exits at once if it hands the file to a running
 /// browser; otherwise it may run as long as the browser it starts.
-async fn show(file: &Path) -> Result<(), String> {
+async fn launch_browser(file: &Path) -> Result<(), String> {
     let mut opener = Command::new("xdg-open");
     opener.arg(file).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut opener = opener.spawn().map_err(|error| format!("xdg-open: {error}"))?;
-    match tokio::time::timeout(REFUSES_WITHIN, opener.wait()).await {
+    match tokio::time::timeout(OPEN_TIMEOUT, opener.wait()).await {
         Ok(Ok(status)) if !status.success() => Err(format!("xdg-open: {status}")),
         Ok(Err(error)) => Err(format!("xdg-open: {error}")),
         Ok(Ok(_)) | Err(_) => Ok(()),

@@ -5,8 +5,8 @@ use std::time::Instant;
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdReach};
-use super::failure::{Failure, Outcome};
+use super::etcd::{self, EtcdConnectOptions};
+use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 
 /// Return space freed by compaction to the disk, node by node
@@ -21,23 +21,23 @@ Examples:
 JSON fields: schema_version, endpoints: endpoint, seconds, error (null: done)")]
 pub struct Defrag {
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
-    endpoints: Vec<One>,
+struct JsonOutput {
+    endpoints: Vec<EndpointResult>,
 }
 
 #[derive(Serialize)]
-struct One {
+struct EndpointResult {
     endpoint: String,
     seconds: f64,
     error: Option<String>,
 }
 
-pub async fn run(global: &Global, command: Defrag) -> Outcome {
+pub async fn run(global: &Global, command: Defrag) -> CommandResult {
     let etcd = etcd::client(global, &command.reach)?;
     let mut endpoints = Vec::new();
     let mut failed = None;
@@ -56,18 +56,18 @@ pub async fn run(global: &Global, command: Defrag) -> Outcome {
             (Format::Json, _) => {}
         }
         failed = done.err().or(failed);
-        endpoints.push(One { endpoint, seconds, error });
+        endpoints.push(EndpointResult { endpoint, seconds, error });
     }
     let (all, bad) = (endpoints.len(), endpoints.iter().filter(|it| it.error.is_some()).count());
     if global.output == Format::Json {
-        output::json(&Printed { endpoints })?;
+        output::json(&JsonOutput { endpoints })?;
     }
     match failed {
         None => Ok(0),
         Some(error) => {
-            let Failure { next, .. } = etcd.explain(error).await;
+            let Failure { hints: next, .. } = etcd.explain(error).await;
             let failure = Failure::failed(format!("{bad} of {all} nodes were not defragmented"));
-            Err(Failure { next, ..failure })
+            Err(Failure { hints: next, ..failure })
         }
     }
 }

@@ -5,12 +5,14 @@ use std::ffi::OsString;
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonKey};
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ClusterConnection, ConnectOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::{Encoding, JsonKey};
+use super::key_range::{RangeEnd, SelectedKeys};
 use super::output::{self, Format};
-use super::reach::{self, Cluster, Reach};
-use super::selection::{Breadth, Keys};
-use crate::kv::{DeleteRangeRequest, Effect, Operation, RequestOp, ResponseOp, Transaction};
+use crate::kv::{
+    DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
+};
 use crate::types::Revision;
 
 /// Delete one or more keys, or a range of keys at once
@@ -36,22 +38,22 @@ pub struct Del {
     #[arg(long = "range", value_name = "END")]
     pub end: Option<OsString>,
     #[command(flatten)]
-    pub breadth: Breadth,
+    pub breadth: RangeEnd,
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     deleted: usize,
-    keys: Vec<PrintedKey<'a>>,
+    keys: Vec<DeletedKey<'a>>,
 }
 
 #[derive(Serialize)]
-struct PrintedKey<'a> {
+struct DeletedKey<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     existed: bool,
@@ -60,24 +62,24 @@ struct PrintedKey<'a> {
 
 /// JSON output for a range.
 #[derive(Serialize)]
-struct PrintedRange {
+struct RangeOutput {
     deleted: u64,
     revision: Revision,
 }
 
-pub async fn run(global: &Global, command: Del) -> Outcome {
-    let Breadth { prefix, from_key } = command.breadth;
+pub async fn run(global: &Global, command: Del) -> CommandResult {
+    let RangeEnd { prefix, from_key } = command.breadth;
     if prefix || from_key || command.end.is_some() {
         let [key] = &command.keys[..] else {
             return Err(Failure::usage("--prefix, --from-key and --range require exactly one key"));
         };
         let keys = command.breadth.keys(command.encoding, key, command.end.as_ref())?;
-        let cluster = reach::connect(global, &command.reach, None).await?;
-        return range(global, &cluster, keys).await;
+        let cluster = connection::connect(global, &command.reach, None).await?;
+        return delete_range(global, &cluster, keys).await;
     }
     let keys = command.keys.iter().map(|key| command.encoding.parse_key(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let cluster = reach::connect(global, &command.reach, None).await?;
+    let cluster = connection::connect(global, &command.reach, None).await?;
     let mut printed = Vec::new();
     for key in &keys {
         let shown = command.encoding.show(key);
@@ -85,7 +87,7 @@ pub async fn run(global: &Global, command: Del) -> Outcome {
             Ok(deleted) => deleted,
             Err(error) => {
                 let done = printed.len();
-                let failure = cluster.explain(error).await.while_doing(format!("key `{shown}`"));
+                let failure = cluster.explain(error).await.with_context(format!("key `{shown}`"));
                 return Err(match done {
                     0 => failure,
                     _ => failure.next(format!("the {done} keys before it were processed")),
@@ -102,12 +104,12 @@ pub async fn run(global: &Global, command: Del) -> Outcome {
             (Format::Name, true) => output::line(shown)?,
             _ => {}
         }
-        let crate::client::Deleted { existed, revision } = deleted;
-        printed.push(PrintedKey { key: JsonKey(key), existed, revision });
+        let crate::client::DeleteResponse { existed, revision } = deleted;
+        printed.push(DeletedKey { key: JsonKey(key), existed, revision });
     }
     let deleted = printed.iter().filter(|key| key.existed).count();
     if global.output == Format::Json {
-        output::json(&Printed { deleted, keys: printed })?;
+        output::json(&JsonOutput { deleted, keys: printed })?;
     }
     match (deleted, &keys[..]) {
         (0, [key]) => {
@@ -119,8 +121,12 @@ pub async fn run(global: &Global, command: Del) -> Outcome {
     }
 }
 
-async fn range(global: &Global, cluster: &Cluster<'_>, keys: Keys) -> Outcome {
-    let Keys { start, end, .. } = keys;
+async fn delete_range(
+    global: &Global,
+    cluster: &ClusterConnection<'_>,
+    keys: SelectedKeys,
+) -> CommandResult {
+    let SelectedKeys { start, end, .. } = keys;
     let success = vec![RequestOp::DeleteRange(DeleteRangeRequest { start, end, prev_kv: false })];
     let transaction = Transaction { success, ..Transaction::default() };
     let outcome = match cluster.client.write(Operation::Transaction(transaction)).await {
@@ -128,7 +134,7 @@ async fn range(global: &Global, cluster: &Cluster<'_>, keys: Keys) -> Outcome {
         Err(error) => return Err(cluster.explain(error).await),
     };
     let deleted = match &outcome.effect {
-        Effect::Transaction(result) => match &result.responses[..] {
+        OperationResult::Transaction(result) => match &result.responses[..] {
             [ResponseOp::DeleteRange { deleted, .. }] => *deleted,
             _ => return Err(Failure::failed("unexpected response to a deletion")),
         },
@@ -136,7 +142,7 @@ async fn range(global: &Global, cluster: &Cluster<'_>, keys: Keys) -> Outcome {
     };
     let revision = outcome.revision;
     match global.output {
-        Format::Json => output::json(&PrintedRange { deleted, revision })?,
+        Format::Json => output::json(&RangeOutput { deleted, revision })?,
         Format::Name if deleted > 0 => output::line(deleted.to_string())?,
         Format::Table if deleted > 0 => {
             let keys = if deleted == 1 { "key" } else { "keys" };

@@ -10,26 +10,26 @@ use nix::sys::statvfs::statvfs;
 use serde::Serialize;
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, short_size};
 use crate::config::{ClusterDirectory, Home};
 use crate::control::SupervisorClient;
-use crate::supervisor::receipt;
+use crate::supervisor::leak_check;
 use crate::supervisor::spawn::program;
 
 /// Number of open files that a node with many clients may need.
-const OPEN_FILES: u64 = 1_024;
+const MIN_OPEN_FILES: u64 = 1_024;
 /// Free space for the first segments of five nodes, twice. With less, a new cluster may fill the
 /// disk at once.
 const FREE_WARN: u64 = 1 << 30;
 const FREE_FAIL: u64 = 350 << 20;
 /// Number of synced writes to measure.
-const SYNCS: usize = 20;
+const SYNC_SAMPLES: usize = 20;
 /// Median sync time above which every write of the cluster is slow.
 const SYNC_WARN: Duration = Duration::from_millis(20);
 /// Maximum length of a Unix socket's path in the kernel.
-const SOCKET_PATH: usize = 107;
+const MAX_SOCKET_PATH_BYTES: usize = 107;
 /// Magic numbers of `tmpfs` and `ramfs` in statfs.
 const MEMORY_FILE_SYSTEMS: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
@@ -48,7 +48,7 @@ pub struct Doctor {}
 /// Result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Verdict {
+enum CheckStatus {
     Ok,
     Warn,
     Fail,
@@ -56,59 +56,67 @@ enum Verdict {
 
 /// Finding of a check.
 #[derive(Debug, Serialize)]
-struct Check {
+struct DoctorCheck {
     name: &'static str,
-    verdict: Verdict,
+    verdict: CheckStatus,
     finding: String,
     advice: Option<String>,
 }
 
-impl Check {
-    fn ok(name: &'static str, finding: impl Into<String>) -> Check {
-        Check { name, verdict: Verdict::Ok, finding: finding.into(), advice: None }
+impl DoctorCheck {
+    fn ok(name: &'static str, finding: impl Into<String>) -> DoctorCheck {
+        DoctorCheck { name, verdict: CheckStatus::Ok, finding: finding.into(), advice: None }
     }
 
-    fn warn(name: &'static str, finding: impl Into<String>, advice: impl Into<String>) -> Check {
+    fn warn(
+        name: &'static str,
+        finding: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> DoctorCheck {
         let advice = Some(advice.into());
-        Check { name, verdict: Verdict::Warn, finding: finding.into(), advice }
+        DoctorCheck { name, verdict: CheckStatus::Warn, finding: finding.into(), advice }
     }
 
-    fn fail(name: &'static str, finding: impl Into<String>, advice: impl Into<String>) -> Check {
-        Check { verdict: Verdict::Fail, ..Check::warn(name, finding, advice) }
+    fn fail(
+        name: &'static str,
+        finding: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> DoctorCheck {
+        DoctorCheck { verdict: CheckStatus::Fail, ..DoctorCheck::warn(name, finding, advice) }
     }
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
-    checks: Vec<Check>,
+struct JsonOutput {
+    checks: Vec<DoctorCheck>,
 }
 
-pub async fn run(global: &Global, _: &Doctor) -> Outcome {
+pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     let home = Home::from_environment()?;
     let progress = Progress::spinner("running checks");
-    let mut checks = vec![programs(), open_files(), pidfd()];
-    checks.push(owner(&home));
-    match existing(home.path()) {
-        Some(place) => {
-            checks.push(free(&place));
-            checks.push(sync(&place));
+    let mut checks = vec![check_programs(), check_open_files(), check_pidfd()];
+    checks.push(check_home(&home));
+    match existing_ancestor(home.path()) {
+        Some(dir) => {
+            checks.push(check_free_space(&dir));
+            checks.push(check_fsync(&dir));
         }
-        None => checks.push(Check::fail(
+        None => checks.push(DoctorCheck::fail(
             "disk",
             format!("no part of {} exists", home.path().display()),
             "set KVRAFT_HOME to a directory on a disk",
         )),
     }
-    checks.push(socket_path(&home.cluster(&global.name)));
-    checks.extend(leftovers(&home).await);
+    checks.push(check_socket_path(&home.cluster(&global.name)));
+    checks.extend(check_leftovers(&home).await);
     drop(progress);
-    let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
+    let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
     match global.output {
-        Format::Json => output::json(&Printed { checks })?,
+        Format::Json => output::json(&JsonOutput { checks })?,
         Format::Name => checks
             .iter()
-            .filter(|check| check.verdict != Verdict::Ok)
+            .filter(|check| check.verdict != CheckStatus::Ok)
             .try_for_each(|check| output::line(check.name))?,
         Format::Table => checks.iter().try_for_each(print)?,
     }
@@ -118,12 +126,12 @@ pub async fn run(global: &Global, _: &Doctor) -> Outcome {
     }
 }
 
-fn print(check: &Check) -> Result<(), Failure> {
+fn print(check: &DoctorCheck) -> Result<(), Failure> {
     use anstyle::{AnsiColor, Style};
     let (word, colour) = match check.verdict {
-        Verdict::Ok => ("ok  ", AnsiColor::Green),
-        Verdict::Warn => ("warn", AnsiColor::Yellow),
-        Verdict::Fail => ("FAIL", AnsiColor::Red),
+        CheckStatus::Ok => ("ok  ", AnsiColor::Green),
+        CheckStatus::Warn => ("warn", AnsiColor::Yellow),
+        CheckStatus::Fail => ("FAIL", AnsiColor::Red),
     };
     let style = Style::new().fg_color(Some(colour.into()));
     output::line(format!("{style}{word}{style:#}  {:<12} {}", check.name, check.finding))?;
@@ -133,7 +141,7 @@ fn print(check: &Check) -> Result<(), Failure> {
     }
 }
 
-fn programs() -> Check {
+fn check_programs() -> DoctorCheck {
     const NAME: &str = "programs";
     let missing: Vec<String> = ["kvsupd", "kvnode"]
         .iter()
@@ -141,8 +149,8 @@ fn programs() -> Check {
         .map(|error| error.to_string())
         .collect();
     match missing.is_empty() {
-        true => Check::ok(NAME, "found kvsupd and kvnode"),
-        false => Check::fail(
+        true => DoctorCheck::ok(NAME, "found kvsupd and kvnode"),
+        false => DoctorCheck::fail(
             NAME,
             missing.join("; "),
             "install all three programs in one directory, or point KVRAFT_BIN_DIR to them",
@@ -150,27 +158,29 @@ fn programs() -> Check {
     }
 }
 
-fn open_files() -> Check {
+fn check_open_files() -> DoctorCheck {
     const NAME: &str = "open-files";
     match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok((soft, _)) if soft >= OPEN_FILES => Check::ok(NAME, format!("up to {soft} per process")),
-        Ok((soft, hard)) => Check::warn(
+        Ok((soft, _)) if soft >= MIN_OPEN_FILES => {
+            DoctorCheck::ok(NAME, format!("up to {soft} per process"))
+        }
+        Ok((soft, hard)) => DoctorCheck::warn(
             NAME,
             format!("only {soft} per process"),
-            format!("raise it: ulimit -n {}", OPEN_FILES.min(hard)),
+            format!("raise it: ulimit -n {}", MIN_OPEN_FILES.min(hard)),
         ),
-        Err(error) => Check::warn(NAME, format!("unknown: {error}"), "check it: ulimit -n"),
+        Err(error) => DoctorCheck::warn(NAME, format!("unknown: {error}"), "check it: ulimit -n"),
     }
 }
 
-fn pidfd() -> Check {
+fn check_pidfd() -> DoctorCheck {
     const NAME: &str = "kernel";
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let release = release.trim();
     let me = rustix::process::getpid();
     match rustix::process::pidfd_open(me, rustix::process::PidfdFlags::empty()) {
-        Ok(_) => Check::ok(NAME, format!("Linux {release}, with pidfd")),
-        Err(error) => Check::fail(
+        Ok(_) => DoctorCheck::ok(NAME, format!("Linux {release}, with pidfd")),
+        Err(error) => DoctorCheck::fail(
             NAME,
             format!("Linux {release} has no pidfd ({error})"),
             "the supervisor needs Linux 5.3 or later, without a filter on pidfd_open",
@@ -178,64 +188,64 @@ fn pidfd() -> Check {
     }
 }
 
-fn owner(home: &Home) -> Check {
+fn check_home(home: &Home) -> DoctorCheck {
     const NAME: &str = "home";
     let path = home.path().display();
     let advice = "set KVRAFT_HOME to a directory of your own";
     let clusters = match home.list() {
         Ok(clusters) => clusters,
-        Err(error) => return Check::fail(NAME, error.to_string(), advice),
+        Err(error) => return DoctorCheck::fail(NAME, error.to_string(), advice),
     };
     match clusters.iter().find_map(|(_, directory)| directory.check_owner().err()) {
-        Some(error) => Check::warn(NAME, error.to_string(), advice),
-        None => Check::ok(NAME, format!("{path}, {} clusters", clusters.len())),
+        Some(error) => DoctorCheck::warn(NAME, error.to_string(), advice),
+        None => DoctorCheck::ok(NAME, format!("{path}, {} clusters", clusters.len())),
     }
 }
 
 /// Returns the deepest part of `path` that exists.
-fn existing(path: &Path) -> Option<PathBuf> {
+fn existing_ancestor(path: &Path) -> Option<PathBuf> {
     path.ancestors().find(|part| part.is_dir()).map(Path::to_owned)
 }
 
-fn free(place: &Path) -> Check {
+fn check_free_space(dir: &Path) -> DoctorCheck {
     const NAME: &str = "disk";
-    let free = match statvfs(place) {
+    let free = match statvfs(dir) {
         Ok(disk) => disk.blocks_available() * disk.fragment_size(),
         Err(error) => {
             let advice = "set KVRAFT_HOME to a readable directory";
-            return Check::fail(NAME, format!("{}: {error}", place.display()), advice);
+            return DoctorCheck::fail(NAME, format!("{}: {error}", dir.display()), advice);
         }
     };
-    let finding = format!("{} free at {}", short_size(free), place.display());
+    let finding = format!("{} free at {}", short_size(free), dir.display());
     let advice = "free up space, or set KVRAFT_HOME to another disk: each node preallocates 64 MiB";
     match free {
-        FREE_WARN.. => Check::ok(NAME, finding),
-        FREE_FAIL..FREE_WARN => Check::warn(NAME, finding, advice),
-        _ => Check::fail(NAME, finding, advice),
+        FREE_WARN.. => DoctorCheck::ok(NAME, finding),
+        FREE_FAIL..FREE_WARN => DoctorCheck::warn(NAME, finding, advice),
+        _ => DoctorCheck::fail(NAME, finding, advice),
     }
 }
 
-fn sync(place: &Path) -> Check {
+fn check_fsync(dir: &Path) -> DoctorCheck {
     const NAME: &str = "fsync";
-    let in_memory = nix::sys::statfs::statfs(place)
+    let in_memory = nix::sys::statfs::statfs(dir)
         .is_ok_and(|disk| MEMORY_FILE_SYSTEMS.contains(&disk.filesystem_type().0));
-    match time_syncs(place) {
-        Err(error) => Check::fail(
+    match time_syncs(dir) {
+        Err(error) => DoctorCheck::fail(
             NAME,
-            format!("cannot write in {}: {error}", place.display()),
+            format!("cannot write in {}: {error}", dir.display()),
             "set KVRAFT_HOME to a writable directory",
         ),
-        Ok(times) if in_memory => Check::warn(
+        Ok(times) if in_memory => DoctorCheck::warn(
             NAME,
-            format!("{}, but {} is in memory", describe(&times), place.display()),
+            format!("{}, but {} is in memory", describe(&times), dir.display()),
             "a power cut loses everything there: set KVRAFT_HOME to a directory on a disk",
         ),
-        Ok(times) if times[times.len() / 2] > SYNC_WARN => Check::warn(
+        Ok(times) if times[times.len() / 2] > SYNC_WARN => DoctorCheck::warn(
             NAME,
             describe(&times),
             "every write waits for this: a faster disk makes a faster cluster",
         ),
-        Ok(times) => Check::ok(NAME, describe(&times)),
+        Ok(times) => DoctorCheck::ok(NAME, describe(&times)),
     }
 }
 
@@ -245,8 +255,8 @@ fn describe(times: &[Duration]) -> String {
 }
 
 /// Measures synced writes, and returns their times in ascending order.
-fn time_syncs(place: &Path) -> io::Result<Vec<Duration>> {
-    let path = place.join(format!(".kvraft-doctor-{}", std::process::id()));
+fn time_syncs(dir: &Path) -> io::Result<Vec<Duration>> {
+    let path = dir.join(format!(".kvraft-doctor-{}", std::process::id()));
     let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
     let times = time_syncs_of(&file);
     fs::remove_file(&path)?;
@@ -254,8 +264,8 @@ fn time_syncs(place: &Path) -> io::Result<Vec<Duration>> {
 }
 
 fn time_syncs_of(mut file: &File) -> io::Result<Vec<Duration>> {
-    let mut times = Vec::with_capacity(SYNCS);
-    for _ in 0..SYNCS {
+    let mut times = Vec::with_capacity(SYNC_SAMPLES);
+    for _ in 0..SYNC_SAMPLES {
         let began = Instant::now();
         file.write_all(&[0x5a; 4096])?;
         file.sync_data()?;
@@ -265,16 +275,19 @@ fn time_syncs_of(mut file: &File) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-fn socket_path(directory: &ClusterDirectory) -> Check {
+fn check_socket_path(directory: &ClusterDirectory) -> DoctorCheck {
     const NAME: &str = "sockets";
     let longest = directory.path().join("nodes/31/control.sock");
     let length = longest.as_os_str().len();
-    match length > SOCKET_PATH {
-        false => Check::ok(NAME, format!("paths use {length} of {SOCKET_PATH} bytes")),
-        true if Path::new("/proc/self/fd").is_dir() => {
-            Check::ok(NAME, format!("paths use {length} bytes, reached through /proc/self/fd"))
+    match length > MAX_SOCKET_PATH_BYTES {
+        false => {
+            DoctorCheck::ok(NAME, format!("paths use {length} of {MAX_SOCKET_PATH_BYTES} bytes"))
         }
-        true => Check::fail(
+        true if Path::new("/proc/self/fd").is_dir() => DoctorCheck::ok(
+            NAME,
+            format!("paths use {length} bytes, reached through /proc/self/fd"),
+        ),
+        true => DoctorCheck::fail(
             NAME,
             format!("paths use {length} bytes, and /proc is not mounted"),
             "mount /proc, or set KVRAFT_HOME to a shorter path",
@@ -283,7 +296,7 @@ fn socket_path(directory: &ClusterDirectory) -> Check {
 }
 
 /// Finds clusters that have no supervisor but still have processes, sockets, ports or locks.
-async fn leftovers(home: &Home) -> Vec<Check> {
+async fn check_leftovers(home: &Home) -> Vec<DoctorCheck> {
     const NAME: &str = "leftovers";
     let mut found = Vec::new();
     for (name, directory) in home.list().unwrap_or_default() {
@@ -291,9 +304,9 @@ async fn leftovers(home: &Home) -> Vec<Check> {
             continue;
         }
         let advice = format!("clean up: kvctl --name {name} cluster down");
-        match receipt::look(&directory) {
+        match leak_check::find_leaks(&directory) {
             Ok(left) if left.is_clean() => {}
-            Ok(left) => found.push(Check::warn(
+            Ok(left) => found.push(DoctorCheck::warn(
                 NAME,
                 format!(
                     "cluster `{name}` has no supervisor, but left behind: processes {}, \
@@ -306,12 +319,12 @@ async fn leftovers(home: &Home) -> Vec<Check> {
                 advice,
             )),
             Err(error) => {
-                found.push(Check::warn(NAME, format!("cluster `{name}`: {error}"), advice));
+                found.push(DoctorCheck::warn(NAME, format!("cluster `{name}`: {error}"), advice));
             }
         }
     }
     if found.is_empty() {
-        found.push(Check::ok(NAME, "none"));
+        found.push(DoctorCheck::ok(NAME, "none"));
     }
     found
 }
@@ -322,17 +335,17 @@ mod tests {
 
     #[test]
     fn a_directory_that_can_be_written_passes_and_is_left_clean() {
-        let place = tempfile::tempdir().unwrap();
-        assert_ne!(sync(place.path()).verdict, Verdict::Fail);
-        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 0);
-        assert_eq!(sync(&place.path().join("missing")).verdict, Verdict::Fail);
+        let dir = tempfile::tempdir().unwrap();
+        assert_ne!(check_fsync(dir.path()).verdict, CheckStatus::Fail);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+        assert_eq!(check_fsync(&dir.path().join("missing")).verdict, CheckStatus::Fail);
     }
 
     #[test]
     fn a_long_path_passes_if_proc_is_mounted() {
         let home = Home::at(format!("/{}", "x".repeat(200))).unwrap();
-        let check = socket_path(&home.cluster(&Default::default()));
-        assert_eq!(check.verdict, Verdict::Ok);
+        let check = check_socket_path(&home.cluster(&Default::default()));
+        assert_eq!(check.verdict, CheckStatus::Ok);
         assert!(check.finding.contains("/proc/self/fd"));
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Global;
-use super::bytes::{Encoding, JsonItem, printable};
-use super::etcd::{self, EtcdReach, key_value, parse_ttl};
-use super::failure::{Failure, Outcome};
-use super::hold;
+use super::etcd::{self, EtcdConnectOptions, key_value, parse_ttl};
+use super::failure::{CommandResult, Failure};
+use super::held_lease;
 use super::interrupt::Interrupt;
+use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format};
-use crate::etcd_client::{KeyValue, Observed};
+use crate::etcd_client::{ElectionEvent, KeyValue};
 
 /// Campaign in an election and lead until Ctrl-C, or watch the leader
 ///
@@ -45,25 +45,26 @@ pub struct Elect {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Elect) -> Outcome {
+pub async fn run(global: &Global, command: Elect) -> CommandResult {
     let name = command.encoding.parse_key(&command.election)?;
     match &command.value {
         Some(value) => {
             let value = Bytes::copy_from_slice(value.as_bytes());
-            stand(global, &command, name, value).await
+            campaign(global, &command, name, value).await
         }
         None => listen(global, &command, name).await,
     }
 }
 
-async fn stand(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> Outcome {
+async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd::client(global, &command.reach)?;
     let attempt = async |lease| etcd.client.campaign(name.clone(), lease, value.clone()).await;
-    let (hold, leadership) = hold::take(&etcd, command.ttl, &mut interrupt, attempt).await?;
+    let (hold, leadership) =
+        held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
     let (key, token) = (leadership.key(), leadership.revision());
     let ended = match hold.print(global, command.encoding, "elected as", key, token) {
         Ok(()) => {
@@ -76,7 +77,7 @@ async fn stand(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> O
     ended
 }
 
-async fn listen(global: &Global, command: &Elect, name: Bytes) -> Outcome {
+async fn listen(global: &Global, command: &Elect, name: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd::client(global, &command.reach)?;
     let mut observer = etcd.client.observe(name);
@@ -86,8 +87,8 @@ async fn listen(global: &Global, command: &Elect, name: Bytes) -> Outcome {
             () = interrupt.signalled() => return Ok(0),
         };
         match observed {
-            Ok(Observed::Leader(leader)) => print(global, command, leader)?,
-            Ok(Observed::Interrupted { endpoint, why }) => {
+            Ok(ElectionEvent::Leader(leader)) => print(global, command, leader)?,
+            Ok(ElectionEvent::Interrupted { endpoint, why }) => {
                 output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
             Err(error) => return Err(etcd.explain(error).await),

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use crate::control::ClusterStatus;
 
@@ -22,7 +22,7 @@ JSON fields: schema_version, variables: name, value")]
 pub struct Env {}
 
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     variables: Vec<Variable>,
 }
 
@@ -33,7 +33,7 @@ pub struct Variable {
     pub value: String,
 }
 
-pub async fn run(global: &Global, _: Env) -> Outcome {
+pub async fn run(global: &Global, _: Env) -> CommandResult {
     let status = super::cluster::status(global).await?;
     let variables = variables(&status);
     if variables.is_empty() {
@@ -43,7 +43,7 @@ pub async fn run(global: &Global, _: Env) -> Outcome {
         return Err(failure.next(next));
     }
     match global.output {
-        Format::Json => output::json(&Printed { variables })?,
+        Format::Json => output::json(&JsonOutput { variables })?,
         Format::Name => endpoints(&status).iter().try_for_each(output::line)?,
         Format::Table => variables
             .iter()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::failure::{Exit, Failure};
-use super::{Global, reach, units};
+use super::{Global, connection, units};
 use crate::config::{ClusterDirectory, NodeConfig};
 use crate::etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
 use crate::kv;
@@ -11,7 +11,7 @@ use crate::types::{LeaseId, Revision};
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]
-pub struct EtcdReach {
+pub struct EtcdConnectOptions {
     /// Addresses of etcd's API (`host:port`), separated by commas; an etcd cluster works, too
     /// [default: the nodes of the cluster]
     #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
@@ -27,7 +27,7 @@ pub struct EtcdReach {
 }
 
 /// Client with the context needed to explain its failures.
-pub struct Etcd<'a> {
+pub struct EtcdConnection<'a> {
     pub client: Client,
     global: &'a Global,
     /// Directory of the cluster, if it belongs to this machine.
@@ -35,22 +35,28 @@ pub struct Etcd<'a> {
 }
 
 /// Creates the client for the cluster without connecting.
-pub fn client<'a>(global: &'a Global, reach: &EtcdReach) -> Result<Etcd<'a>, Failure> {
+pub fn client<'a>(
+    global: &'a Global,
+    reach: &EtcdConnectOptions,
+) -> Result<EtcdConnection<'a>, Failure> {
     let (endpoints, directory) = match reach.endpoints.is_empty() {
         false => (reach.endpoints.clone(), None),
         true => {
-            let directory = reach::directory(global)?;
-            (of_cluster(global, &directory)?, Some(directory))
+            let directory = connection::directory(global)?;
+            (cluster_endpoints(global, &directory)?, Some(directory))
         }
     };
     let options = Options { timeout: reach.timeout, ..Options::default() };
     let client = Client::new(endpoints, options).map_err(Failure::usage)?;
-    Ok(Etcd { client, global, directory })
+    Ok(EtcdConnection { client, global, directory })
 }
 
 /// Reads the addresses of etcd's API from the nodes' configuration files.
-fn of_cluster(global: &Global, directory: &ClusterDirectory) -> Result<Vec<String>, Failure> {
-    let nodes = reach::configurations(global, directory)?;
+fn cluster_endpoints(
+    global: &Global,
+    directory: &ClusterDirectory,
+) -> Result<Vec<String>, Failure> {
+    let nodes = connection::configurations(global, directory)?;
     let served = |node: &NodeConfig| node.grpc.map(|address| address.to_string());
     let endpoints: Vec<String> = nodes.iter().filter_map(served).collect();
     if endpoints.is_empty() {
@@ -63,7 +69,7 @@ fn of_cluster(global: &Global, directory: &ClusterDirectory) -> Result<Vec<Strin
     Ok(endpoints)
 }
 
-impl Etcd<'_> {
+impl EtcdConnection<'_> {
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: Error) -> Failure {
         let exit = match (error.kind, error.code) {
@@ -76,8 +82,9 @@ impl Etcd<'_> {
             return failure.next("the server does not support this call: check its version");
         }
         let Some(directory) = &self.directory else { return failure };
-        let failure = reach::add_room(self.global, failure);
-        reach::who_is_missing(self.global, directory, failure, error.is_unreachable()).await
+        let failure = connection::add_quota_hints(self.global, failure);
+        connection::explain_missing_nodes(self.global, directory, failure, error.is_unreachable())
+            .await
     }
 
     pub async fn explain_watch(&self, error: WatchError) -> Failure {

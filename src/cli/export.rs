@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use tempfile::NamedTempFile;
 
 use super::Global;
-use super::bytes::JsonPair;
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ConnectOptions, ReadOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::JsonPair;
 use super::output;
-use super::reach::{self, Freshness, Reach};
 use super::scan::Pages;
 use super::snapshot::save;
-use leases::Leases;
+use leases::LeaseTtls;
 
 /// Write all records as JSON Lines in key order
 ///
@@ -42,25 +42,26 @@ pub struct Export {
     #[arg(long)]
     pub leases: bool,
     #[command(flatten)]
-    pub freshness: Freshness,
+    pub freshness: ReadOptions,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Export) -> Outcome {
-    let cluster = reach::connect(global, &command.reach, command.freshness.node).await?;
+pub async fn run(global: &Global, command: Export) -> CommandResult {
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let mut sink = Sink::open(command.file)?;
-    let mut pages = Pages::of_prefix(command.prefix.into_bytes().into());
+    let mut pages = Pages::with_prefix(command.prefix.into_bytes().into());
     let mut text = Vec::new();
-    let mut leases = Leases::default();
+    let mut leases = LeaseTtls::default();
     let (mut records, mut leased, mut revision) = (0, 0, None);
     while let Some(page) = pages.next(&cluster, command.freshness.consistency()).await? {
         text.clear();
         if command.leases {
-            leases.learn(&cluster, &page.items, command.freshness.consistency()).await?;
+            leases.fetch_missing(&cluster, &page.items, command.freshness.consistency()).await?;
         }
         for item in &page.items {
-            let pair = JsonPair { key: &item.key, value: &item.value, lease: leases.of(item) };
+            let pair =
+                JsonPair { key: &item.key, value: &item.value, lease: leases.lease_of(item) };
             serde_json::to_writer(&mut text, &pair)
                 .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))?;
             text.push(b'\n');
@@ -100,19 +101,19 @@ impl Sink {
         match self {
             Sink::Stdout => output::write(bytes),
             Sink::File { file, path } => {
-                file.as_file_mut().write_all(bytes).map_err(|error| cannot(path, &error))
+                file.as_file_mut().write_all(bytes).map_err(|error| write_failure(path, &error))
             }
         }
     }
 
     fn finish(self) -> Result<(), Failure> {
         let Sink::File { file, path } = self else { return Ok(()) };
-        file.as_file().sync_all().map_err(|error| cannot(&path, &error))?;
-        save::keep(file, &path, true)
+        file.as_file().sync_all().map_err(|error| write_failure(&path, &error))?;
+        save::persist(file, &path, true)
     }
 }
 
-fn cannot(path: &std::path::Path, error: &std::io::Error) -> Failure {
+fn write_failure(path: &std::path::Path, error: &std::io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
 }
 

@@ -23,7 +23,7 @@ use crate::control::ControlError;
 use crate::supervisor::launch::LaunchError;
 
 /// Result of a command: the exit code of a success (almost always 0), or the failure.
-pub type Outcome = Result<u8, Failure>;
+pub type CommandResult = Result<u8, Failure>;
 
 /// Exit code of a failed command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +42,11 @@ pub struct Failure {
     pub exit: Exit,
     pub message: String,
     /// Suggested next steps, one hint per line.
-    pub next: Vec<String>,
+    pub hints: Vec<String>,
     /// True if standard output is closed: the command ends without a message.
     pub quiet: bool,
-    /// True if the supervisor did not answer. `silence` then adds the cause and a remedy.
-    pub supervisor_is_silent: bool,
+    /// True if the supervisor did not answer. `unresponsive_supervisor` then adds the cause and a remedy.
+    pub supervisor_is_unresponsive: bool,
 }
 
 impl Failure {
@@ -54,9 +54,9 @@ impl Failure {
         Failure {
             exit,
             message: message.into(),
-            next: Vec::new(),
+            hints: Vec::new(),
             quiet: false,
-            supervisor_is_silent: false,
+            supervisor_is_unresponsive: false,
         }
     }
 
@@ -73,13 +73,13 @@ impl Failure {
     /// Adds a suggested next step.
     #[must_use]
     pub fn next(mut self, hint: impl Into<String>) -> Failure {
-        self.next.push(hint.into());
+        self.hints.push(hint.into());
         self
     }
 
     /// Prefixes the message with the operation that failed.
     #[must_use]
-    pub fn while_doing(mut self, what: impl Display) -> Failure {
+    pub fn with_context(mut self, what: impl Display) -> Failure {
         self.message = format!("{what}: {}", self.message);
         self
     }
@@ -99,7 +99,7 @@ impl Failure {
         let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
         let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
         anstream::eprintln!("{red}error:{red:#} {}", self.message);
-        for hint in &self.next {
+        for hint in &self.hints {
             anstream::eprintln!("{cyan}next:{cyan:#} {hint}");
         }
     }
@@ -124,8 +124,8 @@ impl From<ControlError> for Failure {
             ControlError::Timeout { .. } | ControlError::Unfinished(_) => Exit::NoQuorum,
             _ => Exit::Failed,
         };
-        let supervisor_is_silent = error.is_silent_supervisor();
-        Failure { supervisor_is_silent, ..Failure::new(exit, error.to_string()) }
+        let supervisor_is_unresponsive = error.is_silent_supervisor();
+        Failure { supervisor_is_unresponsive, ..Failure::new(exit, error.to_string()) }
     }
 }
 

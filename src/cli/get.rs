@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonItem};
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::{Encoding, JsonItem};
+use super::key_range::{KeyRangeArgs, RangeOptions, SelectedKeys};
 use super::listing::Listing;
 use super::output::{self, Format};
-use super::reach::{self, Cluster, Freshness, Reach};
 use super::scan::print_count;
-use super::selection::{Keys, Selection, Want};
 use crate::kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
 use crate::replica::Consistency;
 use crate::types::{NodeId, Revision};
@@ -38,25 +38,25 @@ schema_version, items (with those fields), revision (of the store, at the first 
 in the range), more (true if --limit cut off further keys)")]
 pub struct Get {
     #[command(flatten)]
-    pub selection: Selection,
+    pub selection: KeyRangeArgs,
     #[command(flatten)]
-    pub want: Want,
+    pub want: RangeOptions,
     /// Print exactly the bytes of the value, without a trailing newline
     #[arg(long, conflicts_with_all = [
         "end", "prefix", "from_key", "sort_by", "order", "limit", "keys_only", "count_only",
     ])]
     pub raw: bool,
     #[command(flatten)]
-    pub freshness: Freshness,
+    pub freshness: ReadOptions,
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// JSON output for one key.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
     item: JsonItem<'a>,
     revision: Revision,
@@ -64,24 +64,24 @@ struct Printed<'a> {
     node: Option<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Get) -> Outcome {
+pub async fn run(global: &Global, command: Get) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
-    let cluster = reach::connect(global, &command.reach, command.freshness.node).await?;
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();
-    match (keys.is_one && !command.want.is_of_a_list(), command.want.count_only) {
-        (true, _) => one(global, &cluster, &command, keys, consistency).await,
+    match (keys.is_single_key && !command.want.implies_list(), command.want.count_only) {
+        (true, _) => get_one(global, &cluster, &command, keys, consistency).await,
         (false, true) => {
             let query = Query::Range(command.want.request(&keys));
-            let (answer, node) = ask(&cluster, &query, consistency).await?;
+            let (answer, node) = run_query(&cluster, &query, consistency).await?;
             let Answer { count, revision, .. } = answer;
             print_count(global, count, revision, command.freshness.stale, node)
         }
-        (false, false) => list(global, &cluster, &command, &keys, consistency).await,
+        (false, false) => get_range(global, &cluster, &command, &keys, consistency).await,
     }
 }
 
-async fn ask(
-    cluster: &Cluster<'_>,
+async fn run_query(
+    cluster: &ClusterConnection<'_>,
     query: &Query,
     consistency: Consistency,
 ) -> Result<(Answer, Option<NodeId>), Failure> {
@@ -91,19 +91,19 @@ async fn ask(
     }
 }
 
-async fn one(
+async fn get_one(
     global: &Global,
-    cluster: &Cluster<'_>,
+    cluster: &ClusterConnection<'_>,
     command: &Get,
-    keys: Keys,
+    keys: SelectedKeys,
     consistency: Consistency,
-) -> Outcome {
+) -> CommandResult {
     let query = match command.want.rev {
         // Every version of the state machine supports this query.
         None => Query::Get { key: keys.start.clone() },
         Some(_) => Query::Range(command.want.request(&keys)),
     };
-    let (answer, node) = ask(cluster, &query, consistency).await?;
+    let (answer, node) = run_query(cluster, &query, consistency).await?;
     let (revision, stale) = (answer.revision, command.freshness.stale);
     if stale {
         let served = node.map_or_else(String::new, |node| format!(" by node {node}"));
@@ -117,7 +117,7 @@ async fn one(
         }));
     };
     match global.output {
-        Format::Json => output::json(&Printed {
+        Format::Json => output::json(&JsonOutput {
             item: JsonItem { item, key_only: false },
             revision,
             stale,
@@ -135,19 +135,19 @@ async fn one(
     Ok(0)
 }
 
-async fn list(
+async fn get_range(
     global: &Global,
-    cluster: &Cluster<'_>,
+    cluster: &ClusterConnection<'_>,
     command: &Get,
-    keys: &Keys,
+    keys: &SelectedKeys,
     consistency: Consistency,
-) -> Outcome {
+) -> CommandResult {
     let mut request = command.want.request(keys);
     request.keys_only |= global.output == Format::Name;
-    let Freshness { stale, .. } = command.freshness;
+    let ReadOptions { stale, .. } = command.freshness;
     let mut listing = Listing::new(global.output, command.encoding, command.want.keys_only, stale);
     // Print nothing before the first response has arrived.
-    let (mut answer, _) = ask(cluster, &Query::Range(request.clone()), consistency).await?;
+    let (mut answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
     let (revision, count) = (answer.revision, answer.count);
     listing.begin()?;
     loop {
@@ -158,7 +158,7 @@ async fn list(
         if !advance(&mut request, &answer, revision) {
             break;
         }
-        (answer, _) = ask(cluster, &Query::Range(request.clone()), consistency).await?;
+        (answer, _) = run_query(cluster, &Query::Range(request.clone()), consistency).await?;
     }
     listing.end(revision, count, answer.more)?;
     Ok(0)
@@ -167,10 +167,10 @@ async fn list(
 /// Changes the request to continue after `answer` at the same revision. Returns false if no keys
 /// are left or the limit is reached.
 fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool {
-    let came = answer.items.len() as u64;
+    let received = answer.items.len() as u64;
     let Some(last) = answer.items.last().filter(|_| answer.more) else { return false };
     if request.limit > 0 {
-        request.limit = request.limit.saturating_sub(came);
+        request.limit = request.limit.saturating_sub(received);
         if request.limit == 0 {
             return false;
         }
@@ -180,7 +180,7 @@ fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool
     }
     match (request.sort_target, request.sort_order) {
         (SortTarget::Key, SortOrder::None | SortOrder::Ascend) => request.start = after(&last.key),
-        _ => request.skip += came,
+        _ => request.skip += received,
     }
     true
 }

@@ -23,17 +23,17 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::connection::{self, ClusterConnection, ConnectOptions};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
-use super::reach::{self, Cluster, Reach};
 use super::units::{parse_positive_duration, short_duration};
 use crate::client::{ClientError, Options};
 use crate::config::Address;
 use crate::observe::trace;
 use crate::text::TextReader;
-use leases::Leases;
-use lines::Lines;
+use leases::LeaseMap;
+use lines::LineReader;
 
 /// Load records from a file of JSON Lines
 ///
@@ -89,7 +89,7 @@ pub enum OnError {
 
 /// Result of an import, also its JSON output.
 #[derive(Debug, Default, Serialize)]
-struct Done {
+struct ImportSummary {
     loaded: u64,
     skipped: u64,
     lines: u64,
@@ -99,8 +99,8 @@ struct Done {
     leases: u64,
 }
 
-pub async fn run(global: &Global, command: Import) -> Outcome {
-    let reach = Reach { endpoints: command.endpoints.clone(), timeout: command.timeout };
+pub async fn run(global: &Global, command: Import) -> CommandResult {
+    let reach = ConnectOptions { endpoints: command.endpoints.clone(), timeout: command.timeout };
     let options = Options {
         timeout: command.timeout,
         max_in_flight: command.in_flight.into(),
@@ -111,12 +111,12 @@ pub async fn run(global: &Global, command: Import) -> Outcome {
     let (input, total): (Box<dyn AsyncBufRead + Unpin>, Option<u64>) = if from_stdin {
         (Box::new(BufReader::new(TextReader::new(tokio::io::stdin()))), None)
     } else {
-        let cannot = |error| {
+        let read_failure = |error| {
             let file = command.file.display();
             Failure::new(Exit::Usage, format!("cannot read {file}: {error}"))
         };
-        let file = tokio::fs::File::open(&command.file).await.map_err(cannot)?;
-        let metadata = file.metadata().await.map_err(cannot)?;
+        let file = tokio::fs::File::open(&command.file).await.map_err(read_failure)?;
+        let metadata = file.metadata().await.map_err(read_failure)?;
         if metadata.is_dir() {
             let file = command.file.display();
             return Err(Failure::usage(format!("cannot read {file}: it is a directory")));
@@ -124,93 +124,93 @@ pub async fn run(global: &Global, command: Import) -> Outcome {
         let length = metadata.is_file().then_some(metadata.len());
         (Box::new(BufReader::with_capacity(256 << 10, TextReader::new(file))), length)
     };
-    let cluster = reach::connect_with(global, &reach, None, options).await?;
+    let cluster = connection::connect_with(global, &reach, None, options).await?;
     let began = Instant::now();
-    let mut import = Importing {
+    let mut import = Importer {
         progress: Progress::bytes("importing", total),
         cluster: &cluster,
-        lines: Lines::new(input),
+        lines: LineReader::new(input),
         command: &command,
-        leases: Leases::default(),
-        done: Done::default(),
+        leases: LeaseMap::default(),
+        summary: ImportSummary::default(),
     };
-    let ended = import.run().await;
-    let Importing { mut done, progress, leases, .. } = import;
+    let completion = import.run().await;
+    let Importer { mut summary, progress, leases, .. } = import;
     drop(progress);
-    done.leases = leases.granted();
-    done.seconds = began.elapsed().as_secs_f64();
-    done.complete = ended.is_ok();
-    report(global, &done)?;
-    ended.map(|()| 0)
+    summary.leases = leases.granted();
+    summary.seconds = began.elapsed().as_secs_f64();
+    summary.complete = completion.is_ok();
+    report(global, &summary)?;
+    completion.map(|()| 0)
 }
 
-fn report(global: &Global, done: &Done) -> Result<(), Failure> {
+fn report(global: &Global, summary: &ImportSummary) -> Result<(), Failure> {
     match global.output {
-        Format::Json => output::json(done),
+        Format::Json => output::json(summary),
         Format::Table | Format::Name => {
-            let rate = done.loaded as f64 / done.seconds.max(0.001);
-            let skipped = match done.skipped {
+            let rate = summary.loaded as f64 / summary.seconds.max(0.001);
+            let skipped = match summary.skipped {
                 0 => String::new(),
                 1 => ", 1 bad line skipped".to_owned(),
                 skipped => format!(", {skipped} bad lines skipped"),
             };
-            let leases = match done.leases {
+            let leases = match summary.leases {
                 0 => String::new(),
                 1 => ", 1 lease granted".to_owned(),
                 leases => format!(", {leases} leases granted"),
             };
-            let records = if done.loaded == 1 { "record" } else { "records" };
+            let records = if summary.loaded == 1 { "record" } else { "records" };
             output::line(format!(
                 "loaded {} {records} in {} ({rate:.0}/s){skipped}{leases}",
-                done.loaded,
-                short_duration(Duration::from_secs_f64(done.seconds)),
+                summary.loaded,
+                short_duration(Duration::from_secs_f64(summary.seconds)),
             ))
         }
     }
 }
 
-struct Importing<'a, R> {
-    cluster: &'a Cluster<'a>,
-    lines: Lines<R>,
+struct Importer<'a, R> {
+    cluster: &'a ClusterConnection<'a>,
+    lines: LineReader<R>,
     command: &'a Import,
-    leases: Leases,
+    leases: LeaseMap,
     progress: Progress,
-    done: Done,
+    summary: ImportSummary,
 }
 
 /// Result of one put.
-struct Ended {
+struct PutCompletion {
     line: u64,
     key: Bytes,
     bytes: usize,
     result: Result<(), ClientError>,
 }
 
-impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
+impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
     async fn run(&mut self) -> Result<(), Failure> {
         // Use tasks, not futures polled here: they continue while this loop waits for the next
         // line.
-        let mut under_way = JoinSet::new();
+        let mut in_flight = JoinSet::new();
         let mut keys = HashSet::new();
-        let mut stop = self.feed(&mut under_way, &mut keys).await;
+        let mut stop = self.feed(&mut in_flight, &mut keys).await;
         // Wait for the puts in flight. Each ends by its own deadline.
-        while let Some(ended) = under_way.join_next().await {
-            let ended = self.ended(&mut keys, ended).await;
-            stop = stop.and(ended);
+        while let Some(completion) = in_flight.join_next().await {
+            let completion = self.handle_completion(&mut keys, completion).await;
+            stop = stop.and(completion);
         }
-        stop.map_err(|failure| self.told(failure))
+        stop.map_err(|failure| self.add_progress(failure))
     }
 
     /// Sends line after line to the cluster until the end of the file or the first failure.
     async fn feed(
         &mut self,
-        under_way: &mut JoinSet<Ended>,
+        in_flight: &mut JoinSet<PutCompletion>,
         keys: &mut HashSet<Bytes>,
     ) -> Result<(), Failure> {
         let mut interrupt = Interrupt::new()?;
         let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
         let began = Instant::now();
-        let mut taken = 0_u32;
+        let mut submitted = 0_u32;
         loop {
             let line = tokio::select! {
                 line = self.lines.next() => line,
@@ -222,7 +222,7 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
             else {
                 return Ok(());
             };
-            self.done.lines = line.number;
+            self.summary.lines = line.number;
             let pair = match line.pair {
                 Ok(Some(pair)) => pair,
                 Ok(None) => continue,
@@ -232,51 +232,52 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
                 }
             };
             let key: Bytes = [self.command.prefix.as_bytes(), &pair.key].concat().into();
-            let due = self.command.rate.map(|rate| began + Duration::from_secs(1) * taken / rate);
-            taken = taken.saturating_add(1);
+            let due =
+                self.command.rate.map(|rate| began + Duration::from_secs(1) * submitted / rate);
+            submitted = submitted.saturating_add(1);
             loop {
-                let full = under_way.len() >= self.command.in_flight.into();
+                let full = in_flight.len() >= self.command.in_flight.into();
                 let early = due.is_some_and(|due| Instant::now() < due);
                 if !full && !early && !keys.contains(&key) {
                     break;
                 }
                 tokio::select! {
-                    Some(ended) = under_way.join_next() => self.ended(keys, ended).await?,
+                    Some(completion) = in_flight.join_next() => self.handle_completion(keys, completion).await?,
                     () = sleep_until(due.unwrap_or(began)), if early => {}
                     () = interrupt.wait() => return Err(interrupted()),
                 }
             }
             keys.insert(key.clone());
             let client = self.cluster.client.clone();
-            let lease = pair.lease.map(|(old, seconds)| self.leases.instead_of(old, seconds));
+            let lease = pair.lease.map(|(old, seconds)| self.leases.replacement_for(old, seconds));
             let putting = async move {
                 let bytes = key.len() + pair.value.len();
                 let result = leases::put(&client, key.clone(), pair.value, lease).await;
-                Ended { line: line.number, key, bytes, result }
+                PutCompletion { line: line.number, key, bytes, result }
             };
-            under_way.spawn_local(trace::within(trace::current(), putting));
+            in_flight.spawn_local(trace::within(trace::current(), putting));
         }
     }
 
-    async fn ended(
+    async fn handle_completion(
         &mut self,
         keys: &mut HashSet<Bytes>,
-        ended: Result<Ended, JoinError>,
+        completion: Result<PutCompletion, JoinError>,
     ) -> Result<(), Failure> {
-        let Ended { line, key, bytes, result } =
-            ended.map_err(|error| Failure::failed(format!("a put failed: {error}")))?;
+        let PutCompletion { line, key, bytes, result } =
+            completion.map_err(|error| Failure::failed(format!("a put failed: {error}")))?;
         keys.remove(&key);
         match result {
             Ok(()) => {
-                self.done.loaded += 1;
-                self.done.bytes += bytes as u64;
+                self.summary.loaded += 1;
+                self.summary.bytes += bytes as u64;
                 self.progress.position(self.lines.position());
-                self.progress.message(format!("{} records", self.done.loaded));
+                self.progress.message(format!("{} records", self.summary.loaded));
                 Ok(())
             }
             Err(ClientError::Invalid(why)) => self.bad_line(line, &why),
             Err(error) => {
-                Err(self.cluster.explain(error).await.while_doing(format!("line {line}")))
+                Err(self.cluster.explain(error).await.with_context(format!("line {line}")))
             }
         }
     }
@@ -288,7 +289,7 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
                 Failure::failed(line).next("fix the line, or skip bad lines with --on-error skip")
             );
         }
-        self.done.skipped += 1;
+        self.summary.skipped += 1;
         output::warn(format!("{line}; skipped"));
         Ok(())
     }
@@ -302,8 +303,8 @@ impl<R: AsyncBufRead + Unpin> Importing<'_, R> {
     }
 
     /// Adds the progress made before the failure to its message.
-    fn told(&self, mut failure: Failure) -> Failure {
-        let Done { loaded, lines, .. } = self.done;
+    fn add_progress(&self, mut failure: Failure) -> Failure {
+        let ImportSummary { loaded, lines, .. } = self.summary;
         failure.message.push_str(&format!(
             "\n       loaded so far: {loaded} records from the first {lines} lines (loading them \
              again is harmless)"

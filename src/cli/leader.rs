@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::failure::{Failure, Outcome};
+use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::units::parse_positive_duration;
-use super::{Global, cluster, member, reach};
-use crate::control::Handover;
+use super::{Global, cluster, connection, member};
+use crate::control::LeaderTransfer;
 use crate::types::NodeId;
 
 /// Subcommands of `kvctl leader`.
@@ -37,7 +37,7 @@ JSON fields: schema_version, from, to, term (the new leader's), took_millis (fro
 the new leader reported its leadership; the time without a leader was shorter)")]
 pub struct Transfer {
     /// Node to become leader [default: the voter with the most advanced log]
-    #[arg(value_name = "ID", value_parser = reach::parse_node)]
+    #[arg(value_name = "ID", value_parser = connection::parse_node)]
     pub to: Option<NodeId>,
     /// Time limit for the transfer
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = parse_positive_duration)]
@@ -46,21 +46,21 @@ pub struct Transfer {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     #[serde(flatten)]
-    handover: Handover,
+    handover: LeaderTransfer,
 }
 
-pub async fn run(global: &Global, command: Leader) -> Outcome {
+pub async fn run(global: &Global, command: Leader) -> CommandResult {
     let Leader::Transfer(Transfer { to, timeout }) = command;
     let supervisor = cluster::supervisor(global).await?;
     let call = supervisor.transfer(to, timeout);
-    let handover = member::watched(&supervisor, "transferring leadership", call)
+    let handover = member::with_progress(&supervisor, "transferring leadership", call)
         .await
-        .map_err(|failure| advise(global, failure))?;
-    let Handover { from, to, term, took_millis } = handover;
+        .map_err(|failure| add_hints(global, failure))?;
+    let LeaderTransfer { from, to, term, took_millis } = handover;
     match global.output {
-        Format::Json => output::json(&Printed { handover })?,
+        Format::Json => output::json(&JsonOutput { handover })?,
         Format::Name => output::line(to.to_string())?,
         Format::Table => output::line(format!(
             "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"
@@ -69,6 +69,6 @@ pub async fn run(global: &Global, command: Leader) -> Outcome {
     Ok(0)
 }
 
-fn advise(global: &Global, failure: Failure) -> Failure {
+fn add_hints(global: &Global, failure: Failure) -> Failure {
     failure.next(format!("check the leader and the voters: kvctl{} member list", global.flag()))
 }

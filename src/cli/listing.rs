@@ -1,7 +1,7 @@
 //! Lists of keys and values, as printed by `scan` and `get`.
 
-use super::bytes::{Encoding, JsonItem, printable};
 use super::failure::Failure;
+use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format, SCHEMA_VERSION};
 use crate::kv::KeyValue;
 use crate::types::Revision;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::bytes::Encoding;
-use super::etcd::{self, Etcd, EtcdReach, parse_ttl};
-use super::failure::{Failure, Outcome};
-use super::hold::{self, Hold};
+use super::etcd::{self, EtcdConnectOptions, EtcdConnection, parse_ttl};
+use super::failure::{CommandResult, Failure};
+use super::held_lease::{self, HeldLease};
 use super::interrupt::Interrupt;
-use super::{Global, child, output};
+use super::key_encoding::Encoding;
+use super::{Global, output, subprocess};
 use crate::etcd_client::pb;
 use crate::types::Revision;
 
@@ -54,69 +54,76 @@ pub struct Lock {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// Lock held by this process.
-struct Locked {
+struct HeldLock {
     key: Bytes,
     /// Create revision of the key, used as the fencing token.
     token: Revision,
 }
 
-pub async fn run(global: &Global, command: Lock) -> Outcome {
+pub async fn run(global: &Global, command: Lock) -> CommandResult {
     let name = command.encoding.parse_key(&command.lock)?;
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd::client(global, &command.reach)?;
     let attempt = async |lease| etcd.client.lock(name.clone(), lease).await;
-    let (hold, key) = hold::take(&etcd, command.ttl, &mut interrupt, attempt).await?;
-    let ended = match token(&etcd, &key).await {
+    let (held_lease, key) =
+        held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
+    let outcome = match fencing_token(&etcd, &key).await {
         Ok(token) => {
-            let locked = Locked { key, token };
+            let locked = HeldLock { key, token };
             match command.command.is_empty() {
-                true => until_interrupted(global, &command, &hold, &locked, &mut interrupt).await,
-                false => around(&command, &hold, &locked).await,
+                true => {
+                    until_interrupted(global, &command, &held_lease, &locked, &mut interrupt).await
+                }
+                false => run_command(&command, &held_lease, &locked).await,
             }
         }
         Err(failure) => Err(failure),
     };
-    hold.release().await;
-    ended
+    held_lease.release().await;
+    outcome
 }
 
 /// Returns the fencing token of the lock, or a failure if its key is gone.
-async fn token(etcd: &Etcd<'_>, key: &Bytes) -> Result<Revision, Failure> {
+async fn fencing_token(etcd: &EtcdConnection<'_>, key: &Bytes) -> Result<Revision, Failure> {
     let request = pb::RangeRequest { key: key.clone(), ..Default::default() };
-    let answer = match etcd.client.range(request).await {
-        Ok(answer) => answer,
+    let response = match etcd.client.range(request).await {
+        Ok(response) => response,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let item = answer.kvs.into_iter().next().map(etcd::key_value);
+    let item = response.kvs.into_iter().next().map(etcd::key_value);
     match item {
         Some(item) => Ok(item.create_revision),
         None => Err(Failure::failed("the lock was lost before it could be used").next("try again")),
     }
 }
 
-async fn around(command: &Lock, hold: &Hold<'_>, locked: &Locked) -> Outcome {
+async fn run_command(
+    command: &Lock,
+    held_lease: &HeldLease<'_>,
+    locked: &HeldLock,
+) -> CommandResult {
     use std::os::unix::ffi::OsStrExt;
-    let mut spawned = child::command(&command.command)?;
+    let mut spawned = subprocess::command(&command.command)?;
     spawned
         .env("KVRAFT_LOCK_KEY", std::ffi::OsStr::from_bytes(&locked.key))
         .env("KVRAFT_FENCING_TOKEN", locked.token.to_string());
-    let mut spawned = child::spawn(spawned)?;
+    let mut spawned = subprocess::spawn(spawned)?;
     tokio::select! {
-        code = child::wait(&mut spawned) => return code,
-        lost = hold.lost() => {
+        code = subprocess::wait(&mut spawned) => return code,
+        lost = held_lease.lost() => {
             let shown = command.lock.display();
             output::warn(format!("the lock `{shown}` was lost: {lost}; terminating the command"));
         }
     }
-    child::end(&mut spawned, GRACE.min(command.ttl / 4)).await;
-    Err(lost(command))
+    subprocess::terminate(&mut spawned, GRACE.min(command.ttl / 4)).await;
+    Err(lock_lost(command))
 }
 
-fn lost(command: &Lock) -> Failure {
+fn lock_lost(command: &Lock) -> Failure {
     let shown = command.lock.display();
     Failure::failed(format!("the lock `{shown}` was lost, and the command was terminated"))
         .next("check how far the command got; the next holder has a higher fencing token")
@@ -125,11 +132,11 @@ fn lost(command: &Lock) -> Failure {
 async fn until_interrupted(
     global: &Global,
     command: &Lock,
-    hold: &Hold<'_>,
-    locked: &Locked,
+    held_lease: &HeldLease<'_>,
+    locked: &HeldLock,
     interrupt: &mut Interrupt,
-) -> Outcome {
-    hold.print(global, command.encoding, "locked as", &locked.key, locked.token)?;
+) -> CommandResult {
+    held_lease.print(global, command.encoding, "locked as", &locked.key, locked.token)?;
     let lost = format!("the lock `{}` was lost", command.lock.display());
-    hold.until_interrupted(interrupt, &lost).await
+    held_lease.until_interrupted(interrupt, &lost).await
 }

@@ -4,15 +4,15 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
-use super::{Global, reach};
-use crate::storage::inspect::{Inspection, RecordSeen, inspect};
-use crate::storage::{FileView, LogError};
+use super::{Global, connection};
+use crate::storage::inspect::{InspectedRecord, Inspection, inspect};
+use crate::storage::{LogError, ReadOnlyDisk};
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Maximum number of attempts. A running node creates and deletes segments during the inspection.
-const ATTEMPTS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 /// Maximum number of records to show.
 const MAX_RECORDS: usize = 1_000_000;
 
@@ -74,7 +74,7 @@ pub struct Verify {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     directory: PathBuf,
     node: NodeId,
     cluster: u64,
@@ -84,17 +84,17 @@ struct Printed {
     snapshot_term: Option<Term>,
     unfinished_bytes: u64,
     refused: Option<String>,
-    segments: Vec<Segment>,
-    snapshots: Vec<Snapshot>,
-    damage: Vec<Damage>,
+    segments: Vec<SegmentRow>,
+    snapshots: Vec<SnapshotRow>,
+    damage: Vec<DamageRow>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    records: Option<Vec<Record>>,
+    records: Option<Vec<RecordRow>>,
     #[serde(skip)]
     is_damaged: bool,
 }
 
 #[derive(Serialize)]
-struct Segment {
+struct SegmentRow {
     file: String,
     sequence: u64,
     version: u32,
@@ -106,7 +106,7 @@ struct Segment {
 }
 
 #[derive(Serialize)]
-struct Snapshot {
+struct SnapshotRow {
     file: String,
     index: LogIndex,
     term: Term,
@@ -115,7 +115,7 @@ struct Snapshot {
 }
 
 #[derive(Serialize)]
-struct Damage {
+struct DamageRow {
     index: LogIndex,
     term: Option<Term>,
     file: String,
@@ -123,7 +123,7 @@ struct Damage {
 }
 
 #[derive(Serialize)]
-struct Record {
+struct RecordRow {
     file: String,
     offset: u64,
     kind: &'static str,
@@ -132,7 +132,7 @@ struct Record {
     bytes: usize,
 }
 
-pub fn run(global: &Global, command: Log) -> Outcome {
+pub fn run(global: &Global, command: Log) -> CommandResult {
     let (what, range, verify) = match command {
         Log::Inspect(command) => {
             (command.what, command.records.then_some(command.from..=command.to), false)
@@ -144,16 +144,16 @@ pub fn run(global: &Global, command: Log) -> Outcome {
     let mut attempts = 1;
     let inspection = loop {
         records.clear();
-        let mut see = |record: &RecordSeen<'_>| {
+        let mut visit = |record: &InspectedRecord<'_>| {
             let wanted = range.as_ref().is_some_and(|range| range.contains(&record.index.0));
             if wanted && records.len() < MAX_RECORDS {
-                records.push(seen(record));
+                records.push(record_row(record));
             }
         };
-        let view = FileView::open(&directory).map_err(|e| Failure::failed(e.to_string()))?;
-        let result = inspect(view, &mut see);
-        let whole = matches!(&result, Ok(found) if !found.is_damaged);
-        if whole || attempts == ATTEMPTS {
+        let view = ReadOnlyDisk::open(&directory).map_err(|e| Failure::failed(e.to_string()))?;
+        let result = inspect(view, &mut visit);
+        let is_intact = matches!(&result, Ok(found) if !found.is_damaged);
+        if is_intact || attempts == MAX_ATTEMPTS {
             break result;
         }
         attempts += 1;
@@ -164,11 +164,11 @@ pub fn run(global: &Global, command: Log) -> Outcome {
         }
         error => Failure::failed(error.to_string()),
     })?;
-    let printed = printed(directory, inspection, range.is_some().then_some(records));
+    let printed = build_output(directory, inspection, range.is_some().then_some(records));
     match global.output {
         Format::Json => output::json(&printed)?,
         Format::Name => printed.segments.iter().try_for_each(|s| output::line(&s.file))?,
-        Format::Table if verify => output::line(verdict(&printed))?,
+        Format::Table if verify => output::line(summary(&printed))?,
         Format::Table => print(&printed)?,
     }
     Ok(if printed.is_damaged { Exit::Violated as u8 } else { 0 })
@@ -176,10 +176,10 @@ pub fn run(global: &Global, command: Log) -> Outcome {
 
 /// Returns the directory of the selected log.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
-    if let Ok(node) = reach::parse_node(what) {
-        let cluster = reach::directory(global)?;
+    if let Ok(node) = connection::parse_node(what) {
+        let cluster = connection::directory(global)?;
         if !cluster.cluster_toml().exists() {
-            return Err(reach::no_cluster(global, &cluster));
+            return Err(connection::no_cluster(global, &cluster));
         }
         let directory = cluster.node(node).log_directory();
         return match directory.is_dir() {
@@ -198,35 +198,39 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
     }
 }
 
-fn seen(record: &RecordSeen<'_>) -> Record {
-    let RecordSeen { file, offset, kind, term, index, bytes } = *record;
-    Record { file: file.to_owned(), offset, kind, term, index, bytes }
+fn record_row(record: &InspectedRecord<'_>) -> RecordRow {
+    let InspectedRecord { file, offset, kind, term, index, bytes } = *record;
+    RecordRow { file: file.to_owned(), offset, kind, term, index, bytes }
 }
 
-fn printed(directory: PathBuf, found: Inspection, records: Option<Vec<Record>>) -> Printed {
+fn build_output(
+    directory: PathBuf,
+    found: Inspection,
+    records: Option<Vec<RecordRow>>,
+) -> JsonOutput {
     let recovered = found.recovered.as_ref().ok();
-    let mark = recovered.map(|(recovered, _)| &recovered.snapshot);
-    let tear = recovered.and_then(|(recovered, _)| recovered.tear.as_ref());
-    Printed {
+    let metadata = recovered.map(|(recovered, _)| &recovered.snapshot);
+    let torn_tail = recovered.and_then(|(recovered, _)| recovered.tear.as_ref());
+    JsonOutput {
         directory,
         node: found.identity.node,
         cluster: found.identity.cluster.0,
         first_index: recovered.map(|(_, first)| *first),
         last_index: recovered.map(|(recovered, _)| recovered.last_index),
-        snapshot_index: mark.map(|mark| mark.index),
-        snapshot_term: mark.map(|mark| mark.term),
-        unfinished_bytes: tear.map_or(0, |tear| tear.bytes),
+        snapshot_index: metadata.map(|metadata| metadata.index),
+        snapshot_term: metadata.map(|metadata| metadata.term),
+        unfinished_bytes: torn_tail.map_or(0, |torn_tail| torn_tail.bytes),
         refused: found.recovered.as_ref().err().map(ToString::to_string),
-        segments: found.segments.into_iter().map(segment).collect(),
-        snapshots: found.snapshots.into_iter().map(snapshot).collect(),
-        damage: found.damaged.into_iter().map(damage).collect(),
+        segments: found.segments.into_iter().map(segment_row).collect(),
+        snapshots: found.snapshots.into_iter().map(snapshot_row).collect(),
+        damage: found.damaged.into_iter().map(damage_row).collect(),
         records,
         is_damaged: found.is_damaged,
     }
 }
 
-fn segment(seen: crate::storage::inspect::SegmentSeen) -> Segment {
-    Segment {
+fn segment_row(seen: crate::storage::inspect::InspectedSegment) -> SegmentRow {
+    SegmentRow {
         file: seen.file,
         sequence: seen.sequence,
         version: seen.version,
@@ -238,8 +242,8 @@ fn segment(seen: crate::storage::inspect::SegmentSeen) -> Segment {
     }
 }
 
-fn snapshot(seen: crate::storage::inspect::SnapshotSeen) -> Snapshot {
-    Snapshot {
+fn snapshot_row(seen: crate::storage::inspect::InspectedSnapshot) -> SnapshotRow {
+    SnapshotRow {
         file: seen.file,
         index: seen.index,
         term: seen.term,
@@ -248,15 +252,20 @@ fn snapshot(seen: crate::storage::inspect::SnapshotSeen) -> Snapshot {
     }
 }
 
-fn damage(damaged: crate::storage::Damaged) -> Damage {
-    Damage { index: damaged.index, term: damaged.term, file: damaged.file, offset: damaged.offset }
+fn damage_row(damaged: crate::storage::DamagedEntry) -> DamageRow {
+    DamageRow {
+        index: damaged.index,
+        term: damaged.term,
+        file: damaged.file,
+        offset: damaged.offset,
+    }
 }
 
 /// Summarizes the state of the log in one line.
-fn verdict(found: &Printed) -> String {
-    let whose = format!("the log of node {} of cluster {}", found.node, found.cluster);
+fn summary(found: &JsonOutput) -> String {
+    let subject = format!("the log of node {} of cluster {}", found.node, found.cluster);
     if let Some(why) = &found.refused {
-        return format!("{whose} is damaged: {why}");
+        return format!("{subject} is damaged: {why}");
     }
     let range = match (found.first_index, found.last_index) {
         (Some(first), Some(last)) if first <= last => format!("entries {first} to {last}"),
@@ -268,13 +277,13 @@ fn verdict(found: &Printed) -> String {
         (true, entries) => format!("is damaged: {entries} entries cannot be read"),
     };
     format!(
-        "{whose} {state}: {range}, snapshot at index {}",
+        "{subject} {state}: {range}, snapshot at index {}",
         found.snapshot_index.unwrap_or_default()
     )
 }
 
-fn print(found: &Printed) -> Result<(), Failure> {
-    output::line(verdict(found))?;
+fn print(found: &JsonOutput) -> Result<(), Failure> {
+    output::line(summary(found))?;
     if found.unfinished_bytes > 0 {
         let bytes = found.unfinished_bytes;
         output::line(format!(

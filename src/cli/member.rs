@@ -6,18 +6,20 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
-use super::node::{Who, parse_target};
+use super::node::{NodeTarget, parse_target};
 use super::output::{self, Format, Progress};
 use super::units::{parse_positive_duration, short_duration, since};
-use super::{Global, cluster, reach};
+use super::{Global, cluster, connection};
 use crate::config::Address;
-use crate::control::{ClusterStatus, ControlError, NodeStatus, Standing, State, SupervisorClient};
+use crate::control::{
+    ClusterStatus, ControlError, MembershipIntent, NodeStatus, State, SupervisorClient,
+};
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Interval between updates of the progress line.
-const GLANCE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Subcommands of `kvctl member`.
 #[derive(Debug, clap::Subcommand)]
@@ -68,7 +70,7 @@ pub struct Add {
     #[arg(long)]
     pub learner: bool,
     /// Node whose interrupted addition to continue [default: the one in progress, else a new node]
-    #[arg(long, value_name = "ID", value_parser = reach::parse_node)]
+    #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub id: Option<NodeId>,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
@@ -84,7 +86,7 @@ Examples:
 JSON fields: schema_version, action, node, role, seconds")]
 pub struct Promote {
     /// Learner to promote
-    #[arg(value_name = "ID", value_parser = reach::parse_node)]
+    #[arg(value_name = "ID", value_parser = connection::parse_node)]
     pub node: NodeId,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
@@ -107,7 +109,7 @@ JSON fields: schema_version, action, node, role (null), seconds")]
 pub struct Remove {
     /// Node to remove
     #[arg(value_name = "ID|leader", value_parser = parse_target)]
-    pub node: Who,
+    pub node: NodeTarget,
     /// Remove the data of the node as well
     #[arg(long)]
     pub purge: bool,
@@ -116,7 +118,7 @@ pub struct Remove {
     pub timeout: Duration,
 }
 
-pub async fn run(global: &Global, command: Member) -> Outcome {
+pub async fn run(global: &Global, command: Member) -> CommandResult {
     match command {
         Member::List(_) => list(global).await,
         Member::Add(command) => add(global, command).await,
@@ -127,57 +129,61 @@ pub async fn run(global: &Global, command: Member) -> Outcome {
 
 /// JSON output for a membership change.
 #[derive(Serialize)]
-struct Changed {
+struct ChangeOutput {
     action: &'static str,
     node: NodeId,
     role: Option<&'static str>,
     seconds: f64,
 }
 
-async fn add(global: &Global, command: Add) -> Outcome {
+async fn add(global: &Global, command: Add) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
     let began = Instant::now();
     let learner = if command.learner { " --learner" } else { "" };
-    let again = format!("kvctl{} member add{learner}", global.flag());
+    let retry_command = format!("kvctl{} member add{learner}", global.flag());
     let call = supervisor.member_add(command.id, command.learner, command.timeout);
-    let added = watched(&supervisor, "adding a node", call).await;
-    let node = added.map_err(|failure| advise(global, failure, &again))?;
+    let added = with_progress(&supervisor, "adding a node", call).await;
+    let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?;
     let role = if command.learner { "learner" } else { "voter" };
-    print(global, Changed { action: "add", node, role: Some(role), seconds: seconds(began) })?;
+    print(global, ChangeOutput { action: "add", node, role: Some(role), seconds: seconds(began) })?;
     warn_if_even(&supervisor).await;
     Ok(0)
 }
 
-async fn promote(global: &Global, command: Promote) -> Outcome {
+async fn promote(global: &Global, command: Promote) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
     let (began, node) = (Instant::now(), command.node);
-    let again = format!("kvctl{} member promote {node}", global.flag());
+    let retry_command = format!("kvctl{} member promote {node}", global.flag());
     let call = supervisor.member_promote(node, command.timeout);
     let what = format!("promoting node {node}");
-    watched(&supervisor, &what, call).await.map_err(|f| advise(global, f, &again))?;
+    with_progress(&supervisor, &what, call)
+        .await
+        .map_err(|f| add_hints(global, f, &retry_command))?;
     print(
         global,
-        Changed { action: "promote", node, role: Some("voter"), seconds: seconds(began) },
+        ChangeOutput { action: "promote", node, role: Some("voter"), seconds: seconds(began) },
     )?;
     warn_if_even(&supervisor).await;
     Ok(0)
 }
 
-async fn remove(global: &Global, command: Remove) -> Outcome {
+async fn remove(global: &Global, command: Remove) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
     let began = Instant::now();
     let node = match command.node {
-        Who::Node(node) => node,
-        Who::Leader => supervisor.status().await?.leader.ok_or_else(|| {
+        NodeTarget::Node(node) => node,
+        NodeTarget::Leader => supervisor.status().await?.leader.ok_or_else(|| {
             Failure::new(Exit::NoQuorum, "no leader is known: name a node by its ID")
         })?,
     };
     let purge = if command.purge { " --purge" } else { "" };
-    let again = format!("kvctl{} member remove {node}{purge}", global.flag());
+    let retry_command = format!("kvctl{} member remove {node}{purge}", global.flag());
     let call = supervisor.member_remove(node, command.purge, command.timeout);
     let what = format!("removing node {node}");
-    watched(&supervisor, &what, call).await.map_err(|f| advise(global, f, &again))?;
-    print(global, Changed { action: "remove", node, role: None, seconds: seconds(began) })?;
+    with_progress(&supervisor, &what, call)
+        .await
+        .map_err(|f| add_hints(global, f, &retry_command))?;
+    print(global, ChangeOutput { action: "remove", node, role: None, seconds: seconds(began) })?;
     warn_if_even(&supervisor).await;
     Ok(0)
 }
@@ -195,7 +201,7 @@ fn seconds(began: Instant) -> f64 {
     began.elapsed().as_secs_f64()
 }
 
-fn print(global: &Global, changed: Changed) -> Result<(), Failure> {
+fn print(global: &Global, changed: ChangeOutput) -> Result<(), Failure> {
     let node = changed.node;
     let time = short_duration(Duration::from_secs_f64(changed.seconds));
     match global.output {
@@ -212,7 +218,7 @@ fn print(global: &Global, changed: Changed) -> Result<(), Failure> {
 
 /// Waits for `call` and shows the progress that the supervisor reports. Ctrl-C cancels the wait and
 /// the call.
-pub async fn watched<T>(
+pub async fn with_progress<T>(
     supervisor: &SupervisorClient,
     what: &str,
     call: impl Future<Output = Result<T, ControlError>>,
@@ -221,12 +227,12 @@ pub async fn watched<T>(
     let spinner = Progress::spinner(what);
     let watch = async || -> std::convert::Infallible {
         loop {
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let Ok(status) = supervisor.status().await else { continue };
-            let said = status.nodes.iter().find_map(|node| {
+            let message = status.nodes.iter().find_map(|node| {
                 node.progress.as_ref().map(|progress| format!("node {} {progress}", node.node))
             });
-            spinner.message(said.unwrap_or_else(|| what.to_owned()));
+            spinner.message(message.unwrap_or_else(|| what.to_owned()));
         }
     };
     tokio::select! {
@@ -244,10 +250,12 @@ pub async fn watched<T>(
     }
 }
 
-/// Suggests next steps. `again` is the command that continues an unfinished change.
-fn advise(global: &Global, failure: Failure, again: &str) -> Failure {
+/// Suggests next steps. `retry_command` is the command that continues an unfinished change.
+fn add_hints(global: &Global, failure: Failure, retry_command: &str) -> Failure {
     let failure = match failure.exit {
-        Exit::NoQuorum | Exit::Interrupted => failure.next(format!("resume the change: {again}")),
+        Exit::NoQuorum | Exit::Interrupted => {
+            failure.next(format!("resume the change: {retry_command}"))
+        }
         _ => failure,
     };
     failure.next(format!("check the members: kvctl{} member list", global.flag()))
@@ -255,18 +263,18 @@ fn advise(global: &Global, failure: Failure, again: &str) -> Failure {
 
 /// JSON output for the list of members.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     leader: Option<NodeId>,
     term: Term,
     change_under_way: bool,
-    members: Vec<Row>,
+    members: Vec<MemberRow>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Row {
+struct MemberRow {
     node: NodeId,
     role: &'static str,
-    standing: Option<Standing>,
+    standing: Option<MembershipIntent>,
     state: Option<State>,
     address: Option<Address>,
     match_index: Option<LogIndex>,
@@ -276,26 +284,26 @@ struct Row {
     purged: bool,
 }
 
-async fn list(global: &Global) -> Outcome {
+async fn list(global: &Global) -> CommandResult {
     let status = cluster::status(global).await?;
     let view = best_view(&status);
     let members = rows(&status, view);
-    let under_way = view.is_some_and(|view| !view.outgoing.is_empty());
+    let in_progress = view.is_some_and(|view| !view.outgoing.is_empty());
     match global.output {
-        Format::Json => output::json(&Printed {
+        Format::Json => output::json(&JsonOutput {
             leader: status.leader,
             term: status.term,
-            change_under_way: under_way,
+            change_under_way: in_progress,
             members,
         })?,
         Format::Name => {
-            let is_member = |row: &&Row| !matches!(row.role, "none" | "retired");
+            let is_member = |row: &&MemberRow| !matches!(row.role, "none" | "retired");
             let members = members.iter().filter(is_member);
             members.map(|row| row.node.to_string()).try_for_each(output::line)?;
         }
         Format::Table => {
             print_table(&status, &members)?;
-            if under_way {
+            if in_progress {
                 output::note("a membership change is in progress");
             }
             if status.leader.is_none() {
@@ -313,9 +321,9 @@ fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
     leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
 }
 
-fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<Row> {
+fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
     let leads = view.filter(|view| Some(view.node) == status.leader);
-    let mut rows: Vec<Row> = Vec::new();
+    let mut rows: Vec<MemberRow> = Vec::new();
     for node in &status.nodes {
         let id = node.node;
         let role = match view {
@@ -328,7 +336,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<Row> {
             true => Some(view.last_index),
             false => view.peers.iter().find(|peer| peer.node == id).map(|peer| peer.match_index),
         });
-        rows.push(Row {
+        rows.push(MemberRow {
             node: id,
             role,
             standing: Some(node.standing),
@@ -342,13 +350,13 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<Row> {
         });
     }
     // Members that were added through etcd's API and do not run under this supervisor.
-    let strangers = view.into_iter().flat_map(|view| {
+    let unmanaged = view.into_iter().flat_map(|view| {
         let voters = view.voters.iter().map(|id| (*id, "voter"));
         voters.chain(view.learners.iter().map(|id| (*id, "learner")))
     });
-    let strangers: Vec<_> =
-        strangers.filter(|(id, _)| !rows.iter().any(|row| row.node == *id)).collect();
-    rows.extend(strangers.into_iter().map(|(node, role)| Row {
+    let unmanaged: Vec<_> =
+        unmanaged.filter(|(id, _)| !rows.iter().any(|row| row.node == *id)).collect();
+    rows.extend(unmanaged.into_iter().map(|(node, role)| MemberRow {
         node,
         role,
         standing: None,
@@ -360,7 +368,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<Row> {
         retired_since_millis: None,
         purged: false,
     }));
-    rows.extend(status.retired.iter().map(|retired| Row {
+    rows.extend(status.retired.iter().map(|retired| MemberRow {
         node: retired.node,
         role: "retired",
         standing: None,
@@ -376,7 +384,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<Row> {
     rows
 }
 
-fn print_table(status: &ClusterStatus, rows: &[Row]) -> Result<(), Failure> {
+fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure> {
     let mut table =
         output::table(&["id", "role", "state", "match", "lag", "address", "membership"]);
     for row in rows {
@@ -396,10 +404,10 @@ fn print_table(status: &ClusterStatus, rows: &[Row]) -> Result<(), Failure> {
 }
 
 /// Describes the membership of a node unless it is an ordinary member.
-fn membership(row: &Row) -> String {
+fn membership(row: &MemberRow) -> String {
     let progress = row.progress.as_ref().map_or(String::new(), |text| format!(": {text}"));
     match (row.standing, row.retired_since_millis) {
-        (Some(Standing::Member), _) if row.progress.is_none() => String::new(),
+        (Some(MembershipIntent::Member), _) if row.progress.is_none() => String::new(),
         (Some(standing), _) => format!("{standing}{progress}"),
         (None, Some(millis)) => {
             let data = if row.purged { "data purged" } else { "data kept" };

@@ -8,14 +8,13 @@
 
 mod alarm;
 mod bench;
-mod bytes;
 mod cas;
 mod chaos;
 mod check;
-mod child;
 mod cluster;
 mod compact;
 mod completions;
+mod connection;
 mod console;
 mod defrag;
 mod del;
@@ -26,9 +25,11 @@ mod etcd;
 mod export;
 mod failure;
 mod get;
-mod hold;
+mod held_lease;
 mod import;
 mod interrupt;
+mod key_encoding;
+mod key_range;
 mod leader;
 mod lease;
 mod listing;
@@ -38,18 +39,17 @@ mod member;
 mod node;
 mod ops;
 mod output;
-mod path;
 mod put;
-mod reach;
 mod replay;
 mod scan;
-mod selection;
-mod silence;
 mod sim;
 mod snapshot;
+mod subprocess;
 mod top;
+mod trace_context;
 mod txn;
 mod units;
+mod unresponsive_supervisor;
 mod verify;
 mod watch;
 
@@ -63,7 +63,7 @@ use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use crate::config::ClusterName;
-use failure::{Failure, Outcome};
+use failure::{CommandResult, Failure};
 use output::Format;
 
 /// Run a replicated key-value store on this machine, use it, and inject faults
@@ -218,15 +218,15 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(global: GlobalArguments, command: Command) -> Outcome {
+fn run(global: GlobalArguments, command: Command) -> CommandResult {
     let global = global.resolve(std::env::var_os("KVRAFT_NAME"))?;
     let runtime = runtime()?;
     let local = LocalSet::new();
-    let outcome = local.block_on(&runtime, path::followed(dispatch(&global, command)));
+    let outcome = local.block_on(&runtime, trace_context::traced(dispatch(&global, command)));
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();
-    outcome.map_err(|failure| silence::explain(&global, failure))
+    outcome.map_err(|failure| unresponsive_supervisor::explain(&global, failure))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
@@ -236,7 +236,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
         .map_err(|error| Failure::failed(format!("cannot start: {error}")))
 }
 
-async fn dispatch(global: &Global, command: Command) -> Outcome {
+async fn dispatch(global: &Global, command: Command) -> CommandResult {
     match command {
         Command::Cluster(command) => cluster::run(global, command).await,
         Command::Node(command) => node::run(global, command).await,

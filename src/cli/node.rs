@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::failure::{Failure, Outcome};
+use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
-use super::{Global, cluster, reach};
+use super::{Global, cluster, connection};
 use crate::chaos;
 use crate::control::{Action, ControlError, SupervisorClient};
 use crate::supervisor::launch::{self, Until};
@@ -63,7 +63,7 @@ pub struct Targets {
 
 /// List of nodes in one argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Nodes(pub Vec<chaos::Who>);
+pub struct Nodes(pub Vec<chaos::NodeSelector>);
 
 fn parse_nodes(text: &str) -> Result<Nodes, String> {
     let nodes = chaos::nodes(text).map_err(|error| error.why)?;
@@ -72,28 +72,28 @@ fn parse_nodes(text: &str) -> Result<Nodes, String> {
 
 /// Node given by its ID, or the current leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum NodeTarget {
     Leader,
     Node(NodeId),
 }
 
-pub fn parse_target(text: &str) -> Result<Who, String> {
+pub fn parse_target(text: &str) -> Result<NodeTarget, String> {
     match text {
-        "leader" => Ok(Who::Leader),
-        _ => reach::parse_node(text)
-            .map(Who::Node)
+        "leader" => Ok(NodeTarget::Leader),
+        _ => connection::parse_node(text)
+            .map(NodeTarget::Node)
             .map_err(|_| "expected a node ID (1 or greater) or `leader`".to_owned()),
     }
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     action: Action,
     nodes: Vec<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Node) -> Outcome {
+pub async fn run(global: &Global, command: Node) -> CommandResult {
     let (action, targets, done) = match command {
         Node::Start(targets) => (Action::Start, targets, "started"),
         Node::Stop(targets) => (Action::Stop, targets, "stopped"),
@@ -103,22 +103,23 @@ pub async fn run(global: &Global, command: Node) -> Outcome {
         Node::Restart(targets) => (Action::Restart, targets, "restarted"),
     };
     let supervisor = cluster::supervisor(global).await?;
-    let whos = targets.targets.into_iter().flat_map(|Nodes(whos)| whos).collect::<Vec<_>>();
-    if let Some(unknown) = unknown(&supervisor, &whos).await? {
+    let selectors =
+        targets.targets.into_iter().flat_map(|Nodes(selectors)| selectors).collect::<Vec<_>>();
+    if let Some(unknown) = find_unknown_node(&supervisor, &selectors).await? {
         // An unknown ID stops the whole command before any action. The supervisor words the error,
         // because it knows which nodes were removed.
         let acted = supervisor.act(Some(unknown), action, targets.yes).await;
-        acted.map_err(|error| refused(global, Some(unknown), error))?;
+        acted.map_err(|error| action_failure(global, Some(unknown), error))?;
     }
     let mut nodes = Vec::new();
-    for node in resolve(&supervisor, &whos).await? {
+    for node in resolve(&supervisor, &selectors).await? {
         let was = if node.is_none() { " (the leader)" } else { "" };
         let acted = {
             let name = node.map_or_else(|| "the leader".to_owned(), |node| format!("node {node}"));
             let _progress = Progress::spinner(format!("{action}: {name}"));
             supervisor.act(node, action, targets.yes).await
         };
-        let node = acted.map_err(|error| refused(global, node, error))?;
+        let node = acted.map_err(|error| action_failure(global, node, error))?;
         nodes.push(node);
         match global.output {
             Format::Json => {}
@@ -127,19 +128,19 @@ pub async fn run(global: &Global, command: Node) -> Outcome {
         }
     }
     if global.output == Format::Json {
-        output::json(&Printed { action, nodes })?;
+        output::json(&JsonOutput { action, nodes })?;
     }
     Ok(0)
 }
 
 /// Returns the first ID that belongs to no node.
-async fn unknown(
+async fn find_unknown_node(
     supervisor: &SupervisorClient,
-    whos: &[chaos::Who],
+    selectors: &[chaos::NodeSelector],
 ) -> Result<Option<NodeId>, Failure> {
     let status = supervisor.status().await?;
-    Ok(whos.iter().find_map(|who| match who {
-        chaos::Who::Node(id) if status.node(*id).is_none() => Some(*id),
+    Ok(selectors.iter().find_map(|selector| match selector {
+        chaos::NodeSelector::Node(id) if status.node(*id).is_none() => Some(*id),
         _ => None,
     }))
 }
@@ -148,17 +149,17 @@ async fn unknown(
 /// action, because the leader may change with each one.
 async fn resolve(
     supervisor: &SupervisorClient,
-    whos: &[chaos::Who],
+    selectors: &[chaos::NodeSelector],
 ) -> Result<Vec<Option<NodeId>>, Failure> {
-    use chaos::Who::{All, Leader, Node};
-    if whos.iter().any(|who| !matches!(who, All | Leader | Node(_))) {
+    use chaos::NodeSelector::{All, Leader, Node};
+    if selectors.iter().any(|selector| !matches!(selector, All | Leader | Node(_))) {
         // A missing leader is reported when the roles are resolved below.
         let _ = launch::wait(supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
     }
     let view = supervisor.status().await?.view();
     let mut nodes = Vec::new();
-    for who in whos {
-        match who {
+    for selector in selectors {
+        match selector {
             Leader => nodes.push(None),
             Node(id) => nodes.push(Some(*id)),
             role => nodes
@@ -169,7 +170,7 @@ async fn resolve(
 }
 
 /// Converts an unknown ID into a usage error and everything else into a failure.
-fn refused(global: &Global, node: Option<NodeId>, error: ControlError) -> Failure {
+fn action_failure(global: &Global, node: Option<NodeId>, error: ControlError) -> Failure {
     let next = format!("check the nodes: kvctl{} cluster status", global.flag());
     match (&error, node) {
         (ControlError::Refused(it), Some(_)) if it.why.contains("no node") => {

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, since};
 use super::{Global, cluster};
-use crate::control::{FiringAlert, OpsOrder, OpsStatus, SideCarState, SideCarStatus, Windows};
+use crate::control::{
+    AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
+};
 
 /// Subcommands of `kvctl ops`.
 #[derive(Debug, clap::Subcommand)]
@@ -54,7 +56,7 @@ pub struct Up {
     pub no_grafana: bool,
     /// Time windows for rates and alerts
     #[arg(long, value_enum, default_value_t, value_name = "WINDOWS")]
-    pub windows: Windows,
+    pub windows: AlertWindows,
 }
 
 /// Show the programs beside the cluster and the firing alerts
@@ -80,42 +82,42 @@ pub struct Down {}
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'s> {
+struct JsonOutput<'s> {
     #[serde(flatten)]
-    status: &'s OpsStatus,
+    status: &'s MonitoringStatus,
 }
 
-pub async fn run(global: &Global, command: Ops) -> Outcome {
-    let order = match &command {
-        Ops::Up(up) => up.order()?,
-        Ops::Status(_) => OpsOrder::Look,
-        Ops::Down(_) => OpsOrder::Down,
+pub async fn run(global: &Global, command: Ops) -> CommandResult {
+    let request = match &command {
+        Ops::Up(up) => up.request()?,
+        Ops::Status(_) => MonitoringRequest::Look,
+        Ops::Down(_) => MonitoringRequest::Down,
     };
     let supervisor = cluster::supervisor(global).await?;
-    let progress = Progress::spinner(match order {
-        OpsOrder::Up { .. } => "waiting until Prometheus monitors every node",
-        OpsOrder::Down => "stopping the monitoring",
-        OpsOrder::Look => "",
+    let progress = Progress::spinner(match request {
+        MonitoringRequest::Up { .. } => "waiting until Prometheus monitors every node",
+        MonitoringRequest::Down => "stopping the monitoring",
+        MonitoringRequest::Look => "",
     });
-    let done = supervisor.ops(&order).await;
+    let done = supervisor.ops(&request).await;
     drop(progress);
     let status = done?;
     match global.output {
-        Format::Json => output::json(&Printed { status: &status })?,
+        Format::Json => output::json(&JsonOutput { status: &status })?,
         Format::Name => status.side_cars.iter().try_for_each(|it| output::line(&it.name))?,
         Format::Table => print(global, &command, &status)?,
     }
-    let asked = matches!(command, Ops::Up(_));
-    let fails = |it: &SideCarStatus| asked && it.state != SideCarState::Running;
-    let lacks = asked && !status.problems.is_empty();
-    Ok(if lacks || status.side_cars.iter().any(fails) { Exit::Failed as u8 } else { 0 })
+    let is_up = matches!(command, Ops::Up(_));
+    let fails = |it: &SidecarStatus| is_up && it.state != SidecarState::Running;
+    let has_problems = is_up && !status.problems.is_empty();
+    Ok(if has_problems || status.side_cars.iter().any(fails) { Exit::Failed as u8 } else { 0 })
 }
 
 impl Up {
-    fn order(&self) -> Result<OpsOrder, Failure> {
+    fn request(&self) -> Result<MonitoringRequest, Failure> {
         let prometheus = match &self.prometheus {
-            Some(named) => found(named).ok_or_else(|| no_program(named))?,
-            None => found(Path::new("prometheus")).ok_or_else(|| {
+            Some(named) => find_program(named).ok_or_else(|| program_not_found(named))?,
+            None => find_program(Path::new("prometheus")).ok_or_else(|| {
                 Failure::usage(
                     "there is no `prometheus` on the PATH: install Debian's package prometheus, \
                      or name the program with --prometheus; `make ops` in kvraft's source tree \
@@ -125,36 +127,36 @@ impl Up {
         };
         let grafana = match &self.grafana {
             _ if self.no_grafana => None,
-            Some(named) => Some(found(named).ok_or_else(|| no_program(named))?),
+            Some(named) => Some(find_program(named).ok_or_else(|| program_not_found(named))?),
             // From version 13 on, there is only `grafana server`.
-            None => ["grafana-server", "grafana"].iter().find_map(|it| found(Path::new(it))),
+            None => ["grafana-server", "grafana"].iter().find_map(|it| find_program(Path::new(it))),
         };
-        Ok(OpsOrder::Up { prometheus, grafana, windows: self.windows })
+        Ok(MonitoringRequest::Up { prometheus, grafana, windows: self.windows })
     }
 }
 
-fn no_program(named: &Path) -> Failure {
+fn program_not_found(named: &Path) -> Failure {
     Failure::usage(format!("there is no program {}", named.display()))
 }
 
 /// Finds a program by its path, or by its name on the PATH.
-fn found(named: &Path) -> Option<PathBuf> {
+fn find_program(named: &Path) -> Option<PathBuf> {
     if named.components().count() > 1 {
         return std::path::absolute(named).ok().filter(|path| path.is_file());
     }
     let path = env::var_os("PATH")?;
-    let places = env::split_paths(&path).map(|directory| directory.join(named));
-    places.into_iter().find(|path| path.is_file()).and_then(|path| path.canonicalize().ok())
+    let candidates = env::split_paths(&path).map(|directory| directory.join(named));
+    candidates.into_iter().find(|path| path.is_file()).and_then(|path| path.canonicalize().ok())
 }
 
-fn print(global: &Global, command: &Ops, status: &OpsStatus) -> Result<(), Failure> {
+fn print(global: &Global, command: &Ops, status: &MonitoringStatus) -> Result<(), Failure> {
     if status.side_cars.is_empty() {
         let next = format!("`kvctl ops up{}`", global.flag());
         output::note(format!("monitoring is not running; {next} starts Prometheus"));
         return Ok(());
     }
     for it in &status.side_cars {
-        let SideCarStatus { name, state, address, pid, problem, log, .. } = it;
+        let SidecarStatus { name, state, address, pid, problem, log, .. } = it;
         let pid = pid.map_or(String::new(), |pid| format!(", pid {pid}"));
         output::line(format!("{name:<11} {:<12} http://{address}{pid}", state.as_str()))?;
         if let Some(problem) = problem {
@@ -183,8 +185,8 @@ fn print(global: &Global, command: &Ops, status: &OpsStatus) -> Result<(), Failu
 }
 
 /// Prints the firing alerts, if Prometheus is running.
-fn print_alerts(prometheus: &SideCarStatus, alerts: &[FiringAlert]) -> Result<(), Failure> {
-    if prometheus.state != SideCarState::Running {
+fn print_alerts(prometheus: &SidecarStatus, alerts: &[FiringAlert]) -> Result<(), Failure> {
+    if prometheus.state != SidecarState::Running {
         return Ok(());
     }
     if alerts.is_empty() {

@@ -110,9 +110,9 @@ pub fn print_table(table: &mut Table) -> Result<(), Failure> {
 }
 
 /// Delay before a progress line appears. Shorter operations show none.
-const PATIENCE: Duration = Duration::from_millis(500);
+const PROGRESS_DELAY: Duration = Duration::from_millis(500);
 /// Interval between updates of a progress line.
-const TICK: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Animated progress line on standard error. It appears after half a second, only on a terminal,
 /// and disappears when dropped.
@@ -156,11 +156,11 @@ impl Progress {
         }
         let shown = bar.clone();
         let task = tokio::task::spawn_local(async move {
-            sleep(PATIENCE).await;
+            sleep(PROGRESS_DELAY).await;
             shown.set_draw_target(ProgressDrawTarget::stderr_with_hz(10));
             loop {
                 shown.tick();
-                sleep(TICK).await;
+                sleep(TICK_INTERVAL).await;
             }
         });
         Progress { bar, task }

@@ -8,12 +8,14 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonItem, JsonKey, parse_lease, printable};
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ConnectOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use super::output::{self, Format};
-use super::reach::{self, Reach};
 use crate::kv::limits::MAX_REQUEST_BYTES;
-use crate::kv::{Effect, KeyValue, Operation, PutRequest, RequestOp, ResponseOp, Transaction};
+use crate::kv::{
+    KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
+};
 use crate::types::{LeaseId, Revision};
 
 /// Set a key to a value
@@ -43,16 +45,16 @@ pub struct Put {
     )]
     pub value: Option<OsString>,
     #[command(flatten)]
-    pub how: How,
+    pub how: PutOptions,
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// Options for the lease, the current value and the output of a put.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]
-pub struct How {
+pub struct PutOptions {
     /// Lease to attach the key to
     #[arg(long, value_name = "ID", value_parser = parse_lease, conflicts_with = "ignore_lease")]
     pub lease: Option<LeaseId>,
@@ -67,9 +69,9 @@ pub struct How {
     pub ignore_lease: bool,
 }
 
-impl How {
+impl PutOptions {
     pub fn request(self, key: Bytes, value: Bytes) -> PutRequest {
-        let How { lease, prev_kv, ignore_value, ignore_lease } = self;
+        let PutOptions { lease, prev_kv, ignore_value, ignore_lease } = self;
         let lease = lease.unwrap_or_default();
         PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease }
     }
@@ -77,7 +79,7 @@ impl How {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     revision: Revision,
@@ -87,18 +89,18 @@ struct Printed<'a> {
 }
 
 /// Result of a put.
-struct Done {
+struct PutResult {
     revision: Revision,
     existed: bool,
     prev: Option<KeyValue>,
 }
 
-pub async fn run(global: &Global, command: Put) -> Outcome {
+pub async fn run(global: &Global, command: Put) -> CommandResult {
     let key = command.encoding.parse_key(&command.key)?;
     let value = command.value.as_ref().map(read_value).transpose()?.unwrap_or_default();
     let shown = command.encoding.show(&key);
-    let cluster = reach::connect(global, &command.reach, None).await?;
-    let operation = match command.how == How::default() {
+    let cluster = connection::connect(global, &command.reach, None).await?;
+    let operation = match command.how == PutOptions::default() {
         true => Operation::Put { key: key.clone(), value },
         false => {
             // Always request the previous value: it shows whether the key existed.
@@ -110,14 +112,14 @@ pub async fn run(global: &Global, command: Put) -> Outcome {
     let outcome = match cluster.client.write(operation).await {
         Ok(outcome) => outcome,
         Err(error) => {
-            return Err(cluster.explain(error).await.while_doing(format!("key `{shown}`")));
+            return Err(cluster.explain(error).await.with_context(format!("key `{shown}`")));
         }
     };
-    let put = done(outcome)?;
+    let put = put_result(outcome)?;
     match global.output {
         Format::Json => {
             let item = |item| JsonItem { item, key_only: false };
-            output::json(&Printed {
+            output::json(&JsonOutput {
                 key: JsonKey(&key),
                 revision: put.revision,
                 existed: put.existed,
@@ -136,13 +138,13 @@ pub async fn run(global: &Global, command: Put) -> Outcome {
     Ok(0)
 }
 
-fn done(outcome: crate::kv::Outcome) -> Result<Done, Failure> {
+fn put_result(outcome: crate::kv::Outcome) -> Result<PutResult, Failure> {
     let revision = outcome.revision;
     match outcome.effect {
-        Effect::Put { existed } => Ok(Done { revision, existed, prev: None }),
-        Effect::Transaction(result) => match &result.responses[..] {
+        OperationResult::Put { existed } => Ok(PutResult { revision, existed, prev: None }),
+        OperationResult::Transaction(result) => match &result.responses[..] {
             [ResponseOp::Put { prev }] => {
-                Ok(Done { revision, existed: prev.is_some(), prev: prev.clone() })
+                Ok(PutResult { revision, existed: prev.is_some(), prev: prev.clone() })
             }
             _ => Err(Failure::failed("unexpected response to a put")),
         },
@@ -161,12 +163,12 @@ pub fn read_value(argument: &OsString) -> Result<Bytes, Failure> {
 /// Reads a source to its end. It must fit into one request.
 pub fn read_input(what: &str, source: impl Read) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    let most = MAX_REQUEST_BYTES as u64 + 1;
+    let limit = MAX_REQUEST_BYTES as u64 + 1;
     source
-        .take(most)
+        .take(limit)
         .read_to_end(&mut bytes)
         .map_err(|error| Failure::failed(format!("cannot read {what}: {error}")))?;
-    if bytes.len() as u64 == most {
+    if bytes.len() as u64 == limit {
         return Err(Failure::usage(format!(
             "{what} is too large: a request is limited to {MAX_REQUEST_BYTES} bytes in total"
         )));

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::Encoding;
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ClusterConnection, ConnectOptions, ReadOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::Encoding;
 use super::listing::Listing;
 use super::output::{self, Format};
-use super::reach::{self, Cluster, Freshness, Reach};
 use crate::client::{Range, prefix_end};
 use crate::kv::Answer;
 use crate::replica::Consistency;
@@ -52,31 +52,31 @@ pub struct Scan {
     #[arg(long, conflicts_with_all = ["keys_only", "limit"])]
     pub count_only: bool,
     #[command(flatten)]
-    pub freshness: Freshness,
+    pub freshness: ReadOptions,
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
 /// JSON output with `--count-only`.
 #[derive(Serialize)]
-struct Counted {
+struct CountOutput {
     count: u64,
     revision: Revision,
     stale: bool,
     node: Option<NodeId>,
 }
 
-pub async fn run(global: &Global, command: Scan) -> Outcome {
+pub async fn run(global: &Global, command: Scan) -> CommandResult {
     let mut range = range(&command)?;
-    let cluster = reach::connect(global, &command.reach, command.freshness.node).await?;
+    let cluster = connection::connect(global, &command.reach, command.freshness.node).await?;
     let consistency = command.freshness.consistency();
     if command.count_only {
         return count(global, &cluster, range, consistency).await;
     }
     range.keys_only = command.keys_only || global.output == Format::Name;
-    let Freshness { stale, .. } = command.freshness;
+    let ReadOptions { stale, .. } = command.freshness;
     let mut listing = Listing::new(global.output, command.encoding, command.keys_only, stale);
     let mut pages = Pages::new(range, command.limit);
     let mut count = None;
@@ -99,18 +99,18 @@ pub async fn run(global: &Global, command: Scan) -> Outcome {
 
 async fn count(
     global: &Global,
-    cluster: &Cluster<'_>,
+    cluster: &ClusterConnection<'_>,
     range: Range,
     consistency: Consistency,
-) -> Outcome {
+) -> CommandResult {
     let range = Range { count_only: true, ..range };
-    let ranged = match cluster.client.range(range, consistency).await {
-        Ok(ranged) => ranged,
+    let response = match cluster.client.range(range, consistency).await {
+        Ok(response) => response,
         Err(error) => return Err(cluster.explain(error).await),
     };
-    let Answer { count, revision, .. } = ranged.answer;
+    let Answer { count, revision, .. } = response.answer;
     let stale = consistency == Consistency::Stale;
-    print_count(global, count, revision, stale, ranged.node)
+    print_count(global, count, revision, stale, response.node)
 }
 
 /// Prints the number of keys.
@@ -120,9 +120,9 @@ pub fn print_count(
     revision: Revision,
     stale: bool,
     node: Option<NodeId>,
-) -> Outcome {
+) -> CommandResult {
     match global.output {
-        Format::Json => output::json(&Counted { count, revision, stale, node })?,
+        Format::Json => output::json(&CountOutput { count, revision, stale, node })?,
         Format::Table | Format::Name => output::line(count.to_string())?,
     }
     Ok(0)
@@ -150,17 +150,17 @@ fn range(command: &Scan) -> Result<Range, Failure> {
 pub struct Pages {
     range: Range,
     /// Number of keys left to read, or `None` for all.
-    left: Option<u64>,
+    remaining: Option<u64>,
     done: bool,
 }
 
 impl Pages {
     pub fn new(range: Range, limit: Option<u64>) -> Pages {
-        Pages { range, left: limit, done: false }
+        Pages { range, remaining: limit, done: false }
     }
 
     /// Creates the pages for all keys with `prefix`.
-    pub fn of_prefix(prefix: Bytes) -> Pages {
+    pub fn with_prefix(prefix: Bytes) -> Pages {
         let end = prefix_end(&prefix);
         Pages::new(Range { start: prefix, end, ..Range::default() }, None)
     }
@@ -168,18 +168,18 @@ impl Pages {
     /// Reads the next page, if there is one.
     pub async fn next(
         &mut self,
-        cluster: &Cluster<'_>,
+        cluster: &ClusterConnection<'_>,
         consistency: Consistency,
     ) -> Result<Option<Answer>, Failure> {
-        if self.done || self.left == Some(0) {
+        if self.done || self.remaining == Some(0) {
             return Ok(None);
         }
-        let range = Range { limit: self.left.unwrap_or(0), ..self.range.clone() };
+        let range = Range { limit: self.remaining.unwrap_or(0), ..self.range.clone() };
         let answer = match cluster.client.range(range, consistency).await {
-            Ok(ranged) => ranged.answer,
+            Ok(response) => response.answer,
             Err(error) => return Err(cluster.explain(error).await),
         };
-        self.left = self.left.map(|left| left.saturating_sub(answer.items.len() as u64));
+        self.remaining = self.remaining.map(|left| left.saturating_sub(answer.items.len() as u64));
         match answer.items.last() {
             Some(item) if answer.more => {
                 // The smallest key after the last one read.

@@ -5,7 +5,7 @@ use clap::{CommandFactory, Parser};
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format};
-use crate::chaos::{LINK_KINDS, NODE_KINDS, Who};
+use crate::chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
 use crate::types::NodeId;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
@@ -105,12 +105,12 @@ fn the_cluster_name_falls_back_to_the_environment_then_the_default() {
 
 #[test]
 fn nodes_are_named_by_ids_and_roles() {
-    let node = |id| Who::Node(NodeId(id));
+    let node = |id| NodeSelector::Node(NodeId(id));
     for (text, who) in [
-        ("leader", vec![Who::Leader]),
+        ("leader", vec![NodeSelector::Leader]),
         ("3", vec![node(3)]),
         ("1,2", vec![node(1), node(2)]),
-        ("all", vec![Who::All]),
+        ("all", vec![NodeSelector::All]),
     ] {
         let arguments = parse(&format!("kvctl node kill {text}")).unwrap();
         let Command::Node(Node::Kill(target)) = arguments.command else { panic!("{arguments:?}") };

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 pub use crate::control::unix_millis;
 pub use crate::units::{
-    parse_duration, parse_jump, parse_positive_duration, parse_rate, parse_share, parse_size,
-    short_duration, short_size, timestamp, parse_date,
+    parse_date, parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_rate,
+    parse_size, short_duration, short_size, timestamp,
 };
 
 /// Returns the time elapsed since a Unix time in milliseconds, or zero if it is in the future.

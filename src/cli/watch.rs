@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonItem, JsonKey, printable};
-use super::etcd::{self, EtcdReach, key_value};
-use super::failure::{Failure, Outcome};
+use super::etcd::{self, EtcdConnectOptions, key_value};
+use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
+use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
+use super::key_range::KeyRangeArgs;
 use super::output::{self, Format};
-use super::selection::Selection;
-use crate::etcd_client::{Event, Told, WatchOptions, is_delete};
+use crate::etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
 use crate::types::Revision;
 
 /// Print each change of a key, or of a range of keys, as it happens
@@ -32,7 +32,7 @@ there is none); with --prev-kv: prev (null, or the same fields for the previous 
 line has only its revision: everything up to it was printed")]
 pub struct Watch {
     #[command(flatten)]
-    pub selection: Selection,
+    pub selection: KeyRangeArgs,
     /// First revision to watch [default: the next one]
     #[arg(long, value_name = "REV", value_parser = clap::value_parser!(u64).range(1..))]
     pub rev: Option<u64>,
@@ -46,12 +46,12 @@ pub struct Watch {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// JSON output for one event.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     r#type: &'static str,
     revision: Revision,
     #[serde(flatten)]
@@ -62,11 +62,11 @@ struct Printed<'a> {
     prev: Option<Option<JsonItem<'a>>>,
 }
 
-pub async fn run(global: &Global, command: Watch) -> Outcome {
+pub async fn run(global: &Global, command: Watch) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd::client(global, &command.reach)?;
-    let (key, range_end) = keys.of_etcd();
+    let (key, range_end) = keys.to_etcd();
     let mut watcher = etcd.client.watch(WatchOptions {
         key,
         range_end,
@@ -77,18 +77,18 @@ pub async fn run(global: &Global, command: Watch) -> Outcome {
     });
     let mut interrupted = false;
     loop {
-        let told = tokio::select! {
-            told = watcher.next() => told,
+        let response = tokio::select! {
+            response = watcher.next() => response,
             () = interrupt.signalled() => return Ok(0),
         };
-        match told {
-            Ok(Told::Events { events, .. }) => print(global, &command, events)?,
-            Ok(Told::Progress(revision)) => progress(global, &command, revision)?,
-            Ok(Told::Standing { from, endpoint }) if std::mem::take(&mut interrupted) => {
+        match response {
+            Ok(WatchResponse::Events { events, .. }) => print(global, &command, events)?,
+            Ok(WatchResponse::Progress(revision)) => progress(global, &command, revision)?,
+            Ok(WatchResponse::Standing { from, endpoint }) if std::mem::take(&mut interrupted) => {
                 output::note(format!("resumed at {endpoint} from revision {from}"));
             }
-            Ok(Told::Standing { .. }) => {}
-            Ok(Told::Interrupted { endpoint, why }) => {
+            Ok(WatchResponse::Standing { .. }) => {}
+            Ok(WatchResponse::Interrupted { endpoint, why }) => {
                 interrupted = true;
                 output::warn(format!("lost the connection to {endpoint}: {why}; trying another"));
             }
@@ -108,7 +108,7 @@ fn print(global: &Global, command: &Watch, events: Vec<Event>) -> Result<(), Fai
         match global.output {
             Format::Json => {
                 let show = |item| JsonItem { item, key_only: false };
-                let printed = Printed {
+                let printed = JsonOutput {
                     r#type: what,
                     revision,
                     key: is_delete.then_some(JsonKey(&item.key)),
@@ -142,7 +142,7 @@ fn progress(global: &Global, command: &Watch, revision: Revision) -> Result<(), 
     match global.output {
         Format::Json => {
             let (key, item, prev) = (None, None, None);
-            output::json_line(&Printed { r#type: "progress", revision, key, item, prev })
+            output::json_line(&JsonOutput { r#type: "progress", revision, key, item, prev })
         }
         Format::Table | Format::Name => {
             output::note(format!("everything up to revision {revision} was printed"));

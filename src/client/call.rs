@@ -22,20 +22,20 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::error::{ClientError, EndpointState, Trouble};
-use super::pool::{Endpoint, Pool, Want};
+use super::error::{ClientError, EndpointState, FailureDetails};
+use super::pool::{Endpoint, EndpointChoice, Pool};
 use super::wire::{self, CallError};
-use super::{Options, Random};
-use crate::replica::{Refused, Request, Response};
+use super::{Jitter, Options};
+use crate::replica::{RefusalReason, Request, Response};
 use crate::types::NodeId;
 
 /// First pause before a retry. It doubles with each attempt.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
 /// Longest pause before a retry: about the time in which a new leader may be elected.
-const PAUSE_MAX: Duration = Duration::from_millis(40);
+const MAX_BACKOFF: Duration = Duration::from_millis(40);
 /// Share of an attempt's time that the node gets. The node's own report on the outcome is more
 /// precise than a timeout, so it must still arrive in time.
-const NODES_SHARE: f64 = 0.9;
+const SERVER_TIMEOUT_FRACTION: f64 = 0.9;
 
 /// Response, and the node that sent it.
 #[derive(Debug)]
@@ -46,20 +46,20 @@ pub(super) struct Reply {
 
 /// Result of one attempt.
 #[derive(Debug)]
-pub(super) enum Try {
+pub(super) enum AttemptResult {
     Answered(Response),
     /// The connection broke, or the answer was invalid. The request may have arrived.
     Lost(String),
     /// No answer in time.
-    Silent,
+    TimedOut,
 }
 
 /// Next step after an attempt.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RetryDecision {
     Done(Response),
     /// Retry after this pause, on another endpoint if possible.
-    Again(Duration),
+    Retry(Duration),
     /// Give up, because a retry would not help.
     Fail(ClientError),
 }
@@ -68,94 +68,101 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 pub(super) struct Attempts {
     is_write: bool,
-    began: Instant,
+    started_at: Instant,
     tries: u32,
     /// True if some attempt may have taken effect.
     pub(super) ambiguous: bool,
     /// True if the last attempt found no leader, or no node that answers.
     leaderless: bool,
-    last: String,
+    last_error: String,
 }
 
 impl Attempts {
     pub(super) fn new(is_write: bool) -> Attempts {
         Attempts {
             is_write,
-            began: Instant::now(),
+            started_at: Instant::now(),
             tries: 0,
             ambiguous: false,
             leaderless: true,
-            last: "no endpoint answers".to_owned(),
+            last_error: "no endpoint answers".to_owned(),
         }
     }
 
-    pub(super) fn began(&self) -> Instant {
-        self.began
+    pub(super) fn started_at(&self) -> Instant {
+        self.started_at
     }
 
     /// Decides on the next step after an attempt. The pauses are not randomised yet.
-    pub(super) fn judge(&mut self, ended: Try) -> Verdict {
+    pub(super) fn decide(&mut self, result: AttemptResult) -> RetryDecision {
         self.tries += 1;
-        let pause = (PAUSE_MIN * (1 << (self.tries - 1).min(8))).min(PAUSE_MAX);
+        let pause = (MIN_BACKOFF * (1 << (self.tries - 1).min(8))).min(MAX_BACKOFF);
         self.leaderless = false;
-        match ended {
-            Try::Answered(Response::Refused { why, message }) => {
+        match result {
+            AttemptResult::Answered(Response::Refused { why, message }) => {
                 // Once the outcome of an attempt is unknown, the caller must learn that: a later
                 // refusal applies only to the later attempt.
                 if !self.ambiguous {
-                    self.last.clone_from(&message);
+                    self.last_error.clone_from(&message);
                 }
-                self.judge_refusal(why, message, pause)
+                self.decide_after_refusal(why, message, pause)
             }
-            Try::Answered(Response::Unknown(why)) => {
+            AttemptResult::Answered(Response::Unknown(why)) => {
                 self.ambiguous |= self.is_write;
-                self.last = why;
-                Verdict::Again(pause)
+                self.last_error = why;
+                RetryDecision::Retry(pause)
             }
-            Try::Answered(response) => Verdict::Done(response),
-            Try::Lost(why) => {
+            AttemptResult::Answered(response) => RetryDecision::Done(response),
+            AttemptResult::Lost(why) => {
                 self.ambiguous |= self.is_write;
-                self.last = why;
-                Verdict::Again(pause)
+                self.last_error = why;
+                RetryDecision::Retry(pause)
             }
-            Try::Silent => {
+            AttemptResult::TimedOut => {
                 self.ambiguous |= self.is_write;
-                self.last = "the node did not answer in time".to_owned();
-                Verdict::Again(Duration::ZERO)
+                self.last_error = "the node did not answer in time".to_owned();
+                RetryDecision::Retry(Duration::ZERO)
             }
         }
     }
 
-    fn judge_refusal(&mut self, why: Refused, message: String, pause: Duration) -> Verdict {
+    fn decide_after_refusal(
+        &mut self,
+        why: RefusalReason,
+        message: String,
+        pause: Duration,
+    ) -> RetryDecision {
         match why {
-            Refused::NoLeader { leader } => {
+            RefusalReason::NoLeader { leader } => {
                 self.leaderless = leader.is_none();
-                Verdict::Again(pause)
+                RetryDecision::Retry(pause)
             }
-            Refused::Busy { retry_after_millis } => {
-                Verdict::Again(Duration::from_millis(retry_after_millis.into()).max(PAUSE_MIN))
-            }
-            Refused::TimedOut => {
+            RefusalReason::Busy { retry_after_millis } => RetryDecision::Retry(
+                Duration::from_millis(retry_after_millis.into()).max(MIN_BACKOFF),
+            ),
+            RefusalReason::TimedOut => {
                 self.leaderless = true;
-                Verdict::Again(pause)
+                RetryDecision::Retry(pause)
             }
-            Refused::Stopping | Refused::Repairing => Verdict::Again(pause),
-            Refused::Invalid if !self.ambiguous => Verdict::Fail(ClientError::Invalid(message)),
-            Refused::NoSpace | Refused::Disagreement if !self.ambiguous => {
-                Verdict::Fail(ClientError::Refused(message))
+            RefusalReason::Stopping | RefusalReason::Repairing => RetryDecision::Retry(pause),
+            RefusalReason::Invalid if !self.ambiguous => {
+                RetryDecision::Fail(ClientError::Invalid(message))
+            }
+            RefusalReason::NoSpace | RefusalReason::Disagreement if !self.ambiguous => {
+                RetryDecision::Fail(ClientError::Refused(message))
             }
             // An earlier attempt may have succeeded where this one failed, so ask for its result.
-            Refused::Invalid | Refused::NoSpace | Refused::Disagreement => {
-                Verdict::Again(PAUSE_MAX)
+            RefusalReason::Invalid | RefusalReason::NoSpace | RefusalReason::Disagreement => {
+                RetryDecision::Retry(MAX_BACKOFF)
             }
         }
     }
 
     /// Returns the error for a write whose result cannot be determined.
     pub(super) fn in_doubt(&self, pool: &Pool, why: String) -> ClientError {
-        let waited = self.began.elapsed();
+        let waited = self.started_at.elapsed();
         let (is_write, endpoints) = (self.is_write, pool.statuses());
-        ClientError::Unknown(Box::new(Trouble { is_write, waited, last: why, endpoints }))
+        ClientError::Unknown(Box::new(FailureDetails { is_write, waited, last: why, endpoints }))
     }
 
     /// Returns the error for a call whose time is over.
@@ -163,13 +170,13 @@ impl Attempts {
         let endpoints = pool.statuses();
         let answering = endpoints.iter().filter(|e| e.state == EndpointState::Answering).count();
         let minority = answering * 2 <= endpoints.len();
-        let waited = self.began.elapsed();
-        let (is_write, last) = (self.is_write, self.last.clone());
-        let trouble = Box::new(Trouble { is_write, waited, last, endpoints });
+        let waited = self.started_at.elapsed();
+        let (is_write, last) = (self.is_write, self.last_error.clone());
+        let details = Box::new(FailureDetails { is_write, waited, last, endpoints });
         match (self.ambiguous, self.leaderless || minority) {
-            (true, _) => ClientError::Unknown(trouble),
-            (false, true) => ClientError::NoQuorum(trouble),
-            (false, false) => ClientError::NotProposed(trouble),
+            (true, _) => ClientError::Unknown(details),
+            (false, true) => ClientError::NoQuorum(details),
+            (false, false) => ClientError::NotProposed(details),
         }
     }
 }
@@ -178,49 +185,54 @@ impl Attempts {
 pub(super) async fn execute(
     pool: &Pool,
     options: &Options,
-    random: &Random,
+    random: &Jitter,
     request: &Request,
-    want: Want,
+    choice: EndpointChoice,
     attempts: &mut Attempts,
 ) -> Result<Reply, ClientError> {
-    let end = attempts.began + options.timeout;
+    let deadline = attempts.started_at + options.timeout;
     let mut last: Option<Rc<Endpoint>> = None;
     let mut changes = pool.watch();
     let mut limit = options.attempt_timeout;
     loop {
         changes.mark_unchanged();
-        let Some(endpoint) = pool.pick(want, last.as_ref()) else {
+        let Some(endpoint) = pool.pick(choice, last.as_ref()) else {
             // No endpoint is available, so wait for a change.
-            match timeout_at(end, changes.changed()).await {
+            match timeout_at(deadline, changes.changed()).await {
                 Ok(Ok(())) => continue,
                 _ => return Err(attempts.give_up(pool)),
             }
         };
-        let left = end.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         if left < Duration::from_millis(1) {
             return Err(attempts.give_up(pool));
         }
-        let ended = try_at(pool, &endpoint, request, want, limit.min(left)).await;
-        limit = next_limit(limit, &ended);
+        let result = try_at(pool, &endpoint, request, choice, limit.min(left)).await;
+        limit = next_timeout(limit, &result);
         last = None;
-        match &ended {
-            Try::Answered(Response::Refused { why: Refused::NoLeader { leader }, .. }) => {
-                pool.not_leading(&endpoint, *leader);
+        match &result {
+            AttemptResult::Answered(Response::Refused {
+                why: RefusalReason::NoLeader { leader },
+                ..
+            }) => {
+                pool.handle_not_leader(&endpoint, *leader);
                 last = Some(endpoint.clone());
             }
-            Try::Answered(Response::Refused { why: Refused::Busy { .. }, .. }) => {}
-            Try::Answered(_) | Try::Lost(_) => last = Some(endpoint.clone()),
-            Try::Silent => {
+            AttemptResult::Answered(Response::Refused {
+                why: RefusalReason::Busy { .. }, ..
+            }) => {}
+            AttemptResult::Answered(_) | AttemptResult::Lost(_) => last = Some(endpoint.clone()),
+            AttemptResult::TimedOut => {
                 endpoint.suspect();
                 last = Some(endpoint.clone());
             }
         }
-        match attempts.judge(ended) {
-            Verdict::Done(response) => return Ok(Reply { response, node: endpoint.node() }),
-            Verdict::Fail(error) => return Err(error),
-            Verdict::Again(pause) => {
+        match attempts.decide(result) {
+            RetryDecision::Done(response) => return Ok(Reply { response, node: endpoint.node() }),
+            RetryDecision::Fail(error) => return Err(error),
+            RetryDecision::Retry(pause) => {
                 let pause = random.around(pause);
-                if Instant::now() + pause >= end {
+                if Instant::now() + pause >= deadline {
                     return Err(attempts.give_up(pool));
                 }
                 sleep_until(Instant::now() + pause).await;
@@ -232,10 +244,13 @@ pub(super) async fn execute(
 /// Returns the time limit of the next attempt. It doubles after a timeout, so that thousands of
 /// clients without a leader do not retry every second. A lost connection or another refusal says
 /// nothing about the time that an answer takes.
-fn next_limit(limit: Duration, ended: &Try) -> Duration {
-    match ended {
-        Try::Silent | Try::Answered(Response::Refused { why: Refused::TimedOut, .. }) => limit * 2,
-        Try::Answered(_) | Try::Lost(_) => limit,
+fn next_timeout(limit: Duration, result: &AttemptResult) -> Duration {
+    match result {
+        AttemptResult::TimedOut
+        | AttemptResult::Answered(Response::Refused { why: RefusalReason::TimedOut, .. }) => {
+            limit * 2
+        }
+        AttemptResult::Answered(_) | AttemptResult::Lost(_) => limit,
     }
 }
 
@@ -244,32 +259,37 @@ async fn try_at(
     pool: &Pool,
     endpoint: &Rc<Endpoint>,
     request: &Request,
-    want: Want,
+    choice: EndpointChoice,
     limit: Duration,
-) -> Try {
+) -> AttemptResult {
     let answered = try_once(endpoint, request, limit);
-    if want == Want::Any {
+    if choice == EndpointChoice::Any {
         return answered.await;
     }
     tokio::select! {
         biased;
-        ended = answered => ended,
+        result = answered => result,
         () = pool.superseded(endpoint) => {
-            Try::Lost("the leader changed after the request was sent".to_owned())
+            AttemptResult::Lost("the leader changed after the request was sent".to_owned())
         }
     }
 }
 
 /// Makes one attempt at one endpoint, until the answer or the time limit.
-async fn try_once(endpoint: &Endpoint, request: &Request, limit: Duration) -> Try {
+async fn try_once(endpoint: &Endpoint, request: &Request, limit: Duration) -> AttemptResult {
     let Some(connection) = endpoint.connection() else {
-        return Try::Lost("the connection was lost".to_owned());
+        return AttemptResult::Lost("the connection was lost".to_owned());
     };
-    let end = Instant::now() + limit;
-    match timeout_at(end, wire::execute(&connection, request, limit.mul_f64(NODES_SHARE))).await {
-        Ok(Ok(response)) => Try::Answered(response),
-        Ok(Err(CallError(why))) => Try::Lost(why),
-        Err(_) => Try::Silent,
+    let deadline = Instant::now() + limit;
+    match timeout_at(
+        deadline,
+        wire::execute(&connection, request, limit.mul_f64(SERVER_TIMEOUT_FRACTION)),
+    )
+    .await
+    {
+        Ok(Ok(response)) => AttemptResult::Answered(response),
+        Ok(Err(CallError(why))) => AttemptResult::Lost(why),
+        Err(_) => AttemptResult::TimedOut,
     }
 }
 
@@ -278,8 +298,8 @@ mod tests {
     use super::*;
     use crate::config::Address;
 
-    fn refused(why: Refused) -> Try {
-        Try::Answered(Response::Refused { why, message: "because".into() })
+    fn refused(why: RefusalReason) -> AttemptResult {
+        AttemptResult::Answered(Response::Refused { why, message: "because".into() })
     }
 
     fn pool() -> Pool {
@@ -289,47 +309,59 @@ mod tests {
     #[tokio::test]
     async fn refusals_have_no_effect_and_are_tried_again() {
         let mut attempts = Attempts::new(true);
-        let no_leader = Refused::NoLeader { leader: None };
-        assert_eq!(attempts.judge(refused(no_leader)), Verdict::Again(PAUSE_MIN));
-        assert_eq!(attempts.judge(refused(no_leader)), Verdict::Again(PAUSE_MIN * 2));
-        let busy = attempts.judge(refused(Refused::Busy { retry_after_millis: 70 }));
-        assert_eq!(busy, Verdict::Again(Duration::from_millis(70)), "the node's own hint");
-        assert!(matches!(attempts.judge(refused(Refused::TimedOut)), Verdict::Again(_)));
-        assert!(matches!(attempts.judge(refused(Refused::Stopping)), Verdict::Again(_)));
+        let no_leader = RefusalReason::NoLeader { leader: None };
+        assert_eq!(attempts.decide(refused(no_leader)), RetryDecision::Retry(MIN_BACKOFF));
+        assert_eq!(attempts.decide(refused(no_leader)), RetryDecision::Retry(MIN_BACKOFF * 2));
+        let busy = attempts.decide(refused(RefusalReason::Busy { retry_after_millis: 70 }));
+        assert_eq!(busy, RetryDecision::Retry(Duration::from_millis(70)), "the node's own hint");
+        assert!(matches!(
+            attempts.decide(refused(RefusalReason::TimedOut)),
+            RetryDecision::Retry(_)
+        ));
+        assert!(matches!(
+            attempts.decide(refused(RefusalReason::Stopping)),
+            RetryDecision::Retry(_)
+        ));
         assert!(attempts.give_up(&pool()).is_without_effect());
     }
 
     #[test]
     fn only_a_timeout_doubles_the_next_time_limit() {
         let limit = Duration::from_secs(1);
-        assert_eq!(next_limit(limit, &Try::Silent), 2 * limit);
-        assert_eq!(next_limit(limit, &refused(Refused::TimedOut)), 2 * limit);
-        assert_eq!(next_limit(limit, &Try::Lost("the node died".into())), limit);
-        assert_eq!(next_limit(limit, &refused(Refused::Stopping)), limit);
+        assert_eq!(next_timeout(limit, &AttemptResult::TimedOut), 2 * limit);
+        assert_eq!(next_timeout(limit, &refused(RefusalReason::TimedOut)), 2 * limit);
+        assert_eq!(next_timeout(limit, &AttemptResult::Lost("the node died".into())), limit);
+        assert_eq!(next_timeout(limit, &refused(RefusalReason::Stopping)), limit);
     }
 
     #[tokio::test]
     async fn a_refusal_leaves_an_earlier_attempt_in_doubt() {
         let mut attempts = Attempts::new(true);
-        attempts.judge(Try::Lost("broken".into()));
-        assert!(matches!(attempts.judge(refused(Refused::NoSpace)), Verdict::Again(_)));
-        assert!(matches!(attempts.judge(refused(Refused::TimedOut)), Verdict::Again(_)));
+        attempts.decide(AttemptResult::Lost("broken".into()));
+        assert!(matches!(
+            attempts.decide(refused(RefusalReason::NoSpace)),
+            RetryDecision::Retry(_)
+        ));
+        assert!(matches!(
+            attempts.decide(refused(RefusalReason::TimedOut)),
+            RetryDecision::Retry(_)
+        ));
         assert!(matches!(attempts.give_up(&pool()), ClientError::Unknown(_)));
     }
 
     #[tokio::test]
     async fn a_read_is_never_in_doubt() {
         let mut attempts = Attempts::new(false);
-        attempts.judge(Try::Silent);
-        attempts.judge(Try::Answered(Response::Unknown("lost".into())));
+        attempts.decide(AttemptResult::TimedOut);
+        attempts.decide(AttemptResult::Answered(Response::Unknown("lost".into())));
         assert!(attempts.give_up(&pool()).is_without_effect());
     }
 
     #[tokio::test]
     async fn invalid_and_no_space_refusals_are_not_retried() {
-        let verdict = Attempts::new(true).judge(refused(Refused::Invalid));
-        assert_eq!(verdict, Verdict::Fail(ClientError::Invalid("because".into())));
-        let verdict = Attempts::new(true).judge(refused(Refused::NoSpace));
-        assert_eq!(verdict, Verdict::Fail(ClientError::Refused("because".into())));
+        let decision = Attempts::new(true).decide(refused(RefusalReason::Invalid));
+        assert_eq!(decision, RetryDecision::Fail(ClientError::Invalid("because".into())));
+        let decision = Attempts::new(true).decide(refused(RefusalReason::NoSpace));
+        assert_eq!(decision, RetryDecision::Fail(ClientError::Refused("because".into())));
     }
 }

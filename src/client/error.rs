@@ -20,12 +20,12 @@ pub enum ClientError {
     /// a disk is full). It had no effect.
     Refused(String),
     /// No leader accepted the request in time, because too few nodes answer. It had no effect.
-    NoQuorum(Box<Trouble>),
+    NoQuorum(Box<FailureDetails>),
     /// There was no time left to get the request accepted. It had no effect.
-    NotProposed(Box<Trouble>),
+    NotProposed(Box<FailureDetails>),
     /// The write was sent, but its result did not arrive. It may or may not take effect, now or
     /// later.
-    Unknown(Box<Trouble>),
+    Unknown(Box<FailureDetails>),
 }
 
 impl std::error::Error for ClientError {}
@@ -33,10 +33,10 @@ impl std::error::Error for ClientError {}
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.brief())?;
-        let Some(trouble) = self.trouble() else { return Ok(()) };
-        let missing: Vec<String> = trouble.missing().map(ToString::to_string).collect();
+        let Some(details) = self.details() else { return Ok(()) };
+        let missing: Vec<String> = details.missing().map(ToString::to_string).collect();
         if !missing.is_empty() {
-            let all = trouble.endpoints.len();
+            let all = details.endpoints.len();
             write!(f, " ({} of {all} endpoints missing: {})", missing.len(), missing.join("; "))?;
         }
         Ok(())
@@ -51,27 +51,27 @@ impl ClientError {
 
     /// Returns the text of the error without the list of endpoints.
     pub fn brief(&self) -> String {
-        let (what, trouble) = match self {
+        let (what, details) = match self {
             ClientError::Invalid(why) => return why.clone(),
             ClientError::Refused(why) => return format!("refused, with no effect: {why}"),
-            ClientError::NoQuorum(trouble) => ("no quorum", trouble),
-            ClientError::NotProposed(trouble) => ("timed out", trouble),
-            ClientError::Unknown(trouble) => ("outcome unknown", trouble),
+            ClientError::NoQuorum(details) => ("no quorum", details),
+            ClientError::NotProposed(details) => ("timed out", details),
+            ClientError::Unknown(details) => ("outcome unknown", details),
         };
-        let effect = match (self.is_without_effect(), trouble.is_write) {
+        let effect = match (self.is_without_effect(), details.is_write) {
             (false, _) => "the write may or may not take effect",
             (true, true) => "the write was never proposed and has no effect",
             (true, false) => "the read was not answered",
         };
-        format!("{what}, {effect}: after {:.1} s: {}", trouble.waited.as_secs_f64(), trouble.last)
+        format!("{what}, {effect}: after {:.1} s: {}", details.waited.as_secs_f64(), details.last)
     }
 
     /// Returns the state of the endpoints when the call was given up, if they were the reason.
-    pub fn trouble(&self) -> Option<&Trouble> {
+    pub fn details(&self) -> Option<&FailureDetails> {
         match self {
-            ClientError::NoQuorum(trouble)
-            | ClientError::NotProposed(trouble)
-            | ClientError::Unknown(trouble) => Some(trouble),
+            ClientError::NoQuorum(details)
+            | ClientError::NotProposed(details)
+            | ClientError::Unknown(details) => Some(details),
             ClientError::Invalid(_) | ClientError::Refused(_) => None,
         }
     }
@@ -79,7 +79,7 @@ impl ClientError {
 
 /// Circumstances in which a call was given up.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct FailureDetails {
     pub is_write: bool,
     /// Time spent on all attempts.
     pub waited: Duration,
@@ -89,7 +89,7 @@ pub struct Trouble {
     pub endpoints: Vec<EndpointStatus>,
 }
 
-impl Trouble {
+impl FailureDetails {
     /// Returns the endpoints that did not answer.
     pub fn missing(&self) -> impl Iterator<Item = &EndpointStatus> {
         self.endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Answering)

@@ -44,7 +44,7 @@ mod pool;
 mod session;
 mod wire;
 
-pub mod load;
+pub mod load_generator;
 
 #[cfg(test)]
 mod tests;
@@ -58,18 +58,18 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-pub use error::{ClientError, EndpointState, EndpointStatus, Trouble};
+pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
 
 use crate::config::Address;
 use crate::kv::{
-    Answer, Command, Effect, Expected, KeyValue, Operation, Outcome, Query, RangeRequest, Refusal,
-    SessionId, SessionStamp,
+    Answer, Command, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest,
+    Refusal, SessionId, SessionStamp,
 };
 use crate::replica::{Consistency, Request, Response};
-use crate::rpc::client::Hello;
+use crate::rpc::client_messages::Hello;
 use crate::types::{NodeId, Revision};
 use call::{Attempts, Reply};
-use pool::{Pool, Want};
+use pool::{EndpointChoice, Pool};
 use session::Session;
 
 /// Options of a client.
@@ -108,8 +108,8 @@ struct Inner {
     in_flight: Semaphore,
     session: RefCell<Option<Session>>,
     /// Notifies waiting writes when the session's window may have room again.
-    room: Notify,
-    random: Random,
+    window_available: Notify,
+    random: Jitter,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -123,7 +123,7 @@ impl Drop for Inner {
 
 /// Result of a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Put {
+pub struct PutResponse {
     /// Revision of the store right after the put.
     pub revision: Revision,
     /// True if the key existed before.
@@ -132,7 +132,7 @@ pub struct Put {
 
 /// Result of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Deleted {
+pub struct DeleteResponse {
     /// Revision of the store right after the deletion.
     pub revision: Revision,
     /// True if the key existed before.
@@ -141,7 +141,7 @@ pub struct Deleted {
 
 /// Result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Swap {
+pub enum CasResponse {
     /// The key was as expected, and the value was written.
     Swapped { revision: Revision },
     /// The key was not as expected, but `found`. Nothing was changed.
@@ -150,7 +150,7 @@ pub enum Swap {
 
 /// Result of a get.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Got {
+pub struct GetResponse {
     /// Revision of the store at the time of the read.
     pub revision: Revision,
     /// Node that got the request (for a linearizable read, it may have asked the leader).
@@ -195,7 +195,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
 
 /// Result of a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ranged {
+pub struct RangeResponse {
     /// Node that got the request.
     pub node: Option<NodeId>,
     pub answer: Answer,
@@ -216,8 +216,8 @@ impl Client {
             in_flight: Semaphore::new(options.max_in_flight.max(1)),
             pool: pool.clone(),
             session: RefCell::new(None),
-            room: Notify::new(),
-            random: Random::default(),
+            window_available: Notify::new(),
+            random: Jitter::default(),
             tasks,
             options,
         };
@@ -241,18 +241,18 @@ impl Client {
         &self,
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
-    ) -> Result<Put, ClientError> {
+    ) -> Result<PutResponse, ClientError> {
         let operation = Operation::Put { key: key.into(), value: value.into() };
         let outcome = self.write(operation).await?;
-        let existed = matches!(outcome.effect, Effect::Put { existed: true });
-        Ok(Put { revision: outcome.revision, existed })
+        let existed = matches!(outcome.effect, OperationResult::Put { existed: true });
+        Ok(PutResponse { revision: outcome.revision, existed })
     }
 
     /// Deletes `key`.
-    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<Deleted, ClientError> {
+    pub async fn delete(&self, key: impl Into<Bytes>) -> Result<DeleteResponse, ClientError> {
         let outcome = self.write(Operation::Delete { key: key.into() }).await?;
-        let existed = matches!(outcome.effect, Effect::Deleted { existed: true });
-        Ok(Deleted { revision: outcome.revision, existed })
+        let existed = matches!(outcome.effect, OperationResult::Deleted { existed: true });
+        Ok(DeleteResponse { revision: outcome.revision, existed })
     }
 
     /// Sets `key` to `value` if it is as `expected`.
@@ -261,13 +261,13 @@ impl Client {
         key: impl Into<Bytes>,
         expected: Expected,
         value: impl Into<Bytes>,
-    ) -> Result<Swap, ClientError> {
+    ) -> Result<CasResponse, ClientError> {
         let (key, value) = (key.into(), value.into());
         let outcome = self.write(Operation::CompareAndSwap { key, expected, value }).await?;
         let revision = outcome.revision;
         Ok(match outcome.effect {
-            Effect::Unchanged { found } => Swap::Unchanged { revision, found },
-            _ => Swap::Swapped { revision },
+            OperationResult::Unchanged { found } => CasResponse::Unchanged { revision, found },
+            _ => CasResponse::Swapped { revision },
         })
     }
 
@@ -276,10 +276,10 @@ impl Client {
         &self,
         key: impl Into<Bytes>,
         consistency: Consistency,
-    ) -> Result<Got, ClientError> {
+    ) -> Result<GetResponse, ClientError> {
         let (answer, node) = self.query(&Query::Get { key: key.into() }, consistency).await?;
         let item = answer.items.into_iter().next();
-        Ok(Got { revision: answer.revision, node, item })
+        Ok(GetResponse { revision: answer.revision, node, item })
     }
 
     /// Reads the keys of `range`, as many as fit into one answer. The answer's `more` is set if
@@ -288,13 +288,13 @@ impl Client {
         &self,
         range: Range,
         consistency: Consistency,
-    ) -> Result<Ranged, ClientError> {
+    ) -> Result<RangeResponse, ClientError> {
         let Range { start, end, limit, keys_only, count_only } = range;
         let request =
             RangeRequest { start, end, limit, keys_only, count_only, ..Default::default() };
         let query = Query::Range(request);
         let (answer, node) = self.query(&query, consistency).await?;
-        Ok(Ranged { node, answer })
+        Ok(RangeResponse { node, answer })
     }
 
     /// Returns the last description that each endpoint sent of itself. Omits endpoints that never
@@ -316,11 +316,11 @@ impl Client {
     async fn execute(
         &self,
         request: &Request,
-        want: Want,
+        choice: EndpointChoice,
         attempts: &mut Attempts,
     ) -> Result<Reply, ClientError> {
         let inner = &*self.inner;
-        call::execute(&inner.pool, &inner.options, &inner.random, request, want, attempts).await
+        call::execute(&inner.pool, &inner.options, &inner.random, request, choice, attempts).await
     }
 
     /// Queries the state machine, and also returns the node that answered. If the result does not
@@ -332,13 +332,13 @@ impl Client {
     ) -> Result<(Answer, Option<NodeId>), ClientError> {
         query.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
         let mut attempts = Attempts::new(false);
-        let _turn = self.turn(&attempts).await?;
-        let want = match consistency {
-            Consistency::Linearizable => Want::Leader,
-            Consistency::Stale => Want::Any,
+        let _permit = self.acquire_permit(&attempts).await?;
+        let choice = match consistency {
+            Consistency::Linearizable => EndpointChoice::Leader,
+            Consistency::Stale => EndpointChoice::Any,
         };
         let request = Request::Read { query: query.encode(), consistency };
-        let reply = self.execute(&request, want, &mut attempts).await?;
+        let reply = self.execute(&request, choice, &mut attempts).await?;
         match reply.response {
             Response::Answer(bytes) => match Answer::decode(&bytes) {
                 Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),
@@ -355,12 +355,12 @@ impl Client {
         let mut command = Command { session: None, operation };
         command.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
         let mut attempts = Attempts::new(true);
-        let _turn = self.turn(&attempts).await?;
+        let _permit = self.acquire_permit(&attempts).await?;
         loop {
             let stamp = self.stamp(&attempts).await?;
             command.session = Some(stamp.stamp.clone());
             let request = Request::Write { command: command.encode() };
-            let reply = self.execute(&request, Want::Leader, &mut attempts).await?;
+            let reply = self.execute(&request, EndpointChoice::Leader, &mut attempts).await?;
             let outcome = match reply.response {
                 Response::Written(bytes) => Outcome::decode(&bytes).map_err(|e| e.to_string()),
                 _ => Err("expected the result of a write".to_owned()),
@@ -369,25 +369,27 @@ impl Client {
             let outcome = outcome
                 .map_err(|why| in_doubt(format!("the node's response is malformed: {why}")))?;
             match (&outcome.effect, &command.operation) {
-                (Effect::Refused(Refusal::SessionExpired), _) if !attempts.ambiguous => {
+                (OperationResult::Refused(Refusal::SessionExpired), _) if !attempts.ambiguous => {
                     self.renew_session(stamp.stamp.id, &attempts).await?;
                 }
-                (Effect::Refused(why), _) if attempts.ambiguous => {
+                (OperationResult::Refused(why), _) if attempts.ambiguous => {
                     return Err(in_doubt(why.to_string()));
                 }
-                (Effect::Refused(why), _) => return Err(ClientError::Refused(why.to_string())),
-                (effect, operation) if is_of(effect, operation) => return Ok(outcome),
+                (OperationResult::Refused(why), _) => {
+                    return Err(ClientError::Refused(why.to_string()));
+                }
+                (effect, operation) if matches_operation(effect, operation) => return Ok(outcome),
                 _ => return Err(in_doubt("the response is for another operation".to_owned())),
             }
         }
     }
 
     /// Waits until another call may start.
-    async fn turn(
+    async fn acquire_permit(
         &self,
         attempts: &Attempts,
     ) -> Result<tokio::sync::SemaphorePermit<'_>, ClientError> {
-        let end = attempts.began() + self.inner.options.timeout;
+        let end = attempts.started_at() + self.inner.options.timeout;
         match timeout_at(end, self.inner.in_flight.acquire()).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => Err(attempts.give_up(&self.inner.pool)),
@@ -395,17 +397,17 @@ impl Client {
     }
 
     /// Numbers a write. Opens a session if there is none, and waits if its window is full.
-    async fn stamp(&self, attempts: &Attempts) -> Result<Stamped, ClientError> {
+    async fn stamp(&self, attempts: &Attempts) -> Result<StampGuard, ClientError> {
         let inner = &self.inner;
-        let end = attempts.began() + inner.options.timeout;
+        let end = attempts.started_at() + inner.options.timeout;
         loop {
-            let room = inner.room.notified();
+            let room = inner.window_available.notified();
             {
                 let mut session = inner.session.borrow_mut();
                 let session =
                     session.get_or_insert_with(|| Session::open(inner.pool.applied_index()));
                 if session.has_room() {
-                    return Ok(Stamped { stamp: session.begin(), inner: inner.clone() });
+                    return Ok(StampGuard { stamp: session.begin(), inner: inner.clone() });
                 }
             }
             if timeout_at(end, room).await.is_err() {
@@ -417,7 +419,7 @@ impl Client {
     /// Handles the loss of session `id` on the replicas: the next write opens another session, at
     /// an applied index that an endpoint reports now.
     async fn renew_session(&self, id: SessionId, attempts: &Attempts) -> Result<(), ClientError> {
-        let end = attempts.began() + self.inner.options.timeout;
+        let end = attempts.started_at() + self.inner.options.timeout;
         if timeout_at(end, self.inner.pool.refresh()).await.is_err() {
             return Err(attempts.give_up(&self.inner.pool));
         }
@@ -430,51 +432,51 @@ impl Client {
 }
 
 /// True if the operation can have this effect.
-fn is_of(effect: &Effect, operation: &Operation) -> bool {
+fn matches_operation(effect: &OperationResult, operation: &Operation) -> bool {
     match operation {
-        Operation::Put { .. } => matches!(effect, Effect::Put { .. }),
-        Operation::Delete { .. } => matches!(effect, Effect::Deleted { .. }),
+        Operation::Put { .. } => matches!(effect, OperationResult::Put { .. }),
+        Operation::Delete { .. } => matches!(effect, OperationResult::Deleted { .. }),
         Operation::CompareAndSwap { .. } => {
-            matches!(effect, Effect::Swapped | Effect::Unchanged { .. })
+            matches!(effect, OperationResult::Swapped | OperationResult::Unchanged { .. })
         }
-        Operation::RaiseVersion { .. } => matches!(effect, Effect::Raised { .. }),
-        Operation::Transaction(_) => matches!(effect, Effect::Transaction(_)),
-        Operation::Compact { .. } => *effect == Effect::Compacted,
-        Operation::LeaseGrant { .. } => *effect == Effect::LeaseGranted,
-        Operation::LeaseRevoke { .. } => matches!(effect, Effect::LeaseRevoked { .. }),
-        Operation::LeaseCheckpoint(_) => *effect == Effect::LeasesCheckpointed,
-        Operation::Alarm(_) => matches!(effect, Effect::Alarm { .. }),
-        Operation::Announce(_) => *effect == Effect::Announced,
-        Operation::Enlist { .. } => *effect == Effect::Enlisted,
+        Operation::RaiseVersion { .. } => matches!(effect, OperationResult::Raised { .. }),
+        Operation::Transaction(_) => matches!(effect, OperationResult::Transaction(_)),
+        Operation::Compact { .. } => *effect == OperationResult::Compacted,
+        Operation::LeaseGrant { .. } => *effect == OperationResult::LeaseGranted,
+        Operation::LeaseRevoke { .. } => matches!(effect, OperationResult::LeaseRevoked { .. }),
+        Operation::LeaseCheckpoint(_) => *effect == OperationResult::LeasesCheckpointed,
+        Operation::Alarm(_) => matches!(effect, OperationResult::Alarm { .. }),
+        Operation::Announce(_) => *effect == OperationResult::Announced,
+        Operation::Enlist { .. } => *effect == OperationResult::Enlisted,
     }
 }
 
 /// Stamp of a write. Dropping it means that the write will not be sent again.
-struct Stamped {
+struct StampGuard {
     stamp: SessionStamp,
     inner: Rc<Inner>,
 }
 
-impl Drop for Stamped {
+impl Drop for StampGuard {
     fn drop(&mut self) {
         if let Some(session) = &mut *self.inner.session.borrow_mut() {
             session.finish(self.stamp.id, self.stamp.sequence);
         }
-        self.inner.room.notify_waiters();
+        self.inner.window_available.notify_waiters();
     }
 }
 
 /// Randomises the pauses of many clients, so that they do not all retry at once.
 #[derive(Debug)]
-struct Random(RefCell<crate::types::Random>);
+struct Jitter(RefCell<crate::types::Random>);
 
-impl Default for Random {
-    fn default() -> Random {
-        Random(RefCell::new(crate::types::Random::from_seed(rand::random())))
+impl Default for Jitter {
+    fn default() -> Jitter {
+        Jitter(RefCell::new(crate::types::Random::from_seed(rand::random())))
     }
 }
 
-impl Random {
+impl Jitter {
     /// Returns a duration between three and five quarters of `pause`.
     fn around(&self, pause: Duration) -> Duration {
         if pause.is_zero() {

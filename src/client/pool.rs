@@ -27,19 +27,19 @@ use tokio::time::{Instant, sleep, timeout};
 use super::error::{EndpointState, EndpointStatus};
 use super::wire::{self, Connection};
 use crate::config::Address;
-use crate::rpc::client::Hello;
+use crate::rpc::client_messages::Hello;
 use crate::types::{ClusterId, LogIndex, NodeId, Term};
 
 /// Time limit for connecting, and for the first `hello`.
-const DIAL_LIMIT: Duration = Duration::from_millis(1_500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Time limit for the answer to `hello` on an open connection.
-const HELLO_LIMIT: Duration = Duration::from_millis(1_000);
+const HELLO_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Interval between two `hello`s while calls are made.
-const REFRESH: Duration = Duration::from_millis(500);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// Silence after which a call to the leader makes the pool look for another leader.
-const SILENCE: Duration = Duration::from_millis(100);
+const LEADER_SEARCH_DELAY: Duration = Duration::from_millis(100);
 /// Interval between two `hello`s to an endpoint while the pool looks for a leader.
-const SEARCH: Duration = Duration::from_millis(50);
+const LEADER_SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 /// Pauses between two attempts to connect.
 const BACKOFF: std::ops::Range<Duration> = Duration::from_millis(20)..Duration::from_millis(500);
 
@@ -121,7 +121,7 @@ impl Endpoint {
 
 /// Kind of endpoint that a call needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Want {
+pub(super) enum EndpointChoice {
     /// The leader, or a node that can forward to it.
     Leader,
     /// Any endpoint. Calls are spread over all.
@@ -134,9 +134,9 @@ pub(super) struct Pool {
     cluster: Cell<Option<ClusterId>>,
     leader: Cell<Option<NodeId>>,
     term: Cell<Term>,
-    /// Number of calls to the leader that have been unanswered for [`SILENCE`].
+    /// Number of calls to the leader that have been unanswered for [`LEADER_SEARCH_DELAY`].
     silent_calls: Cell<usize>,
-    turn: Cell<usize>,
+    cursor: Cell<usize>,
     /// Counter of the changes that may allow a waiting call to proceed.
     changes: watch::Sender<u64>,
     /// Connected leader, and its term. Silent calls wait for a change of this value, because each
@@ -165,14 +165,14 @@ impl Pool {
             leader: Cell::new(None),
             term: Cell::new(Term(0)),
             silent_calls: Cell::new(0),
-            turn: Cell::new(0),
+            cursor: Cell::new(0),
             changes: watch::channel(0).0,
             leadership: watch::channel(None).0,
         }
     }
 
     /// Wakes the calls that wait for an endpoint to become ready, or for a leader.
-    fn changed(&self) {
+    fn notify_change(&self) {
         self.changes.send_modify(|count| *count += 1);
         let leader = self.connected_leader().and_then(|leader| leader.node());
         let leadership = leader.map(|leader| (self.term.get(), leader));
@@ -198,26 +198,30 @@ impl Pool {
     /// Returns the endpoint for the next call: the leader if it is wanted and known, otherwise the
     /// ready endpoints in turn. Returns `avoid` only if there is no other, and never a suspect
     /// endpoint.
-    pub(super) fn pick(&self, want: Want, avoid: Option<&Rc<Endpoint>>) -> Option<Rc<Endpoint>> {
+    pub(super) fn pick(
+        &self,
+        choice: EndpointChoice,
+        avoid: Option<&Rc<Endpoint>>,
+    ) -> Option<Rc<Endpoint>> {
         let avoided = |e: &Rc<Endpoint>| avoid.is_some_and(|avoid| Rc::ptr_eq(avoid, e));
-        if want == Want::Leader
+        if choice == EndpointChoice::Leader
             && let Some(leader) = self.connected_leader()
             && !avoided(leader)
         {
             return Some(leader.clone());
         }
-        let turn = self.turn.get().wrapping_add(1);
-        self.turn.set(turn);
+        let turn = self.cursor.get().wrapping_add(1);
+        self.cursor.set(turn);
         let count = self.endpoints.len();
-        let by_turns = || (0..count).map(|i| &self.endpoints[turn.wrapping_add(i) % count]);
-        by_turns()
+        let round_robin = || (0..count).map(|i| &self.endpoints[turn.wrapping_add(i) % count]);
+        round_robin()
             .find(|e| e.is_healthy() && !avoided(e))
-            .or_else(|| by_turns().find(|e| e.is_healthy()))
+            .or_else(|| round_robin().find(|e| e.is_healthy()))
             .cloned()
     }
 
     /// Handles the refusal of an endpoint that does not lead. It names the leader if it knows one.
-    pub(super) fn not_leading(&self, endpoint: &Endpoint, leader: Option<NodeId>) {
+    pub(super) fn handle_not_leader(&self, endpoint: &Endpoint, leader: Option<NodeId>) {
         if leader.is_some() {
             self.leader.set(leader);
         } else if self.leader.get() == endpoint.node() {
@@ -252,7 +256,7 @@ impl Pool {
     /// 3. S2 is elected. It could serve the write long before the call to S1 times out.
     pub(super) async fn superseded(&self, endpoint: &Rc<Endpoint>) {
         let before = *self.leadership.borrow();
-        sleep(SILENCE).await;
+        sleep(LEADER_SEARCH_DELAY).await;
         let silent = self.silent_calls.replace(self.silent_calls.get() + 1);
         let _silent = SilentCall(&self.silent_calls);
         if silent == 0 {
@@ -284,7 +288,7 @@ impl Pool {
     }
 
     /// Records a node's answer to `hello`. Fails if the node belongs to another cluster.
-    pub(super) fn learn(&self, endpoint: &Endpoint, hello: Hello) -> Result<(), String> {
+    pub(super) fn record_hello(&self, endpoint: &Endpoint, hello: Hello) -> Result<(), String> {
         match self.cluster.get() {
             Some(cluster) if cluster != hello.cluster => {
                 return Err(format!("node {} belongs to another cluster", hello.node));
@@ -308,7 +312,7 @@ impl Pool {
         loop {
             let began = Instant::now();
             let why = self.connect_once(&endpoint).await;
-            if began.elapsed() > DIAL_LIMIT {
+            if began.elapsed() > CONNECT_TIMEOUT {
                 backoff = BACKOFF.start; // it was connected for a while
             }
             *endpoint.state.borrow_mut() = State::Down { why, tried: true };
@@ -317,7 +321,7 @@ impl Pool {
                 self.leader.set(None);
                 self.probe();
             }
-            self.changed();
+            self.notify_change();
             sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF.end);
         }
@@ -326,29 +330,29 @@ impl Pool {
     /// Connects, and keeps the connection until it ends. Returns the reason for the end.
     async fn connect_once(&self, endpoint: &Endpoint) -> String {
         let (connection, mut driver) =
-            match timeout(DIAL_LIMIT, wire::dial(&endpoint.address)).await {
+            match timeout(CONNECT_TIMEOUT, wire::dial(&endpoint.address)).await {
                 Ok(Ok(dialled)) => dialled,
                 Ok(Err(error)) => return error,
                 Err(_) => return "the connection attempt timed out".to_owned(),
             };
         tokio::select! {
             why = driver.closed() => why,
-            why = self.attend(endpoint, connection) => why,
+            why = self.send_hellos(endpoint, connection) => why,
         }
     }
 
     /// Sends a `hello` at the beginning and then as often as needed. Returns when one is not
     /// answered.
-    async fn attend(&self, endpoint: &Endpoint, connection: Connection) -> String {
+    async fn send_hellos(&self, endpoint: &Endpoint, connection: Connection) -> String {
         let mut first = true;
-        let mut search = SEARCH;
+        let mut search = LEADER_SEARCH_INTERVAL;
         loop {
-            let hello = match timeout(HELLO_LIMIT, wire::hello(&connection)).await {
+            let hello = match timeout(HELLO_TIMEOUT, wire::hello(&connection)).await {
                 Ok(Ok(hello)) => hello,
                 Ok(Err(error)) => return error.0,
                 Err(_) => return "accepts connections but does not answer (paused?)".to_owned(),
             };
-            if let Err(why) = self.learn(endpoint, hello) {
+            if let Err(why) = self.record_hello(endpoint, hello) {
                 return why;
             }
             if std::mem::take(&mut first) {
@@ -356,18 +360,19 @@ impl Pool {
             }
             endpoint.suspect.set(false);
             endpoint.used.set(false);
-            self.changed();
+            self.notify_change();
             loop {
                 // The next `hello` may name a new leader, so the pause is short. If no call is
                 // silent, it grows with time.
                 let pause = match (self.silent_calls.get(), self.connected_leader()) {
-                    (0, Some(_)) => REFRESH,
+                    (0, Some(_)) => REFRESH_INTERVAL,
                     (0, None) => search,
-                    _ => SEARCH,
+                    _ => LEADER_SEARCH_INTERVAL,
                 };
                 let probed = timeout(pause, endpoint.probe.notified()).await.is_ok();
-                search = if probed { SEARCH } else { (pause * 2).min(REFRESH) };
-                if probed || pause < REFRESH || endpoint.used.get() {
+                search =
+                    if probed { LEADER_SEARCH_INTERVAL } else { (pause * 2).min(REFRESH_INTERVAL) };
+                if probed || pause < REFRESH_INTERVAL || endpoint.used.get() {
                     break;
                 }
             }

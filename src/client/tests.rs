@@ -8,18 +8,18 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::task::{JoinHandle, LocalSet};
 
-use super::{Client, ClientError, EndpointState, Options, Swap, prefix_end};
+use super::{CasResponse, Client, ClientError, EndpointState, Options, prefix_end};
 use crate::config::Address;
-use crate::kv::{Answer, Command, Effect, Expected, Outcome, Refusal, SessionStamp};
-use crate::replica::{Consistency, Refused, Request, Response};
-use crate::rpc::client::{Asked, Hello, read_request, write_response};
+use crate::kv::{Answer, Command, Expected, OperationResult, Outcome, Refusal, SessionStamp};
+use crate::replica::{Consistency, RefusalReason, Request, Response};
+use crate::rpc::client_messages::{Hello, ReceivedRequest, read_request, write_response};
 use crate::rpc::{Limits, Server, ServerOptions, listen};
 use crate::schema::client_capnp::client;
 use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Reaction of a scripted node to a request.
 #[derive(Clone, Debug)]
-enum Act {
+enum Reaction {
     Reply(Response),
     /// Closes the connection during the call.
     Hangup,
@@ -31,7 +31,7 @@ enum Act {
 #[derive(Default)]
 struct Script {
     /// Reactions to the next requests. After those, the node answers normally.
-    acts: RefCell<VecDeque<Act>>,
+    reactions: RefCell<VecDeque<Reaction>>,
     seen: RefCell<Vec<Request>>,
     leader: Cell<u64>,
     term: Cell<u64>,
@@ -83,16 +83,17 @@ impl client::Server for Service {
         params: client::ExecuteParams,
         mut results: client::ExecuteResults,
     ) -> Result<(), capnp::Error> {
-        let Asked { request, .. } = read_request(params.get()?.get_request()?).unwrap();
+        let ReceivedRequest { request, .. } = read_request(params.get()?.get_request()?).unwrap();
         self.script.seen.borrow_mut().push(request.clone());
-        let act = self.script.acts.borrow_mut().pop_front();
-        let response = match act.unwrap_or_else(|| Act::Reply(obey(&request))) {
-            Act::Reply(response) => response,
-            Act::Hangup => {
+        let reaction = self.script.reactions.borrow_mut().pop_front();
+        let response = match reaction.unwrap_or_else(|| Reaction::Reply(default_response(&request)))
+        {
+            Reaction::Reply(response) => response,
+            Reaction::Hangup => {
                 self.hangup.notify_one();
                 std::future::pending().await
             }
-            Act::Silence => std::future::pending().await,
+            Reaction::Silence => std::future::pending().await,
         };
         write_response(&response, results.get().init_response());
         Ok(())
@@ -100,9 +101,9 @@ impl client::Server for Service {
 }
 
 /// Returns the normal answer of a node.
-fn obey(request: &Request) -> Response {
+fn default_response(request: &Request) -> Response {
     match request {
-        Request::Write { .. } => outcome(Effect::Put { existed: false }),
+        Request::Write { .. } => outcome(OperationResult::Put { existed: false }),
         Request::Member(_) => unreachable!("this client sends no membership requests"),
         Request::Read { .. } | Request::Lease { .. } => {
             let answer = Answer { revision: Revision(7), ..Answer::default() };
@@ -111,12 +112,12 @@ fn obey(request: &Request) -> Response {
     }
 }
 
-fn outcome(effect: Effect) -> Response {
+fn outcome(effect: OperationResult) -> Response {
     Response::Written(Outcome { revision: Revision(2), effect }.encode())
 }
 
-fn refused(why: Refused) -> Act {
-    Act::Reply(Response::Refused { why, message: "scripted".into() })
+fn refused(why: RefusalReason) -> Reaction {
+    Reaction::Reply(Response::Refused { why, message: "scripted".into() })
 }
 
 impl Node {
@@ -162,8 +163,8 @@ impl Node {
         Node { address, script, server }
     }
 
-    fn then(&self, act: Act) {
-        self.script.acts.borrow_mut().push_back(act);
+    fn then(&self, reaction: Reaction) {
+        self.script.reactions.borrow_mut().push_back(reaction);
     }
 
     /// Makes the node report from now on that `leader` leads in `term`.
@@ -231,7 +232,7 @@ async fn writes_and_reads_go_to_the_leader_and_stale_reads_anywhere() {
 #[tokio::test]
 async fn a_refusal_names_the_new_leader_and_the_next_try_goes_there() {
     with_two(|one, two, client| async move {
-        one.then(refused(Refused::NoLeader { leader: Some(NodeId(2)) }));
+        one.then(refused(RefusalReason::NoLeader { leader: Some(NodeId(2)) }));
         client.put("k", "v").await.unwrap();
         client.put("k", "v").await.unwrap();
         assert_eq!((one.requests(), two.requests()), (1, 2));
@@ -243,7 +244,7 @@ async fn a_refusal_names_the_new_leader_and_the_next_try_goes_there() {
 #[tokio::test]
 async fn a_busy_node_is_retried_after_the_suggested_delay() {
     with_two(|one, _two, client| async move {
-        one.then(refused(Refused::Busy { retry_after_millis: 80 }));
+        one.then(refused(RefusalReason::Busy { retry_after_millis: 80 }));
         let began = std::time::Instant::now();
         client.put("k", "v").await.unwrap();
         assert!(began.elapsed() >= Duration::from_millis(60), "{:?}", began.elapsed());
@@ -256,7 +257,7 @@ async fn a_busy_node_is_retried_after_the_suggested_delay() {
 async fn a_lost_write_is_sent_again_under_the_same_stamp() {
     with_two(|one, two, client| async move {
         client.put("before", "v").await.unwrap();
-        one.then(Act::Hangup);
+        one.then(Reaction::Hangup);
         client.put("k", "v").await.unwrap();
         let first = one.stamps()[1].clone();
         let mut again = one.stamps();
@@ -271,7 +272,7 @@ async fn a_lost_write_is_sent_again_under_the_same_stamp() {
 #[tokio::test]
 async fn a_write_with_an_unknown_outcome_is_retried() {
     with_two(|one, two, client| async move {
-        one.then(Act::Reply(Response::Unknown("lost leadership".into())));
+        one.then(Reaction::Reply(Response::Unknown("lost leadership".into())));
         client.put("k", "v").await.unwrap();
         let mut stamps = one.stamps();
         stamps.extend(two.stamps());
@@ -284,7 +285,7 @@ async fn a_write_with_an_unknown_outcome_is_retried() {
 #[tokio::test]
 async fn a_silent_leader_is_avoided_until_it_answers_again() {
     with_two(|one, two, client| async move {
-        one.then(Act::Silence);
+        one.then(Reaction::Silence);
         client.put("k", "v").await.unwrap();
         assert_eq!((one.requests(), two.requests()), (1, 1));
         assert_eq!(one.stamps(), two.stamps());
@@ -304,7 +305,7 @@ async fn a_call_leaves_a_silent_leader_once_another_node_leads() {
             let (one, two) = (Node::start(&directory, 1, 1), Node::start(&directory, 2, 1));
             let endpoints = [one.address.clone(), two.address.clone()];
             let client = Client::connect(&endpoints, options).await.unwrap();
-            one.then(Act::Silence);
+            one.then(Reaction::Silence);
             let elect = async {
                 wait_until(|| one.requests() == 1).await;
                 two.follows(2, 2);
@@ -343,7 +344,7 @@ async fn connecting_does_not_wait_for_a_paused_leader() {
 #[tokio::test]
 async fn the_error_says_whether_the_write_may_have_taken_effect() {
     with_two(|one, two, client| async move {
-        let no_leader = refused(Refused::NoLeader { leader: None });
+        let no_leader = refused(RefusalReason::NoLeader { leader: None });
         for node in [&one, &two] {
             (0..1_000).for_each(|_| node.then(no_leader.clone()));
         }
@@ -351,8 +352,8 @@ async fn the_error_says_whether_the_write_may_have_taken_effect() {
         assert!(matches!(error, ClientError::NoQuorum(_)), "{error}");
         assert!(error.is_without_effect() && error.to_string().contains("never proposed"));
 
-        one.script.acts.borrow_mut().push_front(Act::Hangup);
-        two.script.acts.borrow_mut().push_front(Act::Hangup);
+        one.script.reactions.borrow_mut().push_front(Reaction::Hangup);
+        two.script.reactions.borrow_mut().push_front(Reaction::Hangup);
         let error = client.put("k", "v").await.unwrap_err();
         assert!(matches!(error, ClientError::Unknown(_)), "{error}");
         assert!(!error.is_without_effect() && error.to_string().contains("outcome unknown"));
@@ -371,7 +372,7 @@ async fn invalid_and_refused_requests_fail_at_once() {
         let error = client.put("k", vec![0; 2 << 20]).await.unwrap_err();
         assert!(matches!(error, ClientError::Invalid(_)), "{error}");
         assert_eq!(one.requests(), 0);
-        one.then(refused(Refused::NoSpace));
+        one.then(refused(RefusalReason::NoSpace));
         let error = client.put("k", "v").await.unwrap_err();
         assert!(matches!(error, ClientError::Refused(_)), "{error}");
     })
@@ -382,14 +383,14 @@ async fn invalid_and_refused_requests_fail_at_once() {
 async fn an_expired_session_is_renewed_only_if_no_write_can_be_duplicated() {
     with_two(|one, two, client| async move {
         one.script.applied.set(500);
-        let expired = Act::Reply(outcome(Effect::Refused(Refusal::SessionExpired)));
+        let expired = Reaction::Reply(outcome(OperationResult::Refused(Refusal::SessionExpired)));
         one.then(expired.clone());
         client.put("k", "v").await.unwrap();
         let stamps = one.stamps();
         assert_ne!(stamps[0].id, stamps[1].id);
         assert!(stamps[1].opened_at >= stamps[0].opened_at);
 
-        one.then(Act::Reply(Response::Unknown("perhaps".into())));
+        one.then(Reaction::Reply(Response::Unknown("perhaps".into())));
         for node in [&one, &two] {
             node.then(expired.clone());
         }
@@ -402,9 +403,9 @@ async fn an_expired_session_is_renewed_only_if_no_write_can_be_duplicated() {
 #[tokio::test]
 async fn compare_and_swap_returns_the_value_it_found() {
     with_two(|one, _two, client| async move {
-        one.then(Act::Reply(outcome(Effect::Unchanged { found: None })));
+        one.then(Reaction::Reply(outcome(OperationResult::Unchanged { found: None })));
         let swap = client.compare_and_swap("k", Expected::Value("a".into()), "b").await.unwrap();
-        assert_eq!(swap, Swap::Unchanged { revision: Revision(2), found: None });
+        assert_eq!(swap, CasResponse::Unchanged { revision: Revision(2), found: None });
     })
     .await;
 }
@@ -427,7 +428,7 @@ async fn many_calls_at_once_are_bounded_and_all_answered() {
 #[tokio::test]
 async fn a_dropped_call_does_not_hold_the_session_up() {
     with_two(|one, _two, client| async move {
-        one.then(Act::Silence);
+        one.then(Reaction::Silence);
         let call = tokio::time::timeout(Duration::from_millis(50), client.put("k", "v"));
         assert!(call.await.is_err());
         client.put("k", "v").await.unwrap();
@@ -445,8 +446,8 @@ async fn an_unreachable_cluster_fails_fast_and_lists_every_endpoint() {
             let began = std::time::Instant::now();
             let error = Client::connect(&addresses, options()).await.err().unwrap();
             assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
-            let trouble = error.trouble().unwrap();
-            assert_eq!(trouble.missing().count(), 2);
+            let details = error.details().unwrap();
+            assert_eq!(details.missing().count(), 2);
             assert!(error.to_string().contains("1.sock: no process is listening"), "{error}");
         })
         .await;
@@ -456,7 +457,7 @@ async fn an_unreachable_cluster_fails_fast_and_lists_every_endpoint() {
 async fn a_node_that_comes_back_is_used_again() {
     with_two(|one, two, client| async move {
         two.stop();
-        one.then(Act::Hangup);
+        one.then(Reaction::Hangup);
         client.put("k", "v").await.unwrap();
         assert_eq!(one.requests(), 2);
         let down = |e: &super::EndpointStatus| matches!(e.state, EndpointState::Down(_));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::config::Address;
 use crate::observe::trace;
 use crate::replica::{Request, Response};
-use crate::rpc::client::{Hello, read_response, write_request};
+use crate::rpc::client_messages::{Hello, read_response, write_request};
 use crate::rpc::{self, Limits};
 use crate::schema::client_capnp;
 

@@ -16,7 +16,7 @@ pub struct Clients {
 }
 
 /// Minimum of `watch_progress_millis`, the same as etcd's.
-const SHORTEST_PROGRESS_MILLIS: u64 = 100;
+const MIN_PROGRESS_MILLIS: u64 = 100;
 
 impl Default for Clients {
     fn default() -> Clients {
@@ -34,9 +34,9 @@ impl Clients {
         if self.max_connections == Some(0) {
             return Err("`max_connections` is 0: no client could ever connect".into());
         }
-        if self.watch_progress_millis < SHORTEST_PROGRESS_MILLIS {
+        if self.watch_progress_millis < MIN_PROGRESS_MILLIS {
             return Err(format!(
-                "`watch_progress_millis` is {}: it must be at least {SHORTEST_PROGRESS_MILLIS}",
+                "`watch_progress_millis` is {}: it must be at least {MIN_PROGRESS_MILLIS}",
                 self.watch_progress_millis
             ));
         }

@@ -15,10 +15,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::file::{ConfigError, read_toml};
-use super::{ClusterName, Durability, LogFormat, Slow, Storage, Tuned};
+use super::{ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage};
 use crate::types::{ClusterId, NodeId};
 
-pub(super) mod build;
+pub(super) mod version;
 
 /// Maximum number of nodes of a cluster. More on one machine are a mistake.
 pub const MAX_NODES: u32 = 31;
@@ -102,7 +102,7 @@ pub struct ClusterConfig {
 #[serde(deny_unknown_fields, default)]
 pub struct Timings {
     /// Factor by which all other timings are stretched.
-    pub slow: Slow,
+    pub slow: SlowMotion,
     pub election_timeout_min_millis: u64,
     pub election_timeout_max_millis: u64,
     pub heartbeat_millis: u64,
@@ -117,7 +117,7 @@ pub struct Timings {
 impl Default for Timings {
     fn default() -> Timings {
         Timings {
-            slow: Slow::default(),
+            slow: SlowMotion::default(),
             election_timeout_min_millis: 150,
             election_timeout_max_millis: 300,
             heartbeat_millis: 50,
@@ -212,7 +212,7 @@ impl ClusterConfig {
     /// Reads and checks the file at `path`.
     pub fn read(path: &Path) -> Result<ClusterConfig, ConfigError> {
         let config: ClusterConfig =
-            read_toml(path).map_err(|error| build::explained(path, error))?;
+            read_toml(path).map_err(|error| version::with_version_hint(path, error))?;
         config.validate().map_err(|message| ConfigError::wrong(path, message))?;
         Ok(config)
     }
@@ -248,10 +248,10 @@ impl ClusterConfig {
             return Err("`backoff_min_millis` is above `backoff_max_millis`".into());
         }
         // Check the common settings first, so that an error in them does not name a single node.
-        self.tuned(NodeId(0)).validate()?;
+        self.node_settings(NodeId(0)).validate()?;
         for node in self.node_ids() {
-            let tuned = self.tuned(node);
-            tuned.validate().map_err(|why| format!("node {node}: {why}"))?;
+            let settings = self.node_settings(node);
+            settings.validate().map_err(|why| format!("node {node}: {why}"))?;
             let (own, all) = (self.node.get(&node.to_string()), &self.timings);
             let other = own.and_then(|own| own.election_timeout_min_millis);
             let other = other.filter(|own| *own != all.election_timeout_min_millis);
@@ -267,12 +267,12 @@ impl ClusterConfig {
     }
 
     /// Returns the settings of `node`: the cluster's, with the node's own overrides applied.
-    pub fn tuned(&self, node: NodeId) -> Tuned {
+    pub fn node_settings(&self, node: NodeId) -> NodeSettings {
         let own = self.node.get(&node.to_string()).cloned().unwrap_or_default();
         let all = &self.timings;
         let stretched = |own: Option<u64>, all| self.timings.slow.stretch(own.unwrap_or(all));
         let heartbeat_millis = stretched(own.heartbeat_millis, all.heartbeat_millis);
-        Tuned {
+        NodeSettings {
             durability: own.durability.unwrap_or(self.durability),
             election_timeout_min_millis: stretched(
                 own.election_timeout_min_millis,
@@ -297,7 +297,7 @@ impl ClusterConfig {
     /// Returns the file's text, with comments that explain it.
     pub fn to_commented_toml(&self) -> String {
         let Timings {
-            slow: Slow(slow),
+            slow: SlowMotion(slow),
             election_timeout_min_millis,
             election_timeout_max_millis,
             heartbeat_millis,
@@ -308,7 +308,7 @@ impl ClusterConfig {
             None => "# lease_clock_error_millis = 10".to_owned(),
         };
         let clients = self.clients.to_commented_toml();
-        let comment = build::comment();
+        let comment = version::comment();
         let it = &self.supervisor;
         let mut text = format!(
             "# Settings of a kvraft cluster. Edit this file while the cluster is down.\n\
@@ -431,8 +431,8 @@ mod tests {
         let read: ClusterConfig = parse_toml(Path::new("cluster.toml"), &text).unwrap();
         assert_eq!(read, config);
         assert_eq!(read.validate(), Ok(()));
-        assert_eq!(read.tuned(NodeId(3)).heartbeat_millis, 20);
-        assert_eq!(read.tuned(NodeId(2)).heartbeat_millis, 50);
+        assert_eq!(read.node_settings(NodeId(3)).heartbeat_millis, 20);
+        assert_eq!(read.node_settings(NodeId(2)).heartbeat_millis, 50);
     }
 
     #[test]
@@ -446,16 +446,16 @@ mod tests {
     #[test]
     fn slow_motion_stretches_timeouts_and_delays_messages() {
         let mut config = config();
-        config.timings.slow = Slow(20);
+        config.timings.slow = SlowMotion(20);
         let own = Override { election_timeout_max_millis: Some(400), ..Override::default() };
         config.node.insert("3".into(), own);
         assert_eq!(config.validate(), Ok(()));
-        let tuned = config.tuned(NodeId(3));
-        assert_eq!(tuned.election_timeout_min_millis, 3_000);
-        assert_eq!(tuned.election_timeout_max_millis, 8_000);
-        assert_eq!((tuned.heartbeat_millis, tuned.link_delay_millis), (1_000, 200));
-        config.timings.slow = Slow(1);
-        assert_eq!(config.tuned(NodeId(1)).link_delay_millis, 0);
+        let settings = config.node_settings(NodeId(3));
+        assert_eq!(settings.election_timeout_min_millis, 3_000);
+        assert_eq!(settings.election_timeout_max_millis, 8_000);
+        assert_eq!((settings.heartbeat_millis, settings.link_delay_millis), (1_000, 200));
+        config.timings.slow = SlowMotion(1);
+        assert_eq!(config.node_settings(NodeId(1)).link_delay_millis, 0);
     }
 
     #[test]
@@ -463,7 +463,7 @@ mod tests {
         type Change = fn(&mut ClusterConfig);
         let cases: [(Change, &str); 10] = [
             (|it| it.nodes = 0, "from 1 to 31"),
-            (|it| it.timings.slow = Slow(0), "from 1 to 50"),
+            (|it| it.timings.slow = SlowMotion(0), "from 1 to 50"),
             (|it| it.timings.heartbeat_millis = 150, "heartbeat_millis"),
             (|it| it.timings.election_timeout_max_millis = 150, "tie"),
             (|it| it.timings.lease_clock_error_millis = Some(150), "leases expire at once"),

@@ -68,12 +68,12 @@ fn suggestion(message: &str) -> Option<String> {
     }
     let mut quoted = message.split('`').skip(1).step_by(2);
     let given = quoted.next()?;
-    let (distance, closest) = quoted.map(|key| (edits(given, key), key)).min()?;
+    let (distance, closest) = quoted.map(|key| (edit_distance(given, key), key)).min()?;
     (distance <= 1 + given.chars().count() / 3).then(|| closest.to_owned())
 }
 
 /// Levenshtein distance: number of characters to insert, remove or replace to turn `a` into `b`.
-fn edits(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {
@@ -90,19 +90,19 @@ fn edits(a: &str, b: &str) -> usize {
 
 /// Replaces the file at `path` durably and atomically. Only its owner can read it.
 pub fn replace_file(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let beside = with_suffix(path, ".tmp");
-    write_synced(&beside, contents)?;
-    fs::rename(&beside, path)?;
+    let temporary = with_suffix(path, ".tmp");
+    write_synced(&temporary, contents)?;
+    fs::rename(&temporary, path)?;
     sync_directory_of(path)
 }
 
 /// Creates the file at `path` durably and atomically. Fails with `AlreadyExists` if the file
 /// exists: of two concurrent calls, exactly one succeeds.
 pub fn create_file(path: &Path, contents: &[u8]) -> io::Result<()> {
-    let beside = with_suffix(path, &format!(".{}.tmp", std::process::id()));
-    write_synced(&beside, contents)?;
-    let linked = fs::hard_link(&beside, path);
-    fs::remove_file(&beside)?;
+    let temporary = with_suffix(path, &format!(".{}.tmp", std::process::id()));
+    write_synced(&temporary, contents)?;
+    let linked = fs::hard_link(&temporary, path);
+    fs::remove_file(&temporary)?;
     linked?;
     sync_directory_of(path)
 }
@@ -136,27 +136,33 @@ mod tests {
     fn a_misspelt_key_is_reported_with_file_line_and_suggestion() {
         let text = "name = \"a\"\nid = 7\nnodes = 3\n\n[timings]\nheartbeat_milis = 20\n";
         let error = parse_toml::<ClusterConfig>(Path::new("/c/cluster.toml"), text).unwrap_err();
-        let said = error.to_string();
-        assert!(said.starts_with("/c/cluster.toml:6: unknown field `heartbeat_milis`"), "{said}");
-        assert!(said.ends_with("did you mean `heartbeat_millis`?"), "{said}");
+        let message = error.to_string();
+        assert!(
+            message.starts_with("/c/cluster.toml:6: unknown field `heartbeat_milis`"),
+            "{message}"
+        );
+        assert!(message.ends_with("did you mean `heartbeat_millis`?"), "{message}");
     }
 
     #[test]
     fn only_a_close_match_is_suggested_for_a_node_key() {
-        let said = |text: &str| {
+        let message = |text: &str| {
             parse_toml::<NodeConfig>(Path::new("node.toml"), text).unwrap_err().to_string()
         };
-        let text = said("cluster_name = \"a\"\nnode = 1\nduribility = \"fsync\"\n");
+        let text = message("cluster_name = \"a\"\nnode = 1\nduribility = \"fsync\"\n");
         assert!(text.starts_with("node.toml:3:") && text.contains("mean `durability`?"), "{text}");
-        assert!(!said("qqqqqqqq = 1\n").contains("did you mean"));
-        assert!(said("node = = 1").starts_with("node.toml:1:"));
+        assert!(!message("qqqqqqqq = 1\n").contains("did you mean"));
+        assert!(message("node = = 1").starts_with("node.toml:1:"));
     }
 
     #[test]
     fn a_misspelt_value_gets_a_suggestion() {
         let text = "name = \"a\"\nid = 7\nnodes = 3\ndurability = \"fsnyc\"\n";
-        let said = parse_toml::<ClusterConfig>(Path::new("c"), text).unwrap_err().to_string();
-        assert!(said.starts_with("c:4:") && said.contains("did you mean `fsync`?"), "{said}");
+        let message = parse_toml::<ClusterConfig>(Path::new("c"), text).unwrap_err().to_string();
+        assert!(
+            message.starts_with("c:4:") && message.contains("did you mean `fsync`?"),
+            "{message}"
+        );
     }
 
     #[test]

@@ -136,9 +136,9 @@ impl Home {
     }
 
     fn resolve(variable: impl Fn(&str) -> Option<OsString>) -> Result<Home, LayoutError> {
-        const PLACES: [(&str, &str); 3] =
+        const CANDIDATES: [(&str, &str); 3] =
             [("KVRAFT_HOME", ""), ("XDG_STATE_HOME", "kvraft"), ("HOME", ".local/state/kvraft")];
-        for (name, below) in PLACES {
+        for (name, below) in CANDIDATES {
             let Some(value) = variable(name).filter(|value| !value.is_empty()) else { continue };
             let path = PathBuf::from(value);
             if !path.is_absolute() {

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::build;
+use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::{Address, MAX_NODES};
 use crate::consensus::Configuration;
@@ -32,7 +32,8 @@ pub struct Member {
 impl Members {
     /// Reads and checks the file at `path`.
     pub fn read(path: &Path) -> Result<Members, ConfigError> {
-        let members: Members = read_toml(path).map_err(|error| build::explained(path, error))?;
+        let members: Members =
+            read_toml(path).map_err(|error| version::with_version_hint(path, error))?;
         members.validate().map_err(|message| ConfigError::wrong(path, message))?;
         Ok(members)
     }
@@ -69,7 +70,7 @@ impl Members {
 
     /// Returns the file's text, with comments that explain it.
     pub fn to_commented_toml(&self) -> String {
-        let mut text = build::comment();
+        let mut text = version::comment();
         text.push_str(
             "# The initial members of the cluster. Read once, when a node is initialised;\n\
              # from then on the log determines the members, and changing this file has\n\

@@ -10,10 +10,10 @@ mod layout;
 mod log_format;
 mod members;
 mod node;
+mod node_settings;
 mod peer_urls;
-mod slow;
+mod slow_motion;
 mod storage;
-mod tuned;
 
 pub use address::{Address, AddressError};
 pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, Transport};
@@ -22,7 +22,7 @@ pub use layout::{ClusterDirectory, ClusterName, Home, LayoutError, NodeDirectory
 pub use log_format::LogFormat;
 pub use members::{Member, Members};
 pub use node::{Durability, NodeConfig};
-pub use peer_urls::{PeerUrl, PeerUrls, Place};
-pub use slow::Slow;
+pub use node_settings::NodeSettings;
+pub use peer_urls::{PeerEndpoint, PeerUrl, PeerUrls};
+pub use slow_motion::SlowMotion;
 pub use storage::Storage;
-pub use tuned::Tuned;

@@ -11,10 +11,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::build;
+use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::storage::KEEP_BYTES;
-use super::{Address, LogFormat, Tuned};
+use super::{Address, LogFormat, NodeSettings};
 use crate::quota::Quota;
 use crate::retention::Retention;
 use crate::types::{ClusterId, NodeId};
@@ -95,7 +95,8 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// Reads and checks the file at `path`.
     pub fn read(path: &Path) -> Result<NodeConfig, ConfigError> {
-        let config: NodeConfig = read_toml(path).map_err(|error| build::explained(path, error))?;
+        let config: NodeConfig =
+            read_toml(path).map_err(|error| version::with_version_hint(path, error))?;
         config.validate().map_err(|message| ConfigError::wrong(path, message))?;
         Ok(config)
     }
@@ -120,7 +121,7 @@ impl NodeConfig {
             return Err(format!("[join]: `{key}` is not a node ID: nodes are numbered from 1"));
         }
         self.clients.validate()?;
-        self.tuned().validate()
+        self.settings().validate()
     }
 
     /// Returns the addresses of nodes that may be missing from the log.
@@ -130,8 +131,8 @@ impl NodeConfig {
         self.join.iter().filter_map(known).collect()
     }
 
-    fn tuned(&self) -> Tuned {
-        Tuned {
+    fn settings(&self) -> NodeSettings {
+        NodeSettings {
             durability: self.durability,
             election_timeout_min_millis: self.election_timeout_min_millis,
             election_timeout_max_millis: self.election_timeout_max_millis,
@@ -154,7 +155,7 @@ impl NodeConfig {
             "{}# Settings of this node. The supervisor generates this file from\n\
              # cluster.toml: edit that file instead (overrides for this node go under\n\
              # [node.{}]). Membership is in the log.\n{rest}",
-            build::comment(),
+            version::comment(),
             self.node
         ))
     }

@@ -29,11 +29,11 @@ pub struct PeerUrls(Vec<PeerUrl>);
 pub struct PeerUrl {
     /// The URL as the client wrote it.
     pub text: String,
-    pub place: Place,
+    pub place: PeerEndpoint,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum PeerEndpoint {
     Address(Address),
     /// Host name, resolved again for each connection.
     Host {
@@ -64,8 +64,8 @@ impl PeerUrls {
     /// Returns the equivalent address, if there is one, for programs that can only read addresses.
     pub fn as_address(&self) -> Option<Address> {
         match &self.0[..] {
-            [PeerUrl { place: Place::Address(address), .. }] => Some(address.clone()),
-            [PeerUrl { place: Place::Host { name, port }, .. }] if name == "localhost" => {
+            [PeerUrl { place: PeerEndpoint::Address(address), .. }] => Some(address.clone()),
+            [PeerUrl { place: PeerEndpoint::Host { name, port }, .. }] if name == "localhost" => {
                 Some(Address::Tcp(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), *port)))
             }
             _ => None,
@@ -95,14 +95,15 @@ impl PeerUrl {
                 let digits = port.bytes().all(|byte| byte.is_ascii_digit());
                 let port = port.parse().ok().filter(|port| digits && *port != 0)?;
                 match ip(host) {
-                    Some(ip) => Place::Address(Address::Tcp(SocketAddr::new(ip, port))),
-                    None if is_name(host) => Place::Host { name: host.to_owned(), port },
+                    Some(ip) => PeerEndpoint::Address(Address::Tcp(SocketAddr::new(ip, port))),
+                    None if is_name(host) => PeerEndpoint::Host { name: host.to_owned(), port },
                     None => return None,
                 }
             }
             ("unix" | "unixs", rest) => {
                 let path = rest.strip_prefix("//").unwrap_or(rest);
-                path.starts_with('/').then(|| Place::Address(Address::Unix(PathBuf::from(path))))?
+                path.starts_with('/')
+                    .then(|| PeerEndpoint::Address(Address::Unix(PathBuf::from(path))))?
             }
             _ => return None,
         };
@@ -140,14 +141,14 @@ fn url_of(address: &Address) -> String {
 
 impl From<Address> for PeerUrls {
     fn from(address: Address) -> PeerUrls {
-        PeerUrls(vec![PeerUrl { text: url_of(&address), place: Place::Address(address) }])
+        PeerUrls(vec![PeerUrl { text: url_of(&address), place: PeerEndpoint::Address(address) }])
     }
 }
 
 /// Writes the string that the log stores.
 impl fmt::Display for PeerUrls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let [PeerUrl { text, place: Place::Address(address) }] = &self.0[..]
+        if let [PeerUrl { text, place: PeerEndpoint::Address(address) }] = &self.0[..]
             && *text == url_of(address)
         {
             return write!(f, "{address}");

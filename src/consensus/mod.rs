@@ -43,8 +43,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::museum::Bugs;
-use crate::types::{Instant, LogIndex, NodeId, Seq, Term, Ticket};
+use crate::known_bugs::EnabledBug;
+use crate::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 pub mod raft;
 mod role;
@@ -64,7 +64,7 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
 
     /// Restores a core from the data on disk. `config.seed` is its only source of randomness, and
     /// `now` its first time.
-    fn recover(now: Instant, config: Config, saved: Saved<Self>) -> Self;
+    fn recover(now: Instant, config: Config, saved: PersistedState<Self>) -> Self;
 
     /// Handles an event. It cannot fail: invalid input changes nothing, and is reported by an
     /// effect ([`Effect::PeerRejected`], [`Effect::Refuse`]).
@@ -119,30 +119,30 @@ pub enum Input<C: Consensus> {
     /// [`Effect::Accepted`] or [`Effect::Refuse`].
     Propose(Vec<Proposal>),
     /// Read request of a client, answered by [`Effect::ServeRead`] or [`Effect::Refuse`].
-    Read { ticket: Ticket },
+    Read { ticket: RequestId },
     /// Request to start an election immediately, regardless of the election timeout.
     Campaign,
     /// Request to transfer the leadership to `to`, or to the most advanced voter. Answered by
     /// [`Effect::Refuse`] if the transfer is impossible or takes longer than an election timeout.
     /// If it succeeds, there is a new leader, and no answer.
-    Transfer { ticket: Ticket, to: Option<NodeId> },
+    Transfer { ticket: RequestId, to: Option<NodeId> },
     /// Request to change the members, with all `changes` at once. Answered by [`Effect::Refuse`],
     /// or by [`Effect::Accepted`] with the entry that begins the change. The change is complete
     /// once a configuration without outgoing voters is applied, at or after that entry.
-    ChangeMembership { ticket: Ticket, changes: Vec<Change> },
+    ChangeMembership { ticket: RequestId, changes: Vec<MembershipChange> },
     /// A snapshot of this node's state machine as of `index` is durable, and the log up to there,
     /// too.
     SnapshotSaved { index: LogIndex },
     /// Answer to [`Effect::ReadSnapshot`]. `None` if the snapshot no longer exists.
-    SnapshotRead { to: NodeId, index: LogIndex, offset: u64, chunk: Option<Chunk> },
+    SnapshotRead { to: NodeId, index: LogIndex, offset: u64, chunk: Option<SnapshotChunk> },
     /// Answer to [`Effect::WriteSnapshot`]: the number of bytes of the snapshot that are written.
     SnapshotWritten { index: LogIndex, bytes: u64 },
     /// A received snapshot is complete, verified and durable.
-    SnapshotReceived { snapshot: SnapshotMark },
+    SnapshotReceived { snapshot: SnapshotMetadata },
     /// The received snapshot of `index` was damaged or could not be stored, and is deleted.
     SnapshotRejected { index: LogIndex },
     /// The write `seq` and all writes before it are durable.
-    Persisted { seq: Seq },
+    Persisted { seq: WriteId },
     /// The state machine has applied all entries up to `index`.
     Applied { index: LogIndex },
     /// Another member, when in `term`, had committed all entries up to `index`. The information
@@ -164,7 +164,7 @@ pub enum Effect<C: Consensus> {
     Persist(Persist<C::HardState>),
     /// Sends `message` to `to`, immediately or once the write `after` is durable. The message may
     /// be lost, delayed or duplicated.
-    Send { to: NodeId, message: C::Message, after: Option<Seq> },
+    Send { to: NodeId, message: C::Message, after: Option<WriteId> },
     /// Applies committed entries, which follow the previous ones. Answered by [`Input::Applied`].
     Apply { entries: Vec<Entry>, proof: C::Proof },
     /// Reads log entries from `from` up to `to`: at least one, and otherwise no more than
@@ -173,23 +173,23 @@ pub enum Effect<C: Consensus> {
     /// The command `ticket` is in the log at `index` with `term`, but *not* committed. It is
     /// committed once an `Apply` contains this index with the same term. If the term differs, it
     /// never will be.
-    Accepted { ticket: Ticket, index: LogIndex, term: Term },
+    Accepted { ticket: RequestId, index: LogIndex, term: Term },
     /// Serves the read once the state machine has applied all entries up to `at`.
-    ServeRead { ticket: Ticket, at: LogIndex },
+    ServeRead { ticket: RequestId, at: LogIndex },
     /// Reads up to `max_bytes` of the snapshot of `index`, starting at `offset`. Answered by
     /// [`Input::SnapshotRead`].
     ReadSnapshot { to: NodeId, index: LogIndex, offset: u64, max_bytes: usize },
     /// Writes a chunk of a received snapshot at `offset`. Offset 0 replaces everything received
     /// before. Answered by [`Input::SnapshotWritten`]; after the last chunk (`done`), by
     /// [`Input::SnapshotReceived`] or [`Input::SnapshotRejected`].
-    WriteSnapshot { index: LogIndex, term: Term, offset: u64, chunk: Chunk },
+    WriteSnapshot { index: LogIndex, term: Term, offset: u64, chunk: SnapshotChunk },
     /// Replaces the state of the state machine with the received snapshot of `index`. All entries
     /// up to `index` then count as applied, without [`Input::Applied`].
     InstallSnapshot { index: LogIndex },
     /// Discards the entries up to `to`, which a durable snapshot covers.
     Compact { to: LogIndex },
     /// Refuses a request, which has had no effect and never will.
-    Refuse { ticket: Ticket, why: Refusal },
+    Refuse { ticket: RequestId, why: Refusal },
     /// Reports an invalid message from `from`, which changed nothing. The driver counts and logs
     /// it.
     PeerRejected { from: NodeId, why: String },
@@ -199,9 +199,9 @@ pub enum Effect<C: Consensus> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Persist<H> {
     /// Consecutive number of the write.
-    pub seq: Seq,
+    pub seq: WriteId,
     /// Mark of a durable snapshot, which covers the log up to its index from now on.
-    pub snapshot: Option<SnapshotMark>,
+    pub snapshot: Option<SnapshotMetadata>,
     /// True if the log does not contain the snapshot's last entry. All entries are then removed,
     /// and the log continues after the snapshot.
     pub discard_log: bool,
@@ -257,7 +257,7 @@ impl Entry {
 /// Command of a client for the log.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Proposal {
-    pub ticket: Ticket,
+    pub ticket: RequestId,
     pub command: Bytes,
 }
 
@@ -284,7 +284,7 @@ impl Configuration {
 
 /// Mark of a snapshot in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SnapshotMark {
+pub struct SnapshotMetadata {
     /// Index of the last entry that the snapshot covers.
     pub index: LogIndex,
     /// Term of that entry.
@@ -295,7 +295,7 @@ pub struct SnapshotMark {
 
 /// Part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Chunk {
+pub struct SnapshotChunk {
     pub data: Bytes,
     /// True for the last chunk.
     pub done: bool,
@@ -303,7 +303,7 @@ pub struct Chunk {
 
 /// Single change of the members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Change {
+pub enum MembershipChange {
     /// Adds `node`, which listens at `address`, as a member without a vote.
     AddLearner { node: NodeId, address: String },
     /// Gives a learner a vote. Refused until it has caught up.
@@ -370,8 +370,8 @@ pub struct Config {
     /// Number of entries kept in the log before a snapshot, for followers that are slightly behind.
     /// [`Input::Compact`] removes them earlier.
     pub keep_entries: u64,
-    /// Known bug to enable in simulations and tests. See [`museum`](crate::museum).
-    pub bugs: Bugs,
+    /// Known bug to enable in simulations and tests. See [`known_bugs`](crate::known_bugs).
+    pub bugs: EnabledBug,
 }
 
 impl Config {
@@ -392,7 +392,7 @@ impl Config {
             max_applying_bytes: 4 << 20,
             snapshot_chunk_bytes: 256 << 10,
             keep_entries: 10_000,
-            bugs: Bugs::none(),
+            bugs: EnabledBug::none(),
         }
     }
 }
@@ -407,11 +407,11 @@ pub struct Lease {
 
 /// Data on disk when a core starts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Saved<C: Consensus> {
+pub struct PersistedState<C: Consensus> {
     /// Last hard state that was written.
     pub hard_state: C::HardState,
     /// Latest snapshot, from which the state machine starts; zeros if there is none.
-    pub snapshot: SnapshotMark,
+    pub snapshot: SnapshotMetadata,
     /// Index and term of the entry immediately preceding the log. This is the snapshot's last
     /// entry, or an earlier one if the log still contains entries that the snapshot covers.
     pub log_start: (LogIndex, Term),

@@ -7,9 +7,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use super::convert::{ControlError, Refusal};
-use super::orders::wire_millis;
-use super::types::{Action, ClusterStatus, Event, Handover, NodeStatus, Stopped, Taken};
+use super::admin::wire_millis;
+use super::convert::{ControlError, ControlRefusal};
+use super::types::{
+    Action, ClusterStatus, Event, LeaderTransfer, NodeStatus, SnapshotResult, Stopped,
+};
 use crate::config::Address;
 use crate::rpc::{Connection, Limits, connect};
 use crate::schema::control_capnp as schema;
@@ -26,14 +28,14 @@ impl ControlError {
 }
 
 /// Timeout of calls that are answered at once.
-pub(super) const SHORT: Duration = Duration::from_secs(5);
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout of actions. A stop takes up to its grace period (at most [`MAX_GRACE`]), and a start
 /// some time more.
-pub(super) const ACTION: Duration = Duration::from_secs(75);
+pub(super) const ACTION_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Interval between checks that a supervisor still responds during a long call.
-const PULSE: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum time between SIGTERM and SIGKILL that a client can request.
 pub const MAX_GRACE: Duration = Duration::from_secs(60);
@@ -41,37 +43,37 @@ pub const MAX_GRACE: Duration = Duration::from_secs(60);
 /// Connection to one node. Must be used on a `LocalSet`; dropping it closes the connection.
 #[derive(Debug)]
 pub struct NodeClient {
-    conversation: Conversation<schema::node::Client>,
+    channel: ControlChannel<schema::node::Client>,
 }
 
 /// Connection to a supervisor. Must be used on a `LocalSet`; dropping it closes the connection.
 #[derive(Debug)]
 pub struct SupervisorClient {
-    conversation: Conversation<schema::supervisor::Client>,
+    channel: ControlChannel<schema::supervisor::Client>,
 }
 
-struct Conversation<C> {
+struct ControlChannel<C> {
     who: String,
     client: C,
     connection: Connection,
 }
 
-impl<C> std::fmt::Debug for Conversation<C> {
+impl<C> std::fmt::Debug for ControlChannel<C> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "connection to {}", self.who)
     }
 }
 
-impl<C: capnp::capability::FromClientHook> Conversation<C> {
-    async fn open(who: &str, address: &Address) -> Result<Conversation<C>, ControlError> {
+impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
+    async fn open(who: &str, address: &Address) -> Result<ControlChannel<C>, ControlError> {
         let who = format!("{who} at {address}");
-        match tokio::time::timeout(SHORT, connect(address)).await {
+        match tokio::time::timeout(SHORT_TIMEOUT, connect(address)).await {
             Ok(Ok(stream)) => {
                 let (client, connection) = Connection::open(stream, Limits::default());
-                Ok(Conversation { who, client, connection })
+                Ok(ControlChannel { who, client, connection })
             }
             Ok(Err(error)) => Err(ControlError::Unreachable { who, why: error.source.to_string() }),
-            Err(_) => Err(ControlError::Timeout { who, millis: SHORT.as_millis() }),
+            Err(_) => Err(ControlError::Timeout { who, millis: SHORT_TIMEOUT.as_millis() }),
         }
     }
 
@@ -93,8 +95,8 @@ impl<C: capnp::capability::FromClientHook> Conversation<C> {
 
 /// Converts the field `refused` of a response to an error. An empty text means success.
 pub(super) fn refused(text: capnp::Result<capnp::text::Reader<'_>>) -> Result<(), ControlError> {
-    let wrong = ControlError::malformed("refused");
-    let text = text.map_err(&wrong)?.to_str().map_err(|error| wrong(error.into()))?;
+    let malformed = ControlError::malformed("refused");
+    let text = text.map_err(&malformed)?.to_str().map_err(|error| malformed(error.into()))?;
     match text.is_empty() {
         true => Ok(()),
         false => Err(ControlError::Refused(text.to_owned().into())),
@@ -107,7 +109,9 @@ pub(super) fn guarded(
     guarded: bool,
 ) -> Result<(), ControlError> {
     refused(text).map_err(|error| match error {
-        ControlError::Refused(refusal) => ControlError::Refused(Refusal { guarded, ..refusal }),
+        ControlError::Refused(refusal) => {
+            ControlError::Refused(ControlRefusal { guarded, ..refusal })
+        }
         other => other,
     })
 }
@@ -126,11 +130,11 @@ fn unfinished(
 }
 
 /// Extra time for the supervisor's response after the timeout of the request itself.
-const LATE: Duration = Duration::from_secs(10);
+const RESPONSE_GRACE: Duration = Duration::from_secs(10);
 
 impl NodeClient {
     pub(super) fn client(&self) -> &schema::node::Client {
-        &self.conversation.client
+        &self.channel.client
     }
 
     pub(super) async fn call<T>(
@@ -138,47 +142,47 @@ impl NodeClient {
         deadline: Duration,
         call: impl Future<Output = Result<T, capnp::Error>>,
     ) -> Result<T, ControlError> {
-        self.conversation.call(deadline, call).await
+        self.channel.call(deadline, call).await
     }
 
     /// Connects to the control socket of `node`.
     pub async fn connect(node: NodeId, address: &Address) -> Result<NodeClient, ControlError> {
-        let conversation = Conversation::open(&format!("node {node}"), address).await?;
-        Ok(NodeClient { conversation })
+        let channel = ControlChannel::open(&format!("node {node}"), address).await?;
+        Ok(NodeClient { channel })
     }
 
     /// Returns the node's status.
     pub async fn status(&self, deadline: Duration) -> Result<NodeStatus, ControlError> {
-        let request = self.conversation.client.status_request();
-        let response = self.conversation.call(deadline, request.send().promise).await?;
-        let wrong = ControlError::malformed("status");
-        NodeStatus::read(response.get().map_err(&wrong)?.get_status().map_err(&wrong)?)
+        let request = self.channel.client.status_request();
+        let response = self.channel.call(deadline, request.send().promise).await?;
+        let malformed = ControlError::malformed("status");
+        NodeStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
     }
 
     /// Asks the node to stop gracefully. Returns when the node accepts no new requests.
     pub async fn shutdown(&self, deadline: Duration) -> Result<(), ControlError> {
-        let request = self.conversation.client.shutdown_request();
-        self.conversation.call(deadline, request.send().promise).await?;
+        let request = self.channel.client.shutdown_request();
+        self.channel.call(deadline, request.send().promise).await?;
         Ok(())
     }
 
     /// Replaces the node's faults by `table`, the text of `faults.json`.
     pub async fn set_faults(&self, table: &str, deadline: Duration) -> Result<(), ControlError> {
-        let mut request = self.conversation.client.set_faults_request();
+        let mut request = self.channel.client.set_faults_request();
         request.get().set_table(table);
-        let response = self.conversation.call(deadline, request.send().promise).await?;
+        let response = self.channel.call(deadline, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("setFaults"))?.get_refused())
     }
 
     /// True if the connection is closed.
     pub fn is_closed(&self) -> bool {
-        self.conversation.connection.is_closed()
+        self.channel.connection.is_closed()
     }
 }
 
 impl SupervisorClient {
     pub(super) fn supervisor(&self) -> &schema::supervisor::Client {
-        &self.conversation.client
+        &self.channel.client
     }
 
     /// Waits for `call` until `deadline`, or until the supervisor stops responding.
@@ -191,24 +195,24 @@ impl SupervisorClient {
         deadline: Duration,
         call: impl Future<Output = Result<T, capnp::Error>>,
     ) -> Result<T, ControlError> {
-        let call = self.conversation.call(deadline, call);
-        if deadline <= SHORT {
+        let call = self.channel.call(deadline, call);
+        if deadline <= SHORT_TIMEOUT {
             return call.await;
         }
         tokio::select! {
             biased;
             answer = call => answer,
-            error = self.falls_silent() => Err(error),
+            error = self.wait_until_unresponsive() => Err(error),
         }
     }
 
     /// Returns when the supervisor does not even answer a trivial request.
-    async fn falls_silent(&self) -> ControlError {
+    async fn wait_until_unresponsive(&self) -> ControlError {
         loop {
-            tokio::time::sleep(PULSE).await;
+            tokio::time::sleep(PING_INTERVAL).await;
             // A request for no events. The supervisor answers it at once with an empty list.
-            let request = self.conversation.client.events_request();
-            if let Err(error) = self.conversation.call(SHORT, request.send().promise).await {
+            let request = self.channel.client.events_request();
+            if let Err(error) = self.channel.call(SHORT_TIMEOUT, request.send().promise).await {
                 return error;
             }
         }
@@ -216,16 +220,16 @@ impl SupervisorClient {
 
     /// Connects to the supervisor's socket at `address`.
     pub async fn connect(address: &Address) -> Result<SupervisorClient, ControlError> {
-        let conversation = Conversation::open(SUPERVISOR, address).await?;
-        Ok(SupervisorClient { conversation })
+        let channel = ControlChannel::open(SUPERVISOR, address).await?;
+        Ok(SupervisorClient { channel })
     }
 
     /// Returns the status of the cluster.
     pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
-        let request = self.conversation.client.status_request();
-        let response = self.call(SHORT, request.send().promise).await?;
-        let wrong = ControlError::malformed("status");
-        ClusterStatus::read(response.get().map_err(&wrong)?.get_status().map_err(&wrong)?)
+        let request = self.channel.client.status_request();
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
+        let malformed = ControlError::malformed("status");
+        ClusterStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
     }
 
     /// Performs `action` on `node` (`None`: the leader). Returns the affected node when the action
@@ -236,11 +240,11 @@ impl SupervisorClient {
         action: Action,
         yes: bool,
     ) -> Result<NodeId, ControlError> {
-        let mut request = self.conversation.client.act_request();
+        let mut request = self.channel.client.act_request();
         request.get().set_node(node.map_or(0, |node| node.0));
         request.get().set_action(action.into());
         request.get().set_yes(yes);
-        let response = self.call(ACTION, request.send().promise).await?;
+        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("act"))?;
         guarded(answer.get_refused(), answer.get_guarded())?;
         Ok(NodeId(answer.get_node()))
@@ -250,15 +254,15 @@ impl SupervisorClient {
     /// `None` uses the cluster's configuration.
     pub async fn down(&self, grace: Option<Duration>) -> Result<Vec<Stopped>, ControlError> {
         let grace = grace.map(|grace| grace.clamp(Duration::from_millis(1), MAX_GRACE));
-        let mut request = self.conversation.client.down_request();
+        let mut request = self.channel.client.down_request();
         request.get().set_grace_millis(grace.map_or(0, |grace| grace.as_millis() as u32));
         // The followers and then the leader each get the full grace period.
         let deadline = 2 * grace.unwrap_or(MAX_GRACE) + Duration::from_secs(15);
         let response = self.call(deadline, request.send().promise).await?;
-        let wrong = ControlError::malformed("down");
-        let answer = response.get().map_err(&wrong)?;
+        let malformed = ControlError::malformed("down");
+        let answer = response.get().map_err(&malformed)?;
         refused(answer.get_refused())?;
-        answer.get_stopped().map_err(&wrong)?.iter().map(Stopped::read).collect()
+        answer.get_stopped().map_err(&malformed)?.iter().map(Stopped::read).collect()
     }
 
     /// Returns the first `limit` events after sequence number `after`, or the newest ones if
@@ -269,20 +273,20 @@ impl SupervisorClient {
         limit: u32,
         wait: Duration,
     ) -> Result<Vec<Event>, ControlError> {
-        let mut request = self.conversation.client.events_request();
+        let mut request = self.channel.client.events_request();
         request.get().set_after(after);
         request.get().set_limit(limit);
         request.get().set_wait_millis(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
-        let deadline = SHORT.saturating_add(wait);
+        let deadline = SHORT_TIMEOUT.saturating_add(wait);
         let response = self.call(deadline, request.send().promise).await?;
-        let wrong = ControlError::malformed("events");
-        let answer = response.get().map_err(&wrong)?;
-        answer.get_events().map_err(&wrong)?.iter().map(Event::read).collect()
+        let malformed = ControlError::malformed("events");
+        let answer = response.get().map_err(&malformed)?;
+        answer.get_events().map_err(&malformed)?.iter().map(Event::read).collect()
     }
 
     /// True if the connection is closed.
     pub fn is_closed(&self) -> bool {
-        self.conversation.connection.is_closed()
+        self.channel.connection.is_closed()
     }
 
     /// Adds a node to the cluster: a new one, or `node` if it was added before but has not finished
@@ -293,11 +297,11 @@ impl SupervisorClient {
         learner: bool,
         timeout: Duration,
     ) -> Result<NodeId, ControlError> {
-        let mut request = self.conversation.client.member_add_request();
+        let mut request = self.channel.client.member_add_request();
         request.get().set_node(node.map_or(0, |node| node.0));
         request.get().set_learner(learner);
         request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + LATE, request.send().promise).await?;
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("memberAdd"))?;
         unfinished(answer.get_refused(), answer.get_unfinished())?;
         Ok(NodeId(answer.get_node()))
@@ -309,10 +313,10 @@ impl SupervisorClient {
         node: NodeId,
         timeout: Duration,
     ) -> Result<(), ControlError> {
-        let mut request = self.conversation.client.member_promote_request();
+        let mut request = self.channel.client.member_promote_request();
         request.get().set_node(node.0);
         request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + LATE, request.send().promise).await?;
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("memberPromote"))?;
         unfinished(answer.get_refused(), answer.get_unfinished())
     }
@@ -324,11 +328,11 @@ impl SupervisorClient {
         purge: bool,
         timeout: Duration,
     ) -> Result<(), ControlError> {
-        let mut request = self.conversation.client.member_remove_request();
+        let mut request = self.channel.client.member_remove_request();
         request.get().set_node(node.0);
         request.get().set_purge(purge);
         request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + LATE, request.send().promise).await?;
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("memberRemove"))?;
         unfinished(answer.get_refused(), answer.get_unfinished())
     }
@@ -338,16 +342,16 @@ impl SupervisorClient {
         &self,
         to: Option<NodeId>,
         timeout: Duration,
-    ) -> Result<Handover, ControlError> {
-        let mut request = self.conversation.client.transfer_request();
+    ) -> Result<LeaderTransfer, ControlError> {
+        let mut request = self.channel.client.transfer_request();
         request.get().set_to(to.map_or(0, |node| node.0));
         request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + LATE, request.send().promise).await?;
-        let wrong = ControlError::malformed("transfer");
-        let answer = response.get().map_err(&wrong)?;
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let malformed = ControlError::malformed("transfer");
+        let answer = response.get().map_err(&malformed)?;
         unfinished(answer.get_refused(), answer.get_unfinished())?;
-        let handover = answer.get_handover().map_err(&wrong)?;
-        Ok(Handover {
+        let handover = answer.get_handover().map_err(&malformed)?;
+        Ok(LeaderTransfer {
             from: NodeId(handover.get_from()),
             to: NodeId(handover.get_to()),
             term: Term(handover.get_term()),
@@ -360,14 +364,14 @@ impl SupervisorClient {
         &self,
         node: Option<NodeId>,
         timeout: Duration,
-    ) -> Result<Vec<Taken>, ControlError> {
-        let mut request = self.conversation.client.take_snapshot_request();
+    ) -> Result<Vec<SnapshotResult>, ControlError> {
+        let mut request = self.channel.client.take_snapshot_request();
         request.get().set_node(node.map_or(0, |node| node.0));
         request.get().set_timeout_millis(wire_millis(timeout));
-        let response = self.call(timeout + LATE, request.send().promise).await?;
-        let wrong = ControlError::malformed("takeSnapshot");
-        let answer = response.get().map_err(&wrong)?;
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let malformed = ControlError::malformed("takeSnapshot");
+        let answer = response.get().map_err(&malformed)?;
         unfinished(answer.get_refused(), answer.get_unfinished())?;
-        answer.get_taken().map_err(&wrong)?.iter().map(Taken::read).collect()
+        answer.get_taken().map_err(&malformed)?.iter().map(SnapshotResult::read).collect()
     }
 }

@@ -8,7 +8,7 @@ use capnp::text;
 use super::faults::json;
 use super::traffic;
 use super::types::*;
-use crate::config::Slow;
+use crate::config::SlowMotion;
 use crate::schema::control_capnp as schema;
 use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
@@ -23,7 +23,7 @@ pub enum ControlError {
     Timeout { who: String, millis: u128 },
     /// The request was refused and had no effect.
     #[error("{0}")]
-    Refused(Refusal),
+    Refused(ControlRefusal),
     /// The request was begun but did not finish in time. The text names what is missing.
     #[error("{0}")]
     Unfinished(String),
@@ -37,19 +37,19 @@ pub enum ControlError {
 
 /// Reason why a request was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ControlRefusal {
     pub why: String,
     /// True if only a safety check refused the request. A client can force it with `yes`.
     pub guarded: bool,
 }
 
-impl From<String> for Refusal {
-    fn from(why: String) -> Refusal {
-        Refusal { why, guarded: false }
+impl From<String> for ControlRefusal {
+    fn from(why: String) -> ControlRefusal {
+        ControlRefusal { why, guarded: false }
     }
 }
 
-impl std::fmt::Display for Refusal {
+impl std::fmt::Display for ControlRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.why)
     }
@@ -61,19 +61,19 @@ impl ControlError {
     }
 }
 
-pub(super) type Text<'a> = capnp::Result<text::Reader<'a>>;
+pub(super) type TextField<'a> = capnp::Result<text::Reader<'a>>;
 
-pub(super) fn text(field: &'static str, reader: Text<'_>) -> Result<String, ControlError> {
-    let wrong = ControlError::malformed(field);
-    reader.map_err(&wrong)?.to_string().map_err(|error| wrong(error.into()))
+pub(super) fn text(field: &'static str, reader: TextField<'_>) -> Result<String, ControlError> {
+    let to_error = ControlError::malformed(field);
+    reader.map_err(&to_error)?.to_string().map_err(|error| to_error(error.into()))
 }
 
 /// Reads a text that is empty if the value is absent.
-fn optional(field: &'static str, reader: Text<'_>) -> Result<Option<String>, ControlError> {
+fn optional(field: &'static str, reader: TextField<'_>) -> Result<Option<String>, ControlError> {
     Ok(Some(text(field, reader)?).filter(|text| !text.is_empty()))
 }
 
-fn parse<T: FromStr>(field: &'static str, reader: Text<'_>) -> Result<T, ControlError>
+fn parse<T: FromStr>(field: &'static str, reader: TextField<'_>) -> Result<T, ControlError>
 where
     T::Err: std::fmt::Display,
 {
@@ -88,7 +88,7 @@ pub(super) fn not_in_schema(field: &'static str) -> impl Fn(capnp::NotInSchema) 
 }
 
 /// Converts a node id. Zero means that there is none.
-pub(super) fn somebody(id: u64) -> Option<NodeId> {
+pub(super) fn optional_node(id: u64) -> Option<NodeId> {
     Some(NodeId(id)).filter(|id| id.0 != 0)
 }
 
@@ -164,8 +164,8 @@ impl NodeStatus {
             pid: from.get_pid(),
             role: parse("role", from.get_role())?,
             term: Term(from.get_term()),
-            voted_for: somebody(from.get_voted_for()),
-            leader: somebody(from.get_leader()),
+            voted_for: optional_node(from.get_voted_for()),
+            leader: optional_node(from.get_leader()),
             first_index: LogIndex(from.get_first_index()),
             last_index: LogIndex(from.get_last_index()),
             durable_index: LogIndex(from.get_durable_index()),
@@ -185,7 +185,7 @@ impl NodeStatus {
             outgoing: outgoing.iter().map(NodeId).collect(),
             snapshot_index: nonzero(LogIndex(from.get_snapshot_index())),
             snapshot_bytes: from.get_snapshot_bytes(),
-            transfer_target: somebody(from.get_transfer_target()),
+            transfer_target: optional_node(from.get_transfer_target()),
             durability: parse("durability", from.get_durability())?,
             build: text("build", from.get_build())?,
             faults: from.get_faults(),
@@ -266,7 +266,7 @@ impl ClusterStatus {
             durability: parse("durability", from.get_durability())?,
             supervisor_pid: from.get_supervisor_pid(),
             http_address: parse("httpAddress", from.get_http_address())?,
-            leader: somebody(from.get_leader()),
+            leader: optional_node(from.get_leader()),
             term: Term(from.get_term()),
             ready: from.get_ready(),
             foreground: from.get_foreground(),
@@ -274,7 +274,7 @@ impl ClusterStatus {
             nodes: nodes.iter().map(NodeState::read).collect::<Result<_, _>>()?,
             retired: retired.collect(),
             faults: from.get_faults(),
-            slow: Slow(from.get_slow()),
+            slow: SlowMotion(from.get_slow()),
             build: text("build", from.get_build())?,
         })
     }
@@ -358,7 +358,7 @@ impl Stopped {
     }
 }
 
-impl Taken {
+impl SnapshotResult {
     /// Writes the result to a Cap'n Proto builder.
     pub fn write(&self, mut to: schema::taken::Builder<'_>) {
         to.set_node(self.node.0);
@@ -367,9 +367,9 @@ impl Taken {
     }
 
     /// Reads the result from a Cap'n Proto message.
-    pub fn read(from: schema::taken::Reader<'_>) -> Result<Taken, ControlError> {
+    pub fn read(from: schema::taken::Reader<'_>) -> Result<SnapshotResult, ControlError> {
         let message = text("message", from.get_message())?;
-        Ok(Taken { node: NodeId(from.get_node()), done: from.get_done(), message })
+        Ok(SnapshotResult { node: NodeId(from.get_node()), done: from.get_done(), message })
     }
 }
 
@@ -393,7 +393,7 @@ impl Event {
         Ok(Event {
             sequence: from.get_sequence(),
             time_millis: from.get_time_millis(),
-            node: somebody(from.get_node()),
+            node: optional_node(from.get_node()),
             kind: text("kind", from.get_kind())?,
             detail: text("detail", from.get_detail())?,
             fault: from.has_fault().then(|| json("fault", from.get_fault())).transpose()?,
@@ -419,7 +419,7 @@ macro_rules! same_variants {
 }
 
 same_variants!(Action, schema::supervisor::Action, { Start, Stop, Kill, Pause, Resume, Restart });
-same_variants!(Standing, schema::node_state::Standing, { Member, Joining, Leaving });
+same_variants!(MembershipIntent, schema::node_state::Standing, { Member, Joining, Leaving });
 same_variants!(State, schema::node_state::State, {
     Starting, Running, Unresponsive, Paused, Stopping, Stopped, BackingOff, CrashLooping,
 });

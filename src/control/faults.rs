@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::client::{ACTION, SHORT, SupervisorClient, guarded, refused};
+use super::client::{ACTION_TIMEOUT, SHORT_TIMEOUT, SupervisorClient, guarded, refused};
 use super::convert::ControlError;
 use crate::chaos::{Fault, FaultId, Healed, Injection};
 use crate::control::{Action, State};
@@ -10,7 +10,7 @@ use crate::types::NodeId;
 
 /// Fault that was injected.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Injected {
+pub struct InjectionResult {
     pub fault: Fault,
     /// Warning for the operator.
     pub warning: Option<String>,
@@ -20,7 +20,7 @@ pub struct Injected {
 
 /// Result of `heal`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct HealResult {
     pub healed: Vec<Healed>,
     /// Nodes that are alive but did not respond. The faults end for them once they do.
     pub unheard: Vec<NodeId>,
@@ -29,15 +29,15 @@ pub struct Receipt {
     pub resumed: Vec<NodeId>,
 }
 
-type Words<'a> = capnp::Result<capnp::text::Reader<'a>>;
+type JsonField<'a> = capnp::Result<capnp::text::Reader<'a>>;
 
 pub(super) fn json<T: serde::de::DeserializeOwned>(
     what: &'static str,
-    text: Words,
+    text: JsonField,
 ) -> Result<T, ControlError> {
-    let wrong = ControlError::malformed(what);
-    let text = text.map_err(&wrong)?.to_str().map_err(|error| wrong(error.into()))?;
-    serde_json::from_str(text).map_err(|error| wrong(capnp::Error::failed(error.to_string())))
+    let malformed = ControlError::malformed(what);
+    let text = text.map_err(&malformed)?.to_str().map_err(|error| malformed(error.into()))?;
+    serde_json::from_str(text).map_err(|error| malformed(capnp::Error::failed(error.to_string())))
 }
 
 fn nodes(
@@ -49,16 +49,20 @@ fn nodes(
 impl SupervisorClient {
     /// Injects a fault. Returns when every node that responds has applied it. `yes` allows it even
     /// if a protected cluster loses its quorum.
-    pub async fn inject(&self, injection: &Injection, yes: bool) -> Result<Injected, ControlError> {
+    pub async fn inject(
+        &self,
+        injection: &Injection,
+        yes: bool,
+    ) -> Result<InjectionResult, ControlError> {
         let mut request = self.supervisor().inject_request();
         request.get().set_injection(serde_json::to_string(injection).unwrap_or_default().as_str());
         request.get().set_yes(yes);
-        let response = self.call(ACTION, request.send().promise).await?;
-        let wrong = ControlError::malformed("inject");
-        let answer = response.get().map_err(&wrong)?;
+        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
+        let malformed = ControlError::malformed("inject");
+        let answer = response.get().map_err(&malformed)?;
         guarded(answer.get_refused(), answer.get_guarded())?;
-        let warning = answer.get_warning().map_err(&wrong)?.to_string().unwrap_or_default();
-        Ok(Injected {
+        let warning = answer.get_warning().map_err(&malformed)?.to_string().unwrap_or_default();
+        Ok(InjectionResult {
             fault: json("fault", answer.get_fault())?,
             warning: Some(warning).filter(|warning| !warning.is_empty()),
             unheard: nodes(answer.get_unheard())?,
@@ -66,22 +70,22 @@ impl SupervisorClient {
     }
 
     /// Ends the faults with these ids, or all faults if `ids` is empty.
-    pub async fn heal(&self, ids: &[FaultId]) -> Result<Receipt, ControlError> {
+    pub async fn heal(&self, ids: &[FaultId]) -> Result<HealResult, ControlError> {
         let mut request = self.supervisor().heal_request();
         let mut list = request.get().init_faults(ids.len() as u32);
         for (at, id) in (0..).zip(ids) {
             list.set(at, id.0);
         }
-        let response = self.call(ACTION, request.send().promise).await?;
+        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("heal"))?;
         refused(answer.get_refused())?;
         let (healed, unheard) = (answer.get_healed(), nodes(answer.get_unheard())?);
-        Ok(Receipt { healed: json("healed", healed)?, unheard, resumed: Vec::new() })
+        Ok(HealResult { healed: json("healed", healed)?, unheard, resumed: Vec::new() })
     }
 
     /// Ends all faults and resumes the nodes that an operator paused, so that no node stays
     /// suspended.
-    pub async fn heal_all(&self) -> Result<Receipt, ControlError> {
+    pub async fn heal_all(&self) -> Result<HealResult, ControlError> {
         let mut receipt = self.heal(&[]).await?;
         let nodes = self.status().await?.nodes;
         for node in nodes.iter().filter(|node| node.state == State::Paused) {
@@ -93,7 +97,7 @@ impl SupervisorClient {
     /// Returns the active faults.
     pub async fn faults(&self) -> Result<Vec<Fault>, ControlError> {
         let request = self.supervisor().faults_request();
-        let response = self.call(SHORT, request.send().promise).await?;
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("faults"))?;
         json("faults", answer.get_faults())
     }

@@ -15,33 +15,35 @@
 //! The control sockets are Unix sockets in directories with mode 0700. Any process that can connect
 //! belongs to the owner and may do everything. There is no further authentication.
 
+mod admin;
 mod client;
-mod clock;
 mod convert;
 mod faults;
-mod judged;
-mod ops;
-mod orders;
+mod monitoring;
 mod throughput;
 mod traffic;
 mod types;
+mod unix_time;
+mod verdict;
 
-pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
-pub use clock::unix_millis;
-pub use convert::{ControlError, Refusal};
-pub use faults::{Injected, Receipt};
-pub use judged::Judged;
-pub use ops::{FiringAlert, OpsOrder, OpsStatus, SideCarState, SideCarStatus, Windows};
-pub use orders::{
-    MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotFacts, order_timeout, read_changes,
+pub use admin::{
+    MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, read_changes,
     write_outcome,
 };
-pub use throughput::Throughput;
-pub use traffic::{LinkTraffic, Served};
-pub use types::{
-    Action, ClusterStatus, Event, Handover, Health, NodeState, NodeStatus, PeerStatus, Retired,
-    Role, Standing, State, Stopped, Taken,
+pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
+pub use convert::{ControlError, ControlRefusal};
+pub use faults::{HealResult, InjectionResult};
+pub use monitoring::{
+    AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
+pub use throughput::Throughput;
+pub use traffic::{LinkTraffic, ServedRequests};
+pub use types::{
+    Action, ClusterStatus, Event, Health, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
+    PeerStatus, Retired, Role, SnapshotResult, State, Stopped,
+};
+pub use unix_time::unix_millis;
+pub use verdict::VerdictReport;
 
 #[cfg(test)]
 mod tests;

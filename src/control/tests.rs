@@ -1,5 +1,5 @@
 use super::*;
-use crate::config::{Durability, Slow, Transport};
+use crate::config::{Durability, SlowMotion, Transport};
 use crate::schema::control_capnp as schema;
 use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
@@ -53,7 +53,7 @@ fn report() -> NodeStatus {
             faulted: 6,
             under_way: 7,
         }],
-        served: Served { reads: 1, writes: 2, failed: 3, commits: 4, commit_micros: 5 },
+        served: ServedRequests { reads: 1, writes: 2, failed: 3, commits: 4, commit_micros: 5 },
         durability: Durability::FsyncDropUnsynced,
         build: "0.1.0".into(),
     }
@@ -92,12 +92,12 @@ fn cluster() -> ClusterStatus {
             problem: Some("died".into()),
             report: Some(report()),
             report_millis: Some(6),
-            standing: Standing::Leaving,
+            standing: MembershipIntent::Leaving,
             progress: Some("waits".into()),
         }],
         retired: vec![Retired { node: NodeId(2), since_millis: 3, purged: true }],
         faults: 3,
-        slow: Slow(20),
+        slow: SlowMotion(20),
         build: "0.1.0".into(),
     }
 }
@@ -120,7 +120,7 @@ fn absent_fields_round_trip() {
     let node = &mut before.nodes[0];
     (node.last_exit, node.next_start_millis, node.problem) = (None, None, None);
     (node.report, node.report_millis, node.pid) = (None, None, Some(1));
-    (node.standing, node.progress) = (Standing::Member, None);
+    (node.standing, node.progress) = (MembershipIntent::Member, None);
     let mut message = capnp::message::Builder::new_default();
     before.write(message.init_root());
     let read = message.get_root_as_reader::<schema::cluster_status::Reader<'_>>().unwrap();
@@ -133,8 +133,11 @@ fn every_state_and_action_round_trips() {
         assert_eq!(State::from(schema::node_state::State::from(*state)), *state);
         assert_eq!(state.as_str().parse(), Ok(*state));
     }
-    for standing in Standing::ALL {
-        assert_eq!(Standing::from(schema::node_state::Standing::from(*standing)), *standing);
+    for standing in MembershipIntent::ALL {
+        assert_eq!(
+            MembershipIntent::from(schema::node_state::Standing::from(*standing)),
+            *standing
+        );
     }
     for action in Action::ALL {
         assert_eq!(Action::from(schema::supervisor::Action::from(*action)), *action);

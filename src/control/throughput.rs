@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::client::{SHORT, SupervisorClient};
+use super::client::{SHORT_TIMEOUT, SupervisorClient};
 use super::convert::ControlError;
 use super::faults::json;
 
@@ -25,7 +25,7 @@ impl SupervisorClient {
     pub async fn throughput(&self, after_millis: u64) -> Result<Vec<Throughput>, ControlError> {
         let mut request = self.supervisor().throughput_request();
         request.get().set_after_millis(after_millis);
-        let response = self.call(SHORT, request.send().promise).await?;
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("throughput"))?;
         json("throughput", answer.get_moments())
     }

@@ -33,7 +33,7 @@ pub struct LinkTraffic {
 /// Requests of clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Served {
+pub struct ServedRequests {
     pub reads: u64,
     pub writes: u64,
     /// Requests that were refused or whose outcome is unknown. Unreadable requests are not counted.
@@ -72,7 +72,7 @@ impl LinkTraffic {
     }
 }
 
-impl Served {
+impl ServedRequests {
     pub(super) fn write(&self, mut to: schema::served::Builder<'_>) {
         to.set_reads(self.reads);
         to.set_writes(self.writes);
@@ -81,8 +81,8 @@ impl Served {
         to.set_commit_micros(self.commit_micros);
     }
 
-    fn read(from: schema::served::Reader<'_>) -> Served {
-        Served {
+    fn read(from: schema::served::Reader<'_>) -> ServedRequests {
+        ServedRequests {
             reads: from.get_reads(),
             writes: from.get_writes(),
             failed: from.get_failed(),
@@ -95,8 +95,8 @@ impl Served {
 /// Reads both from a node's status.
 pub(super) fn read(
     from: schema::node_status::Reader<'_>,
-) -> Result<(Vec<LinkTraffic>, Served), ControlError> {
+) -> Result<(Vec<LinkTraffic>, ServedRequests), ControlError> {
     let links = from.get_links().map_err(ControlError::malformed("links"))?;
     let served = from.get_served().map_err(ControlError::malformed("served"))?;
-    Ok((links.iter().map(LinkTraffic::read).collect(), Served::read(served)))
+    Ok((links.iter().map(LinkTraffic::read).collect(), ServedRequests::read(served)))
 }

@@ -8,9 +8,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::traffic::{LinkTraffic, Served};
-use crate::chaos::{Fault, View};
-use crate::config::{Address, Durability, Slow, Transport};
+use super::traffic::{LinkTraffic, ServedRequests};
+use crate::chaos::{ClusterView, Fault};
+use crate::config::{Address, Durability, SlowMotion, Transport};
 use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 
 /// Declares an enum whose variants each have one stable word, which is the same in the schema, in
@@ -118,7 +118,7 @@ impl State {
 words! {
     /// Intended membership of a node, as the supervisor was told. The actual membership is in the
     /// log.
-    Standing {
+    MembershipIntent {
         Member = "member",
         /// The node is being added.
         Joining = "joining",
@@ -203,7 +203,7 @@ pub struct NodeStatus {
     pub links: Vec<LinkTraffic>,
     /// Client requests served since the process started.
     #[serde(default)]
-    pub served: Served,
+    pub served: ServedRequests,
 }
 
 impl NodeStatus {
@@ -251,7 +251,7 @@ pub struct ClusterStatus {
     /// Number of active faults, except those of drills.
     pub faults: u32,
     /// Factor of slow motion.
-    pub slow: Slow,
+    pub slow: SlowMotion,
     /// Version of the supervisor's program.
     pub build: String,
 }
@@ -268,7 +268,7 @@ pub struct Retired {
 
 /// Result of a leadership transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Handover {
+pub struct LeaderTransfer {
     pub from: NodeId,
     pub to: NodeId,
     /// Term of the new leader.
@@ -279,7 +279,7 @@ pub struct Handover {
 
 /// Result of a snapshot request to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Taken {
+pub struct SnapshotResult {
     pub node: NodeId,
     pub done: bool,
     pub message: String,
@@ -292,12 +292,12 @@ impl ClusterStatus {
     }
 
     /// Returns the nodes, voters and leader, to resolve nodes that are named by role.
-    pub fn view(&self) -> View {
+    pub fn view(&self) -> ClusterView {
         let all: BTreeSet<NodeId> = self.nodes.iter().map(|state| state.node).collect();
         let leader = self.leader.and_then(|leader| self.node(leader)?.report.as_ref());
         let voters =
             leader.map_or_else(|| all.clone(), |report| report.voters.iter().copied().collect());
-        View { all, voters, leader: self.leader, ..View::default() }
+        ClusterView { all, voters, leader: self.leader, ..ClusterView::default() }
     }
 
     /// True if a majority follows a leader, so that reads and writes are served.
@@ -311,7 +311,7 @@ impl ClusterStatus {
         let is_ready = |id: &NodeId| self.node(*id).is_some_and(NodeState::is_ready);
         let voters = self.view().voters;
         let has_quorum = voters.iter().filter(|id| is_ready(id)).count() > voters.len() / 2;
-        let joined = self.nodes.iter().filter(|node| node.standing != Standing::Joining);
+        let joined = self.nodes.iter().filter(|node| node.standing != MembershipIntent::Joining);
         let nodes = joined.clone().count();
         let ready = joined.filter(|node| node.is_ready()).count();
         match self.leader.is_some_and(|leader| is_ready(&leader)) && has_quorum {
@@ -384,7 +384,7 @@ pub struct NodeState {
     pub report: Option<NodeStatus>,
     /// Unix time of `report`.
     pub report_millis: Option<u64>,
-    pub standing: Standing,
+    pub standing: MembershipIntent,
     /// Progress of a membership change that is under way.
     pub progress: Option<String>,
 }

@@ -20,28 +20,28 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Client;
-use super::error::{self, Error, Fate, Kind};
-use super::pool::Place;
+use super::error::{self, AttemptFailure, Error, Kind};
+use super::pool::EndpointChannel;
 
 /// Pause before a retry, at first and at most. The maximum is about the time in which a new leader
 /// may be elected.
-const PAUSE: std::ops::Range<Duration> = Duration::from_millis(10)..Duration::from_millis(100);
+const BACKOFF: std::ops::Range<Duration> = Duration::from_millis(10)..Duration::from_millis(100);
 
 /// Time limit for opening a stream.
-const STREAM_LIMIT: Duration = Duration::from_secs(2);
+const STREAM_OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Method of a service, and the rules for repeating it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Method {
     pub(super) path: &'static str,
-    pub(super) nature: Nature,
+    pub(super) kind: CallKind,
     /// True if a server without a leader must refuse the call at once. The outcome is then certain,
     /// and there is time for another attempt.
     pub(super) needs_leader: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Nature {
+pub(super) enum CallKind {
     /// Can safely be repeated.
     Read,
     Write,
@@ -52,15 +52,15 @@ pub(super) enum Nature {
 impl Method {
     /// Creates a method that changes nothing, or nothing more when it is repeated.
     pub(super) const fn read(path: &'static str) -> Method {
-        Method { path, nature: Nature::Read, needs_leader: false }
+        Method { path, kind: CallKind::Read, needs_leader: false }
     }
 
     pub(super) const fn write(path: &'static str) -> Method {
-        Method { path, nature: Nature::Write, needs_leader: true }
+        Method { path, kind: CallKind::Write, needs_leader: true }
     }
 
     pub(super) const fn wait(path: &'static str) -> Method {
-        Method { path, nature: Nature::Wait, needs_leader: true }
+        Method { path, kind: CallKind::Wait, needs_leader: true }
     }
 
     pub(super) const fn with_leader(self, needs_leader: bool) -> Method {
@@ -75,19 +75,19 @@ impl Client {
         Q: Message + Clone + 'static,
         A: Message + Default + 'static,
     {
-        let mut tries = Tries::new(self.options.timeout);
+        let mut retries = RetryState::new(self.options.timeout);
         let mut limit = self.options.attempt_timeout;
         loop {
-            let place = self.answering().await;
-            let sent = unary(&place, method, message.clone(), tries.left());
-            let tried = match method.nature {
-                Nature::Wait => Ok(sent.await),
-                Nature::Write => timeout(tries.left(), sent).await,
-                Nature::Read => timeout(limit.min(tries.left()), sent).await,
+            let target = self.responsive_endpoint().await;
+            let sent = unary(&target, method, message.clone(), retries.remaining());
+            let tried = match method.kind {
+                CallKind::Wait => Ok(sent.await),
+                CallKind::Write => timeout(retries.remaining(), sent).await,
+                CallKind::Read => timeout(limit.min(retries.remaining()), sent).await,
             };
             let status = match tried {
                 Ok(Ok(answer)) => {
-                    place.has_answered();
+                    target.record_answer();
                     return Ok(answer);
                 }
                 Ok(Err(status)) => status,
@@ -98,24 +98,30 @@ impl Client {
                     Status::deadline_exceeded("the server did not answer in time")
                 }
             };
-            let fate = match error::fate(&status) {
+            let failure = match error::classify(&status) {
                 // The server has already created a key for a call that waits, and may still be
                 // cleaning it up. If the call were repeated elsewhere, that could delete the key
                 // which the client was just told it holds.
-                Fate::Untouched if is_from_within(method, &status) => Fate::InDoubt,
-                fate => fate,
+                AttemptFailure::NotApplied if failed_while_waiting(method, &status) => {
+                    AttemptFailure::InDoubt
+                }
+                failure => failure,
             };
-            if fate != Fate::Refused {
-                self.pool.failed(&place.name);
+            if failure != AttemptFailure::Refused {
+                self.pool.failed(&target.name);
             }
-            match (fate, method.nature) {
-                (Fate::Untouched, _) | (Fate::InDoubt, Nature::Read) => {
-                    if !tries.pause().await {
-                        return Err(tries.error(Kind::Unavailable, &place.name, &status));
+            match (failure, method.kind) {
+                (AttemptFailure::NotApplied, _) | (AttemptFailure::InDoubt, CallKind::Read) => {
+                    if !retries.back_off().await {
+                        return Err(retries.error(Kind::Unavailable, &target.name, &status));
                     }
                 }
-                (Fate::InDoubt, _) => return Err(tries.error(Kind::Unknown, &place.name, &status)),
-                (Fate::Refused, _) => return Err(tries.error(Kind::Refused, &place.name, &status)),
+                (AttemptFailure::InDoubt, _) => {
+                    return Err(retries.error(Kind::Unknown, &target.name, &status));
+                }
+                (AttemptFailure::Refused, _) => {
+                    return Err(retries.error(Kind::Refused, &target.name, &status));
+                }
             }
         }
     }
@@ -125,7 +131,7 @@ impl Client {
     /// answer may have to wait, there is no time limit here.
     pub(super) async fn stream<Q, A>(
         &self,
-        place: &Place,
+        target: &EndpointChannel,
         method: Method,
         messages: impl Stream<Item = Q> + Send + 'static,
     ) -> Result<Streaming<A>, Status>
@@ -134,13 +140,13 @@ impl Client {
         A: Message + Default + 'static,
     {
         let opened = async {
-            let (mut grpc, path) = ready(place, method).await?;
+            let (mut grpc, path) = ready(target, method).await?;
             let request = request(method, messages);
             grpc.streaming(request, path, ProstCodec::<Q, A>::default()).await
         };
-        let opened = match method.nature {
-            Nature::Wait => Ok(opened.await),
-            Nature::Read | Nature::Write => timeout(STREAM_LIMIT, opened).await,
+        let opened = match method.kind {
+            CallKind::Wait => Ok(opened.await),
+            CallKind::Read | CallKind::Write => timeout(STREAM_OPEN_TIMEOUT, opened).await,
         };
         let late = |_| Err(Status::deadline_exceeded("the server did not answer in time"));
         opened.unwrap_or_else(late).map(tonic::Response::into_inner)
@@ -149,7 +155,7 @@ impl Client {
 
 /// Makes one attempt to send a message and get the answer.
 pub(super) async fn unary<Q, A>(
-    place: &Place,
+    target: &EndpointChannel,
     method: Method,
     message: Q,
     left: Duration,
@@ -158,9 +164,9 @@ where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
-    let (mut grpc, path) = ready(place, method).await?;
+    let (mut grpc, path) = ready(target, method).await?;
     let mut request = request(method, message);
-    if method.nature != Nature::Wait {
+    if method.kind != CallKind::Wait {
         request.set_timeout(left);
     }
     let answer = grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
@@ -168,10 +174,13 @@ where
 }
 
 /// Returns the connection once it accepts another call.
-async fn ready(place: &Place, method: Method) -> Result<(Grpc<Channel>, PathAndQuery), Status> {
+async fn ready(
+    target: &EndpointChannel,
+    method: Method,
+) -> Result<(Grpc<Channel>, PathAndQuery), Status> {
     // A range may be as large as the whole store. The caller must have the memory for what it
     // requests.
-    let mut grpc = Grpc::new(place.channel.clone()).max_decoding_message_size(usize::MAX);
+    let mut grpc = Grpc::new(target.channel.clone()).max_decoding_message_size(usize::MAX);
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
     Ok((grpc, PathAndQuery::from_static(method.path)))
 }
@@ -186,45 +195,45 @@ fn request<M>(method: Method, message: M) -> Request<M> {
 
 /// Attempts of an operation with a deadline.
 #[derive(Debug)]
-pub(super) struct Tries {
-    began: Instant,
-    end: Instant,
-    pause: Duration,
+pub(super) struct RetryState {
+    started_at: Instant,
+    deadline: Instant,
+    backoff: Duration,
 }
 
-impl Tries {
-    pub(super) fn new(timeout: Duration) -> Tries {
+impl RetryState {
+    pub(super) fn new(timeout: Duration) -> RetryState {
         let began = Instant::now();
-        Tries { began, end: began + timeout, pause: PAUSE.start }
+        RetryState { started_at: began, deadline: began + timeout, backoff: BACKOFF.start }
     }
 
-    fn left(&self) -> Duration {
-        self.end.saturating_duration_since(Instant::now())
+    fn remaining(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        Instant::now() >= self.end
+    pub(super) fn is_expired(&self) -> bool {
+        Instant::now() >= self.deadline
     }
 
     /// Waits before the next attempt, longer each time. Returns false if there is no time for
     /// another one.
-    pub(super) async fn pause(&mut self) -> bool {
-        let next = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(PAUSE.end);
-        sleep_until(next.min(self.end)).await;
-        next < self.end
+    pub(super) async fn back_off(&mut self) -> bool {
+        let next = Instant::now() + self.backoff;
+        self.backoff = (self.backoff * 2).min(BACKOFF.end);
+        sleep_until(next.min(self.deadline)).await;
+        next < self.deadline
     }
 
     pub(super) fn error(&self, kind: Kind, endpoint: &str, status: &Status) -> Error {
-        let code = match error::is_our_timeout(status) {
+        let code = match error::is_client_timeout(status) {
             true => Code::DeadlineExceeded,
             false => status.code(),
         };
-        let (endpoint, text) = (endpoint.to_owned(), error::words(status));
-        Error { kind, endpoint, code, text, waited: self.began.elapsed() }
+        let (endpoint, text) = (endpoint.to_owned(), error::describe(status));
+        Error { kind, endpoint, code, text, waited: self.started_at.elapsed() }
     }
 }
 /// True if a call that waits failed after it had begun. All such errors have the code UNKNOWN.
-fn is_from_within(method: Method, status: &Status) -> bool {
-    method.nature == Nature::Wait && status.code() == Code::Unknown && status.source().is_none()
+fn failed_while_waiting(method: Method, status: &Status) -> bool {
+    method.kind == CallKind::Wait && status.code() == Code::Unknown && status.source().is_none()
 }

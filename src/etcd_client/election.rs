@@ -5,7 +5,7 @@ use tonic::{Status, Streaming};
 
 use super::call::Method;
 use super::error;
-use super::watch::Reopening;
+use super::watch::ReconnectState;
 use super::{Client, Error, KeyValue, revision};
 use crate::grpc::pb::v3electionpb as election;
 use crate::types::{LeaseId, Revision};
@@ -71,14 +71,14 @@ impl Client {
 
     /// Observes the leaders of an election. Sends nothing before the first [`Observer::next`].
     pub fn observe(&self, name: Bytes) -> Observer {
-        let reopening = Reopening::new(self.options.timeout);
-        Observer { client: self.clone(), name, stream: None, last: Revision(0), reopening }
+        let reconnect = ReconnectState::new(self.options.timeout);
+        Observer { client: self.clone(), name, stream: None, last: Revision(0), reconnect }
     }
 }
 
 /// Output of an observer.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Observed {
+pub enum ElectionEvent {
     /// Current leader, with the value that it proclaims.
     Leader(KeyValue),
     /// The connection broke, and the observer looks for another endpoint. It does not report
@@ -94,13 +94,13 @@ pub struct Observer {
     stream: Option<(String, Streaming<election::LeaderResponse>)>,
     /// Revision at which the last reported value was put.
     last: Revision,
-    reopening: Reopening,
+    reconnect: ReconnectState,
 }
 
 impl Observer {
     /// Returns the next output. The future can be dropped at any time, and the method called again.
     /// Fails under the same conditions as [`Watcher::next`](super::Watcher::next).
-    pub async fn next(&mut self) -> Result<Observed, Error> {
+    pub async fn next(&mut self) -> Result<ElectionEvent, Error> {
         loop {
             let Some((endpoint, answers)) = &mut self.stream else {
                 self.open().await?;
@@ -112,7 +112,7 @@ impl Observer {
                     let kv = answer.kv.unwrap_or_default();
                     // After an interruption, the server first sends the last reported value again.
                     if std::mem::replace(&mut self.last, revision(kv.mod_revision)) != self.last {
-                        return Ok(Observed::Leader(kv));
+                        return Ok(ElectionEvent::Leader(kv));
                     }
                     continue;
                 }
@@ -121,26 +121,26 @@ impl Observer {
             };
             self.stream = None;
             self.client.pool.failed(&endpoint);
-            if let Some(error) = self.reopening.failed(&endpoint, &broken) {
+            if let Some(error) = self.reconnect.failed(&endpoint, &broken) {
                 return Err(error);
             }
-            return Ok(Observed::Interrupted { endpoint, why: error::words(&broken) });
+            return Ok(ElectionEvent::Interrupted { endpoint, why: error::describe(&broken) });
         }
     }
 
     async fn open(&mut self) -> Result<(), Error> {
-        self.reopening.wait().await;
-        let place = self.client.answering().await;
+        self.reconnect.wait().await;
+        let target = self.client.responsive_endpoint().await;
         let request = election::LeaderRequest { name: self.name.clone() };
         let one = futures::stream::iter([request]);
-        match self.client.stream(&place, OBSERVE, one).await {
+        match self.client.stream(&target, OBSERVE, one).await {
             Ok(answers) => {
-                self.reopening.stands();
-                self.stream = Some((place.name.clone(), answers));
+                self.reconnect.mark_established();
+                self.stream = Some((target.name.clone(), answers));
             }
             Err(status) => {
-                self.client.pool.failed(&place.name);
-                if let Some(error) = self.reopening.failed(&place.name, &status) {
+                self.client.pool.failed(&target.name);
+                if let Some(error) = self.reconnect.failed(&target.name, &status) {
                     return Err(error);
                 }
             }

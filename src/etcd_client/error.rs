@@ -67,16 +67,16 @@ impl fmt::Display for Error {
 
 /// Result of an attempt that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum AttemptFailure {
     /// The request was certainly not applied, and can be repeated.
-    Untouched,
+    NotApplied,
     /// The request may have been applied.
     InDoubt,
     /// The request was refused.
     Refused,
 }
 
-/// Beginning of the text for a failed connection, in [`words`].
+/// Beginning of the text for a failed connection, in [`describe`].
 const CANNOT_CONNECT: &str = "cannot connect: ";
 
 /// Errors that etcd returns before it proposes anything. All of them may be temporary.
@@ -85,7 +85,7 @@ const CANNOT_CONNECT: &str = "cannot connect: ";
 /// while there is no leader, during a transfer of leadership, and when too much is uncommitted. It
 /// reports this only for proposals that it has not appended. The others concern a change of
 /// members, the lease of a leader that is behind, and a downgrade.
-const BEFORE_PROPOSING: [&str; 8] = [
+const PRE_PROPOSAL_ERRORS: [&str; 8] = [
     "etcdserver: no leader",
     "etcdserver: not capable",
     "etcdserver: too many requests",
@@ -99,7 +99,7 @@ const BEFORE_PROPOSING: [&str; 8] = [
 /// Beginnings of the texts with code UNKNOWN that leave the outcome open: the time ran out, or the
 /// server stopped, after the request was passed to Raft. Other errors with this code are refusals.
 /// The services for locks and elections use this code for every error.
-const OUT_OF_TIME: [&str; 7] = [
+const IN_DOUBT_ERRORS: [&str; 7] = [
     "context deadline exceeded",
     "context canceled",
     "etcdserver: request timed out",
@@ -110,20 +110,20 @@ const OUT_OF_TIME: [&str; 7] = [
 ];
 
 /// Returns the result of an attempt that ended with this status.
-pub(super) fn fate(status: &Status) -> Fate {
-    if never_connected(status) || BEFORE_PROPOSING.contains(&status.message()) {
-        return Fate::Untouched;
+pub(super) fn classify(status: &Status) -> AttemptFailure {
+    if never_connected(status) || PRE_PROPOSAL_ERRORS.contains(&status.message()) {
+        return AttemptFailure::NotApplied;
     }
     match status.code() {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Internal => {
-            Fate::InDoubt
+            AttemptFailure::InDoubt
         }
         // Created by the library for a broken connection. The status of a server has no source.
-        Code::Unknown if status.source().is_some() => Fate::InDoubt,
-        Code::Unknown if OUT_OF_TIME.iter().any(|it| status.message().starts_with(it)) => {
-            Fate::InDoubt
+        Code::Unknown if status.source().is_some() => AttemptFailure::InDoubt,
+        Code::Unknown if IN_DOUBT_ERRORS.iter().any(|it| status.message().starts_with(it)) => {
+            AttemptFailure::InDoubt
         }
-        _ => Fate::Refused,
+        _ => AttemptFailure::Refused,
     }
 }
 
@@ -132,7 +132,7 @@ fn never_connected(status: &Status) -> bool {
 }
 
 /// True if the library's own timeout ended the call. It then uses the code CANCELLED.
-pub(super) fn is_our_timeout(status: &Status) -> bool {
+pub(super) fn is_client_timeout(status: &Status) -> bool {
     causes(status).any(|cause| cause.is::<TimeoutExpired>())
 }
 
@@ -143,9 +143,9 @@ fn causes(status: &Status) -> impl Iterator<Item = Cause<'_>> {
 }
 
 /// Describes a status: with the server's text, or with the innermost cause of a failed connection.
-pub(super) fn words(status: &Status) -> String {
+pub(super) fn describe(status: &Status) -> String {
     match causes(status).last() {
-        Some(_) if is_our_timeout(status) => "the server did not answer in time".to_owned(),
+        Some(_) if is_client_timeout(status) => "the server did not answer in time".to_owned(),
         Some(innermost) if never_connected(status) => format!("{CANNOT_CONNECT}{innermost}"),
         Some(innermost) => format!("the connection was lost: {innermost}"),
         None if status.message().is_empty() => format!("{:?} (no message)", status.code()),
@@ -160,35 +160,39 @@ mod tests {
     #[test]
     fn only_errors_before_the_proposal_are_safe_to_retry() {
         use Code::*;
-        for (code, text, fate_of_it) in [
-            (Unavailable, "etcdserver: no leader", Fate::Untouched),
-            (Unknown, "etcdserver: too many requests", Fate::Untouched),
-            (ResourceExhausted, "etcdserver: too many requests", Fate::Untouched),
-            (Unknown, "raft proposal dropped", Fate::Untouched),
-            (Unavailable, "etcdserver: unhealthy cluster", Fate::Untouched),
+        for (code, text, expected) in [
+            (Unavailable, "etcdserver: no leader", AttemptFailure::NotApplied),
+            (Unknown, "etcdserver: too many requests", AttemptFailure::NotApplied),
+            (ResourceExhausted, "etcdserver: too many requests", AttemptFailure::NotApplied),
+            (Unknown, "raft proposal dropped", AttemptFailure::NotApplied),
+            (Unavailable, "etcdserver: unhealthy cluster", AttemptFailure::NotApplied),
             (
                 Unavailable,
                 "etcdserver: request timed out, waiting for the applied index took too long",
-                Fate::Untouched,
+                AttemptFailure::NotApplied,
             ),
-            (Unknown, "raft: stopped", Fate::InDoubt),
-            (Unknown, "etcdserver: request cancelled", Fate::InDoubt),
-            (Unavailable, "etcdserver: request timed out", Fate::InDoubt),
-            (Unavailable, "etcdserver: server stopped", Fate::InDoubt),
-            (Unavailable, "etcdserver: leader changed", Fate::InDoubt),
-            (DeadlineExceeded, "context deadline exceeded", Fate::InDoubt),
-            (Unknown, "context deadline exceeded", Fate::InDoubt),
+            (Unknown, "raft: stopped", AttemptFailure::InDoubt),
+            (Unknown, "etcdserver: request cancelled", AttemptFailure::InDoubt),
+            (Unavailable, "etcdserver: request timed out", AttemptFailure::InDoubt),
+            (Unavailable, "etcdserver: server stopped", AttemptFailure::InDoubt),
+            (Unavailable, "etcdserver: leader changed", AttemptFailure::InDoubt),
+            (DeadlineExceeded, "context deadline exceeded", AttemptFailure::InDoubt),
+            (Unknown, "context deadline exceeded", AttemptFailure::InDoubt),
             (
                 Unknown,
                 "etcdserver: request timed out, possibly due to connection lost",
-                Fate::InDoubt,
+                AttemptFailure::InDoubt,
             ),
-            (Unknown, "etcdserver: leader changed", Fate::InDoubt),
-            (Unknown, "etcdserver: requested lease not found", Fate::Refused),
-            (NotFound, "etcdserver: requested lease not found", Fate::Refused),
-            (ResourceExhausted, "etcdserver: mvcc: database space exceeded", Fate::Refused),
+            (Unknown, "etcdserver: leader changed", AttemptFailure::InDoubt),
+            (Unknown, "etcdserver: requested lease not found", AttemptFailure::Refused),
+            (NotFound, "etcdserver: requested lease not found", AttemptFailure::Refused),
+            (
+                ResourceExhausted,
+                "etcdserver: mvcc: database space exceeded",
+                AttemptFailure::Refused,
+            ),
         ] {
-            assert_eq!(fate(&Status::new(code, text)), fate_of_it, "{code:?} {text}");
+            assert_eq!(classify(&Status::new(code, text)), expected, "{code:?} {text}");
         }
     }
 

@@ -23,25 +23,25 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Status, Streaming};
 
-use super::call::{Method, Tries};
-use super::error::{self, Fate, Kind};
-use super::lease::{Granted, seconds_of};
+use super::call::{Method, RetryState};
+use super::error::{self, AttemptFailure, Kind};
+use super::lease::{GrantedLease, seconds_of};
 use super::{Client, Error, pb};
 use crate::types::LeaseId;
 
 const KEEP_ALIVE: Method = Method::read("/etcdserverpb.Lease/LeaseKeepAlive").with_leader(true);
 
 /// Time before its possible end when a lease counts as lost, but at most a quarter of its TTL.
-const MARGIN: Duration = Duration::from_secs(2);
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
 /// Time limit for a renewal.
-const RENEWAL_LIMIT: Duration = Duration::from_secs(2);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after a renewal that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Reason why a lease is lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lost {
+pub enum LeaseLost {
     /// The server reports that the lease does not exist.
     Gone,
     /// The lease was not renewed for so long that it may end at any moment. Contains the result of
@@ -49,11 +49,11 @@ pub enum Lost {
     NotRenewed(String),
 }
 
-impl fmt::Display for Lost {
+impl fmt::Display for LeaseLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Lost::Gone => f.write_str("its lease has expired or was revoked"),
-            Lost::NotRenewed(why) => {
+            LeaseLost::Gone => f.write_str("its lease has expired or was revoked"),
+            LeaseLost::NotRenewed(why) => {
                 write!(f, "its lease could not be renewed and may expire at any time: {why}")
             }
         }
@@ -64,15 +64,15 @@ impl fmt::Display for Lost {
 #[derive(Debug)]
 pub struct KeepAlive {
     task: JoinHandle<()>,
-    renewed: watch::Receiver<Renewed>,
+    renewed: watch::Receiver<LeaseState>,
 }
 
 /// State of a lease.
 #[derive(Clone, Debug)]
-enum Renewed {
+enum LeaseState {
     /// Duration of the lease from the last renewal on.
     Alive(Duration),
-    Lost(Lost),
+    Lost(LeaseLost),
 }
 
 impl Drop for KeepAlive {
@@ -82,76 +82,80 @@ impl Drop for KeepAlive {
 }
 
 impl KeepAlive {
-    pub(super) fn start(client: Client, lease: Granted) -> KeepAlive {
-        let (told, renewed) = watch::channel(Renewed::Alive(lease.ttl));
+    pub(super) fn start(client: Client, lease: GrantedLease) -> KeepAlive {
+        let (updates, renewed) = watch::channel(LeaseState::Alive(lease.ttl));
         let task = tokio::task::spawn_local(async move {
-            let lost = keep(&client, lease, &told).await;
-            told.send_replace(Renewed::Lost(lost));
+            let lost = renew_until_lost(&client, lease, &updates).await;
+            updates.send_replace(LeaseState::Lost(lost));
         });
         KeepAlive { task, renewed }
     }
 
     /// Waits until the lease is lost, and returns the reason.
-    pub async fn lost(&self) -> Lost {
+    pub async fn lost(&self) -> LeaseLost {
         let mut renewed = self.renewed.clone();
-        let state = renewed.wait_for(|state| matches!(state, Renewed::Lost(_))).await;
+        let state = renewed.wait_for(|state| matches!(state, LeaseState::Lost(_))).await;
         match state.as_deref() {
-            Ok(Renewed::Lost(lost)) => lost.clone(),
-            _ => Lost::NotRenewed("the keep-alive task has stopped".to_owned()),
+            Ok(LeaseState::Lost(lost)) => lost.clone(),
+            _ => LeaseLost::NotRenewed("the keep-alive task has stopped".to_owned()),
         }
     }
 
     /// Waits for the next renewal, and returns the TTL from then on. Fails if the lease is lost.
-    pub async fn renewed(&mut self) -> Result<Duration, Lost> {
-        let stopped = Lost::NotRenewed("the keep-alive task has stopped".to_owned());
-        if let Renewed::Lost(lost) = &*self.renewed.borrow_and_update() {
+    pub async fn renewed(&mut self) -> Result<Duration, LeaseLost> {
+        let stopped = LeaseLost::NotRenewed("the keep-alive task has stopped".to_owned());
+        if let LeaseState::Lost(lost) = &*self.renewed.borrow_and_update() {
             return Err(lost.clone());
         }
         self.renewed.changed().await.map_err(|_| stopped)?;
         match &*self.renewed.borrow_and_update() {
-            Renewed::Alive(ttl) => Ok(*ttl),
-            Renewed::Lost(lost) => Err(lost.clone()),
+            LeaseState::Alive(ttl) => Ok(*ttl),
+            LeaseState::Lost(lost) => Err(lost.clone()),
         }
     }
 }
 
 /// Returns the times when a lease that was requested at `asked_at` must be renewed and when it
 /// counts as lost.
-fn moments(asked_at: Instant, ttl: Duration) -> (Instant, Instant) {
-    (asked_at + ttl / 3, asked_at + ttl - MARGIN.min(ttl / 4))
+fn deadlines(asked_at: Instant, ttl: Duration) -> (Instant, Instant) {
+    (asked_at + ttl / 3, asked_at + ttl - EXPIRY_MARGIN.min(ttl / 4))
 }
 
-async fn keep(client: &Client, lease: Granted, told: &watch::Sender<Renewed>) -> Lost {
-    let (mut renew_at, mut lost_at) = moments(lease.asked_at, lease.ttl);
+async fn renew_until_lost(
+    client: &Client,
+    lease: GrantedLease,
+    updates: &watch::Sender<LeaseState>,
+) -> LeaseLost {
+    let (mut renew_at, mut lost_at) = deadlines(lease.asked_at, lease.ttl);
     let mut why = "no renewal was answered".to_owned();
     let mut stream = None;
     loop {
         sleep_until(renew_at.min(lost_at)).await;
         if Instant::now() >= lost_at {
-            return Lost::NotRenewed(why);
+            return LeaseLost::NotRenewed(why);
         }
         let sent_at = Instant::now();
-        let end = lost_at.min(sent_at + RENEWAL_LIMIT);
+        let end = lost_at.min(sent_at + RENEWAL_TIMEOUT);
         let renewed = timeout_at(end, renew(client, lease.id, &mut stream)).await;
         match renewed.unwrap_or_else(|_| Err("the server did not answer in time".to_owned())) {
-            Ok(ttl) if ttl.is_zero() => return Lost::Gone,
+            Ok(ttl) if ttl.is_zero() => return LeaseLost::Gone,
             Ok(ttl) => {
-                (renew_at, lost_at) = moments(sent_at, ttl);
-                told.send_replace(Renewed::Alive(ttl));
+                (renew_at, lost_at) = deadlines(sent_at, ttl);
+                updates.send_replace(LeaseState::Alive(ttl));
             }
             Err(failed) => {
                 let endpoint = client.pool.pick().name.clone();
                 why = format!("{endpoint}: {failed}");
                 client.pool.failed(&endpoint);
                 stream = None;
-                renew_at = Instant::now() + PAUSE;
+                renew_at = Instant::now() + RETRY_DELAY;
             }
         }
     }
 }
 
 /// Open stream of renewals.
-struct Renewals {
+struct RenewalStream {
     requests: mpsc::Sender<pb::LeaseKeepAliveRequest>,
     answers: Streaming<pb::LeaseKeepAliveResponse>,
 }
@@ -160,43 +164,43 @@ struct Renewals {
 async fn renew(
     client: &Client,
     id: LeaseId,
-    stream: &mut Option<Renewals>,
+    stream: &mut Option<RenewalStream>,
 ) -> Result<Duration, String> {
     let request = pb::LeaseKeepAliveRequest { id: id.0 as i64 };
-    let mut standing = match stream.take() {
-        Some(mut standing) => {
-            standing.requests.try_send(request).map_err(|error| error.to_string())?;
-            standing
+    let mut renewals = match stream.take() {
+        Some(mut renewals) => {
+            renewals.requests.try_send(request).map_err(|error| error.to_string())?;
+            renewals
         }
-        None => open(client, request).await.map_err(|status| error::words(&status))?,
+        None => open(client, request).await.map_err(|status| error::describe(&status))?,
     };
-    match standing.answers.message().await {
+    match renewals.answers.message().await {
         Ok(Some(answer)) => {
-            *stream = Some(standing);
+            *stream = Some(renewals);
             Ok(seconds_of(answer.ttl))
         }
         Ok(None) => Err("the server ended the stream".to_owned()),
-        Err(status) => Err(error::words(&status)),
+        Err(status) => Err(error::describe(&status)),
     }
 }
 
-async fn open(client: &Client, first: pb::LeaseKeepAliveRequest) -> Result<Renewals, Status> {
+async fn open(client: &Client, first: pb::LeaseKeepAliveRequest) -> Result<RenewalStream, Status> {
     let (mut requests, outgoing) = mpsc::channel(1);
     requests.try_send(first).map_err(|error| Status::internal(error.to_string()))?;
-    let place = client.answering().await;
-    let answers = client.stream(&place, KEEP_ALIVE, outgoing).await?;
-    Ok(Renewals { requests, answers })
+    let target = client.responsive_endpoint().await;
+    let answers = client.stream(&target, KEEP_ALIVE, outgoing).await?;
+    Ok(RenewalStream { requests, answers })
 }
 
 impl Client {
     /// Renews a lease once. Returns its new duration, or `None` if it does not exist.
     pub async fn lease_keep_alive_once(&self, id: LeaseId) -> Result<Option<Duration>, Error> {
-        let mut tries = Tries::new(self.options.timeout);
+        let mut retries = RetryState::new(self.options.timeout);
         loop {
-            let place = self.answering().await;
+            let target = self.responsive_endpoint().await;
             let renewed = async {
                 let mut open = open(self, pb::LeaseKeepAliveRequest { id: id.0 as i64 }).await?;
-                let answer = timeout_at(Instant::now() + RENEWAL_LIMIT, open.answers.message());
+                let answer = timeout_at(Instant::now() + RENEWAL_TIMEOUT, open.answers.message());
                 let late = |_| Status::deadline_exceeded("the server did not answer in time");
                 let answer = answer.await.map_err(late)??;
                 answer.ok_or_else(|| Status::unavailable("the server ended the stream"))
@@ -204,13 +208,13 @@ impl Client {
             match renewed.await {
                 Ok(answer) if answer.ttl <= 0 => return Ok(None),
                 Ok(answer) => return Ok(Some(seconds_of(answer.ttl))),
-                Err(status) if error::fate(&status) == Fate::Refused => {
-                    return Err(tries.error(Kind::Refused, &place.name, &status));
+                Err(status) if error::classify(&status) == AttemptFailure::Refused => {
+                    return Err(retries.error(Kind::Refused, &target.name, &status));
                 }
                 Err(status) => {
-                    self.pool.failed(&place.name);
-                    if !tries.pause().await {
-                        return Err(tries.error(Kind::Unavailable, &place.name, &status));
+                    self.pool.failed(&target.name);
+                    if !retries.back_off().await {
+                        return Err(retries.error(Kind::Unavailable, &target.name, &status));
                     }
                 }
             }
@@ -227,7 +231,7 @@ mod tests {
         let now = Instant::now();
         for seconds in [2, 3, 10, 3_600] {
             let ttl = Duration::from_secs(seconds);
-            let (renew, lost) = moments(now, ttl);
+            let (renew, lost) = deadlines(now, ttl);
             assert!(renew - now <= ttl / 3);
             assert!(lost - now >= ttl * 3 / 4 && lost < now + ttl, "{seconds}");
         }

@@ -16,7 +16,7 @@ const LEASES: Method = Method::read("/etcdserverpb.Lease/LeaseLeases");
 
 /// Lease that was granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Granted {
+pub struct GrantedLease {
     pub id: LeaseId,
     /// Duration in whole seconds. The server may grant more than was requested.
     pub ttl: Duration,
@@ -26,7 +26,7 @@ pub struct Granted {
 
 /// Remaining time of a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Left {
+pub struct TimeToLive {
     /// Whole seconds, rounded down.
     pub ttl: Duration,
     pub granted: Duration,
@@ -36,12 +36,12 @@ pub struct Left {
 
 impl Client {
     /// Grants a lease of `ttl`, in whole seconds. If `id` is zero, the server chooses one.
-    pub async fn lease_grant(&self, ttl: Duration, id: LeaseId) -> Result<Granted, Error> {
+    pub async fn lease_grant(&self, ttl: Duration, id: LeaseId) -> Result<GrantedLease, Error> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let asked_at = tokio::time::Instant::now();
         let request = pb::LeaseGrantRequest { ttl: seconds, id: id.0 as i64 };
         let answer: pb::LeaseGrantResponse = self.call(GRANT, request).await?;
-        Ok(Granted { id: LeaseId(answer.id as u64), ttl: seconds_of(answer.ttl), asked_at })
+        Ok(GrantedLease { id: LeaseId(answer.id as u64), ttl: seconds_of(answer.ttl), asked_at })
     }
 
     /// Revokes a lease, which deletes its keys.
@@ -51,10 +51,10 @@ impl Client {
     }
 
     /// Returns the remaining time of a lease, or `None` if it does not exist.
-    pub async fn lease_ttl(&self, id: LeaseId, keys: bool) -> Result<Option<Left>, Error> {
+    pub async fn lease_ttl(&self, id: LeaseId, keys: bool) -> Result<Option<TimeToLive>, Error> {
         let request = pb::LeaseTimeToLiveRequest { id: id.0 as i64, keys };
         let answer: pb::LeaseTimeToLiveResponse = self.call(TIME_TO_LIVE, request).await?;
-        let left = || Left {
+        let left = || TimeToLive {
             ttl: seconds_of(answer.ttl),
             granted: seconds_of(answer.granted_ttl),
             keys: answer.keys,
@@ -70,7 +70,7 @@ impl Client {
 
     /// Renews a lease repeatedly, in a task of its own, until the returned value is dropped. Must
     /// be called inside a tokio `LocalSet`.
-    pub fn lease_keep_alive(&self, lease: &Granted) -> KeepAlive {
+    pub fn lease_keep_alive(&self, lease: &GrantedLease) -> KeepAlive {
         KeepAlive::start(self.clone(), *lease)
     }
 }

@@ -2,8 +2,8 @@
 
 use tonic::Streaming;
 
-use super::call::{Method, Tries};
-use super::error::{self, Fate, Kind};
+use super::call::{Method, RetryState};
+use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, pb};
 use crate::types::{NodeId, Revision};
 use pb::alarm_request::AlarmAction;
@@ -61,20 +61,20 @@ impl Client {
 
     /// Returns the whole state of the member in pieces. The last message contains their checksum.
     pub async fn snapshot(&self) -> Result<Streaming<pb::SnapshotResponse>, Error> {
-        let mut tries = Tries::new(self.options.timeout);
+        let mut retries = RetryState::new(self.options.timeout);
         loop {
-            let place = self.answering().await;
+            let target = self.responsive_endpoint().await;
             let one = futures::stream::iter([pb::SnapshotRequest {}]);
-            let status = match self.stream(&place, SNAPSHOT, one).await {
+            let status = match self.stream(&target, SNAPSHOT, one).await {
                 Ok(stream) => return Ok(stream),
                 Err(status) => status,
             };
-            if error::fate(&status) == Fate::Refused {
-                return Err(tries.error(Kind::Refused, &place.name, &status));
+            if error::classify(&status) == AttemptFailure::Refused {
+                return Err(retries.error(Kind::Refused, &target.name, &status));
             }
-            self.pool.failed(&place.name);
-            if !tries.pause().await {
-                return Err(tries.error(Kind::Unavailable, &place.name, &status));
+            self.pool.failed(&target.name);
+            if !retries.back_off().await {
+                return Err(retries.error(Kind::Unavailable, &target.name, &status));
             }
         }
     }

@@ -7,7 +7,7 @@
 //!
 //! # The rule
 //! - A [`Client`] knows several endpoints and uses one of them until it fails (`pool`) or stops
-//!   answering (`answering`).
+//!   answering (`endpoint_probe`).
 //! - Each call has a deadline for all its attempts. It ends with an answer or with an [`Error`],
 //!   which contains the endpoint and the server's code and text, and states whether the request may
 //!   have taken effect (`call`, `error`).
@@ -37,10 +37,10 @@
 //! # }
 //! ```
 
-mod answering;
 mod call;
 mod cluster;
 mod election;
+mod endpoint_probe;
 mod error;
 mod keep_alive;
 mod kv;
@@ -53,11 +53,13 @@ mod watch;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub use election::{Leadership, Observed, Observer};
+pub use election::{ElectionEvent, Leadership, Observer};
 pub use error::{Error, Kind};
-pub use keep_alive::{KeepAlive, Lost};
-pub use lease::{Granted, Left};
-pub use watch::{Event, Told, WatchError, WatchOptions, Watcher, event_revision, is_delete};
+pub use keep_alive::{KeepAlive, LeaseLost};
+pub use lease::{GrantedLease, TimeToLive};
+pub use watch::{
+    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
+};
 
 pub use tonic::Code;
 
@@ -66,7 +68,7 @@ pub use crate::grpc::pb::etcdserverpb as pb;
 pub use crate::grpc::pb::mvccpb::KeyValue;
 
 use crate::types::Revision;
-use pool::{MAX_ENDPOINTS, Place, Pool};
+use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 /// Options of a client.
 #[derive(Clone, Debug)]
@@ -102,11 +104,12 @@ impl Client {
         I: IntoIterator<Item = S>,
         S: AsRef<str>,
     {
-        let places = endpoints.into_iter().map(|text| Place::read(text.as_ref()).map(Rc::new));
-        let places = places.collect::<Result<Vec<_>, _>>()?;
-        match places.len() {
+        let channels =
+            endpoints.into_iter().map(|text| EndpointChannel::parse(text.as_ref()).map(Rc::new));
+        let channels = channels.collect::<Result<Vec<_>, _>>()?;
+        match channels.len() {
             0 => Err("no endpoints were specified".to_owned()),
-            1..=MAX_ENDPOINTS => Ok(Client { pool: Rc::new(Pool::new(places)), options }),
+            1..=MAX_ENDPOINTS => Ok(Client { pool: Rc::new(Pool::new(channels)), options }),
             many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }
     }
@@ -114,11 +117,11 @@ impl Client {
     /// Returns one client for each endpoint, which uses only that endpoint. All share this client's
     /// connections.
     pub fn each(&self) -> Vec<Client> {
-        let one = |place: &Rc<Place>| Client {
-            pool: Rc::new(Pool::new(vec![place.clone()])),
+        let one = |channel: &Rc<EndpointChannel>| Client {
+            pool: Rc::new(Pool::new(vec![channel.clone()])),
             options: self.options.clone(),
         };
-        self.pool.places.iter().map(one).collect()
+        self.pool.endpoints.iter().map(one).collect()
     }
 
     /// Returns a client with the same endpoints and connections, but other time limits.

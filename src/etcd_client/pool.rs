@@ -11,21 +11,21 @@ use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
 /// Time limit for connecting.
-const DIAL_LIMIT: Duration = Duration::from_millis(1_500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Interval between pings on a connection with calls in flight. A paused member keeps its sockets
 /// open, so without pings a watch there would be silent for ever. etcd disconnects clients that
 /// send pings more often than every 5 s.
-const PING: Duration = Duration::from_secs(6);
+const PING_INTERVAL: Duration = Duration::from_secs(6);
 /// Time limit for the answer to a ping.
-const PING_LIMIT: Duration = Duration::from_secs(3);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of endpoints of a client.
 pub(super) const MAX_ENDPOINTS: usize = 64;
 
 /// Endpoint with its connection.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct EndpointChannel {
     /// Address as `host:port`.
     pub(super) name: String,
     /// Connects when it is first used, and again after the connection is lost.
@@ -34,9 +34,9 @@ pub(super) struct Place {
     answered_at: Cell<Option<Instant>>,
 }
 
-impl Place {
+impl EndpointChannel {
     /// Parses `host:port` or `http://host:port`. Does not connect.
-    pub(super) fn read(text: &str) -> Result<Place, String> {
+    pub(super) fn parse(text: &str) -> Result<EndpointChannel, String> {
         let name = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
         let wrong = || format!("`{text}` is not a valid etcd endpoint: use `host:port`");
         let (host, port) = name.rsplit_once(':').ok_or_else(wrong)?;
@@ -45,15 +45,15 @@ impl Place {
         }
         let endpoint = Endpoint::from_shared(format!("http://{name}"))
             .map_err(|_| wrong())?
-            .connect_timeout(DIAL_LIMIT)
-            .http2_keep_alive_interval(PING)
-            .keep_alive_timeout(PING_LIMIT);
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_TIMEOUT);
         let (name, channel) = (name.to_owned(), endpoint.connect_lazy());
-        Ok(Place { name, channel, answered_at: Cell::new(None) })
+        Ok(EndpointChannel { name, channel, answered_at: Cell::new(None) })
     }
 
     /// Records that a server has just answered there.
-    pub(super) fn has_answered(&self) {
+    pub(super) fn record_answer(&self) {
         self.answered_at.set(Some(Instant::now()));
     }
 
@@ -65,29 +65,29 @@ impl Place {
 /// All endpoints of a client.
 #[derive(Debug)]
 pub(super) struct Pool {
-    pub(super) places: Vec<Rc<Place>>,
+    pub(super) endpoints: Vec<Rc<EndpointChannel>>,
     current: Cell<usize>,
 }
 
 impl Pool {
     /// Creates a pool of at least one endpoint.
-    pub(super) fn new(places: Vec<Rc<Place>>) -> Pool {
-        Pool { places, current: Cell::new(0) }
+    pub(super) fn new(endpoints: Vec<Rc<EndpointChannel>>) -> Pool {
+        Pool { endpoints, current: Cell::new(0) }
     }
 
     /// Returns the endpoint for the next call.
-    pub(super) fn pick(&self) -> &Rc<Place> {
-        &self.places[self.current.get() % self.places.len()]
+    pub(super) fn pick(&self) -> &Rc<EndpointChannel> {
+        &self.endpoints[self.current.get() % self.endpoints.len()]
     }
 
     /// Returns all endpoints, beginning with the one for the next call.
-    pub(super) fn by_turns(&self) -> impl Iterator<Item = Rc<Place>> {
-        self.places.iter().cycle().skip(self.current.get()).take(self.places.len()).cloned()
+    pub(super) fn round_robin(&self) -> impl Iterator<Item = Rc<EndpointChannel>> {
+        self.endpoints.iter().cycle().skip(self.current.get()).take(self.endpoints.len()).cloned()
     }
 
     /// Makes further calls use this endpoint, because it answers.
-    pub(super) fn choose(&self, place: &Rc<Place>) {
-        if let Some(index) = self.places.iter().position(|it| Rc::ptr_eq(it, place)) {
+    pub(super) fn choose(&self, target: &Rc<EndpointChannel>) {
+        if let Some(index) = self.endpoints.iter().position(|it| Rc::ptr_eq(it, target)) {
             self.current.set(index);
         }
     }
@@ -96,7 +96,7 @@ impl Pool {
     /// one.
     pub(super) fn failed(&self, endpoint: &str) {
         if self.pick().name == endpoint {
-            self.current.set((self.current.get() + 1) % self.places.len());
+            self.current.set((self.current.get() + 1) % self.endpoints.len());
         }
     }
 }
@@ -112,19 +112,20 @@ mod tests {
             ("http://localhost:2379/", "localhost:2379"),
             ("[::1]:2379", "[::1]:2379"),
         ] {
-            assert_eq!(Place::read(text).unwrap().name, name);
+            assert_eq!(EndpointChannel::parse(text).unwrap().name, name);
         }
         for wrong in
             ["", "localhost", "unix:/run/x", "https://a:1", "a:99999", "http://a:1/b", ":1"]
         {
-            assert!(Place::read(wrong).is_err(), "{wrong}");
+            assert!(EndpointChannel::parse(wrong).is_err(), "{wrong}");
         }
     }
 
     #[tokio::test]
     async fn repeated_failures_of_one_endpoint_cause_one_failover() {
-        let places = ["a:1", "b:2", "c:3"].map(|text| Rc::new(Place::read(text).unwrap()));
-        let pool = Pool::new(places.to_vec());
+        let endpoints =
+            ["a:1", "b:2", "c:3"].map(|text| Rc::new(EndpointChannel::parse(text).unwrap()));
+        let pool = Pool::new(endpoints.to_vec());
         pool.failed("a:1");
         pool.failed("a:1");
         assert_eq!(pool.pick().name, "b:2");

@@ -26,17 +26,17 @@ use futures::channel::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
-use super::call::{Method, Tries};
-use super::error::{self, Fate, Kind};
+use super::call::{Method, RetryState};
+use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, header_revision, pb, revision, signed};
 use crate::types::Revision;
 
 const WATCH: Method = Method::read("/etcdserverpb.Watch/Watch").with_leader(true);
 
 /// Maximum pause before the next attempt to find an endpoint.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// Pause after the first failure.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Keys to watch, and the form of the events.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +59,7 @@ pub type Event = crate::grpc::pb::mvccpb::Event;
 
 /// Output of a watcher.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Told {
+pub enum WatchResponse {
     /// The watch is established. It will deliver everything from this revision on.
     Standing { from: Revision, endpoint: String },
     /// All events of the watch in one or more whole revisions.
@@ -115,14 +115,14 @@ pub struct Watcher {
     client: Client,
     options: WatchOptions,
     cursor: Cursor,
-    stream: Option<Open>,
-    waiting: VecDeque<Told>,
-    reopening: Reopening,
+    stream: Option<OpenStream>,
+    pending: VecDeque<WatchResponse>,
+    reconnect: ReconnectState,
 }
 
 /// Open stream. Dropping it ends its requests.
 #[derive(Debug)]
-struct Open {
+struct OpenStream {
     endpoint: String,
     answers: Streaming<pb::WatchResponse>,
     requests: mpsc::Sender<pb::WatchRequest>,
@@ -136,8 +136,8 @@ impl Client {
             cursor: Cursor { next: options.start, held: Vec::new() },
             options,
             stream: None,
-            waiting: VecDeque::new(),
-            reopening: Reopening::new(self.options.timeout),
+            pending: VecDeque::new(),
+            reconnect: ReconnectState::new(self.options.timeout),
         }
     }
 }
@@ -146,10 +146,10 @@ impl Watcher {
     /// Returns the next output. The future can be dropped at any time, and the method called again,
     /// without any loss. Fails if no endpoint serves the watch within the client's timeout at the
     /// beginning. Later, it looks for an endpoint for as long as it takes.
-    pub async fn next(&mut self) -> Result<Told, WatchError> {
+    pub async fn next(&mut self) -> Result<WatchResponse, WatchError> {
         loop {
-            if let Some(told) = self.waiting.pop_front() {
-                return Ok(told);
+            if let Some(output) = self.pending.pop_front() {
+                return Ok(output);
             }
             let Some(open) = &mut self.stream else {
                 self.open().await?;
@@ -157,14 +157,16 @@ impl Watcher {
             };
             let (endpoint, message) = (open.endpoint.clone(), open.answers.message().await);
             match message {
-                Ok(Some(answer)) => self.take(answer, endpoint)?,
-                Ok(None) => self.broken(&Status::unavailable("the server ended the stream"))?,
-                Err(status) => self.broken(&status)?,
+                Ok(Some(answer)) => self.handle_response(answer, endpoint)?,
+                Ok(None) => {
+                    self.handle_disconnect(&Status::unavailable("the server ended the stream"))?
+                }
+                Err(status) => self.handle_disconnect(&status)?,
             }
         }
     }
 
-    /// Requests the progress of the watch. [`Told::Progress`] follows once everything up to that
+    /// Requests the progress of the watch. [`WatchResponse::Progress`] follows once everything up to that
     /// revision was delivered. Does nothing if there is no open stream.
     ///
     /// etcd before 3.5.8 answers at once, and may send events of earlier revisions afterwards.
@@ -184,8 +186,8 @@ impl Watcher {
     }
 
     async fn open(&mut self) -> Result<(), WatchError> {
-        self.reopening.wait().await;
-        let place = self.client.answering().await;
+        self.reconnect.wait().await;
+        let target = self.client.responsive_endpoint().await;
         let create = pb::WatchCreateRequest {
             key: self.options.key.clone(),
             range_end: self.options.range_end.clone(),
@@ -200,17 +202,17 @@ impl Watcher {
         let (mut requests, outgoing) = mpsc::channel(1);
         let sent = requests.try_send(pb::WatchRequest { request_union: Some(create) });
         let opened = match sent {
-            Ok(()) => self.client.stream(&place, WATCH, outgoing).await,
+            Ok(()) => self.client.stream(&target, WATCH, outgoing).await,
             Err(error) => Err(Status::internal(error.to_string())),
         };
         match opened {
             Ok(answers) => {
-                let endpoint = place.name.clone();
-                self.stream = Some(Open { endpoint, answers, requests });
+                let endpoint = target.name.clone();
+                self.stream = Some(OpenStream { endpoint, answers, requests });
             }
             Err(status) => {
-                self.client.pool.failed(&place.name);
-                if let Some(error) = self.reopening.failed(&place.name, &status) {
+                self.client.pool.failed(&target.name);
+                if let Some(error) = self.reconnect.failed(&target.name, &status) {
                     return Err(WatchError::Failed(error));
                 }
             }
@@ -219,21 +221,25 @@ impl Watcher {
     }
 
     /// Reports that the stream broke. The next call opens another one.
-    fn broken(&mut self, status: &Status) -> Result<(), WatchError> {
+    fn handle_disconnect(&mut self, status: &Status) -> Result<(), WatchError> {
         self.cursor.held.clear();
         let Some(open) = self.stream.take() else { return Ok(()) };
         self.client.pool.failed(&open.endpoint);
-        if let Some(error) = self.reopening.failed(&open.endpoint, status) {
+        if let Some(error) = self.reconnect.failed(&open.endpoint, status) {
             return Err(WatchError::Failed(error));
         }
-        if self.reopening.stood {
-            let why = error::words(status);
-            self.waiting.push_back(Told::Interrupted { endpoint: open.endpoint, why });
+        if self.reconnect.was_established {
+            let why = error::describe(status);
+            self.pending.push_back(WatchResponse::Interrupted { endpoint: open.endpoint, why });
         }
         Ok(())
     }
 
-    fn take(&mut self, answer: pb::WatchResponse, endpoint: String) -> Result<(), WatchError> {
+    fn handle_response(
+        &mut self,
+        answer: pb::WatchResponse,
+        endpoint: String,
+    ) -> Result<(), WatchError> {
         let at = header_revision(answer.header.as_ref());
         if answer.canceled {
             self.stream = None;
@@ -246,19 +252,19 @@ impl Watcher {
             });
         }
         if answer.created {
-            self.reopening.stands();
+            self.reconnect.mark_established();
             let from = *self.cursor.next.get_or_insert(Revision(at.0 + 1));
-            self.waiting.push_back(Told::Standing { from, endpoint });
+            self.pending.push_back(WatchResponse::Standing { from, endpoint });
             return Ok(());
         }
         if answer.events.is_empty() && !answer.fragment {
-            self.cursor.told_up_to(at);
-            self.waiting.push_back(Told::Progress(at));
+            self.cursor.advance_past(at);
+            self.pending.push_back(WatchResponse::Progress(at));
             return Ok(());
         }
-        let events = self.cursor.take(answer.events, answer.fragment);
+        let events = self.cursor.push(answer.events, answer.fragment);
         if !events.is_empty() {
-            self.waiting.push_back(Told::Events { revision: at, events });
+            self.pending.push_back(WatchResponse::Events { revision: at, events });
         }
         Ok(())
     }
@@ -281,7 +287,7 @@ pub fn event_revision(event: &Event) -> Revision {
 impl Cursor {
     /// Adds events and returns those that can be delivered. If `more` is set, the last revision may
     /// be incomplete.
-    fn take(&mut self, events: Vec<Event>, more: bool) -> Vec<Event> {
+    fn push(&mut self, events: Vec<Event>, more: bool) -> Vec<Event> {
         let next = self.next.unwrap_or_default();
         self.held.extend(events.into_iter().filter(|event| event_revision(event) >= next));
         let Some(last) = self.held.last().map(event_revision) else { return Vec::new() };
@@ -290,14 +296,14 @@ impl Cursor {
             false => self.held.len(),
         };
         let rest = self.held.split_off(whole);
-        let told = std::mem::replace(&mut self.held, rest);
-        if let Some(last) = told.last() {
-            self.told_up_to(event_revision(last));
+        let output = std::mem::replace(&mut self.held, rest);
+        if let Some(last) = output.last() {
+            self.advance_past(event_revision(last));
         }
-        told
+        output
     }
 
-    fn told_up_to(&mut self, revision: Revision) {
+    fn advance_past(&mut self, revision: Revision) {
         let after = Revision(revision.0 + 1);
         self.next = Some(self.next.map_or(after, |next| next.max(after)));
     }
@@ -305,41 +311,47 @@ impl Cursor {
 
 /// Decides when to open a broken stream again, and when to give up.
 #[derive(Debug)]
-pub(super) struct Reopening {
-    tries: Tries,
+pub(super) struct ReconnectState {
+    retries: RetryState,
     timeout: Duration,
     /// True if the stream was ever established. From then on, only a refusal ends it.
-    pub(super) stood: bool,
+    pub(super) was_established: bool,
     not_before: Instant,
-    pause: Duration,
+    backoff: Duration,
 }
 
-impl Reopening {
-    pub(super) fn new(timeout: Duration) -> Reopening {
-        let (tries, not_before) = (Tries::new(timeout), Instant::now());
-        Reopening { tries, timeout, stood: false, not_before, pause: PAUSE_MIN }
+impl ReconnectState {
+    pub(super) fn new(timeout: Duration) -> ReconnectState {
+        let (retries, not_before) = (RetryState::new(timeout), Instant::now());
+        ReconnectState {
+            retries,
+            timeout,
+            was_established: false,
+            not_before,
+            backoff: MIN_BACKOFF,
+        }
     }
 
     pub(super) async fn wait(&self) {
         sleep_until(self.not_before).await;
     }
 
-    pub(super) fn stands(&mut self) {
-        self.stood = true;
-        self.pause = PAUSE_MIN;
-        self.tries = Tries::new(self.timeout);
+    pub(super) fn mark_established(&mut self) {
+        self.was_established = true;
+        self.backoff = MIN_BACKOFF;
+        self.retries = RetryState::new(self.timeout);
     }
 
     /// Handles a failed attempt or a broken stream. Returns an error if it is time to give up.
     pub(super) fn failed(&mut self, endpoint: &str, status: &Status) -> Option<Error> {
-        if error::fate(status) == Fate::Refused {
-            return Some(self.tries.error(Kind::Refused, endpoint, status));
+        if error::classify(status) == AttemptFailure::Refused {
+            return Some(self.retries.error(Kind::Refused, endpoint, status));
         }
-        if !self.stood && self.tries.is_over() {
-            return Some(self.tries.error(Kind::Unavailable, endpoint, status));
+        if !self.was_established && self.retries.is_expired() {
+            return Some(self.retries.error(Kind::Unavailable, endpoint, status));
         }
-        self.not_before = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.not_before = Instant::now() + self.backoff;
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
         None
     }
 }
@@ -354,29 +366,29 @@ mod tests {
         revisions.iter().map(|it| Event { kv: Some(kv(*it)), ..Default::default() }).collect()
     }
 
-    fn told(cursor: &mut Cursor, revisions: &[i64], more: bool) -> Vec<u64> {
-        cursor.take(events(revisions), more).iter().map(|it| event_revision(it).0).collect()
+    fn delivered(cursor: &mut Cursor, revisions: &[i64], more: bool) -> Vec<u64> {
+        cursor.push(events(revisions), more).iter().map(|it| event_revision(it).0).collect()
     }
 
     #[test]
     fn a_fragmented_revision_is_delivered_once_it_is_complete() {
         let mut cursor = Cursor::default();
-        assert_eq!(told(&mut cursor, &[5, 5, 6], true), [5, 5]);
+        assert_eq!(delivered(&mut cursor, &[5, 5, 6], true), [5, 5]);
         assert_eq!(cursor.next, Some(Revision(6)));
-        assert_eq!(told(&mut cursor, &[6], true), [0; 0]);
-        assert_eq!(told(&mut cursor, &[6], false), [6, 6, 6]);
+        assert_eq!(delivered(&mut cursor, &[6], true), [0; 0]);
+        assert_eq!(delivered(&mut cursor, &[6], false), [6, 6, 6]);
         assert_eq!(cursor.next, Some(Revision(7)));
     }
 
     #[test]
     fn a_break_within_a_revision_neither_skips_nor_repeats_anything() {
         let mut cursor = Cursor::default();
-        assert_eq!(told(&mut cursor, &[5, 6], true), [5]);
+        assert_eq!(delivered(&mut cursor, &[5, 6], true), [5]);
         cursor.held.clear();
         // The next endpoint is asked from revision 6 on. Anything earlier that it sends is ignored.
-        assert_eq!(told(&mut cursor, &[5, 6, 6, 7], false), [6, 6, 7]);
+        assert_eq!(delivered(&mut cursor, &[5, 6, 6, 7], false), [6, 6, 7]);
         assert_eq!(cursor.next, Some(Revision(8)));
-        cursor.told_up_to(Revision(3));
+        cursor.advance_past(Revision(3));
         assert_eq!(cursor.next, Some(Revision(8)), "the cursor never moves backwards");
     }
 }

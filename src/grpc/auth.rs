@@ -29,7 +29,9 @@ impl Auth {
         Some(match method {
             "AuthEnable" => {
                 call.unary(async |_: pb::AuthEnableRequest, _| {
-                    none::<pb::AuthEnableResponse>("etcdserver: root user does not exist")
+                    failed_precondition::<pb::AuthEnableResponse>(
+                        "etcdserver: root user does not exist",
+                    )
                 })
                 .await
             }
@@ -48,7 +50,9 @@ impl Auth {
             }
             "Authenticate" => {
                 call.unary(async |_: pb::AuthenticateRequest, _| {
-                    none::<pb::AuthenticateResponse>("etcdserver: authentication is not enabled")
+                    failed_precondition::<pb::AuthenticateResponse>(
+                        "etcdserver: authentication is not enabled",
+                    )
                 })
                 .await
             }
@@ -64,7 +68,7 @@ impl Auth {
                 })
                 .await
             }
-            method => return of_one(method, call).await,
+            method => return route_user_or_role(method, call).await,
         })
     }
 
@@ -75,17 +79,17 @@ impl Auth {
 }
 
 /// Answers methods that concern a single user or role.
-async fn of_one(method: &str, call: Call) -> Option<http::Response<Body>> {
+async fn route_user_or_role(method: &str, call: Call) -> Option<http::Response<Body>> {
     Some(match method {
         "UserAdd" => {
             call.unary(async |request: pb::AuthUserAddRequest, _| {
-                not_built::<pb::AuthUserAddResponse>(&request.name, "user")
+                unsupported::<pb::AuthUserAddResponse>(&request.name, "user")
             })
             .await
         }
         "RoleAdd" => {
             call.unary(async |request: pb::AuthRoleAddRequest, _| {
-                not_built::<pb::AuthRoleAddResponse>(&request.name, "role")
+                unsupported::<pb::AuthRoleAddResponse>(&request.name, "role")
             })
             .await
         }
@@ -144,19 +148,19 @@ async fn of_one(method: &str, call: Call) -> Option<http::Response<Body>> {
     })
 }
 
-fn none<A>(text: &str) -> Result<A, Status> {
+fn failed_precondition<A>(text: &str) -> Result<A, Status> {
     Err(Status::new(Code::FailedPrecondition, text))
 }
 
 fn no_user<A>() -> Result<A, Status> {
-    none("etcdserver: user name not found")
+    failed_precondition("etcdserver: user name not found")
 }
 
 fn no_role<A>() -> Result<A, Status> {
-    none("etcdserver: role name not found")
+    failed_precondition("etcdserver: role name not found")
 }
 
-fn not_built<A>(name: &str, what: &str) -> Result<A, Status> {
+fn unsupported<A>(name: &str, what: &str) -> Result<A, Status> {
     if name.is_empty() {
         return Err(Status::invalid_argument(format!("etcdserver: {what} name is empty")));
     }

@@ -7,9 +7,9 @@ use futures::future::LocalBoxFuture;
 
 use super::snapshot::SnapshotBytes;
 use super::watch::Hub;
-use crate::kv::{Answer, Machine, Query};
+use crate::kv::{Answer, Query, StateMachine};
 use crate::quota::Quota;
-use crate::replica::{Consistency, Order, OrderResult, ReplicaStatus, Request, Response};
+use crate::replica::{AdminRequest, AdminResult, Consistency, ReplicaStatus, Request, Response};
 use crate::types::{ClusterId, LeaseId, NodeId, Revision, Term};
 
 /// Node, as seen by the services.
@@ -32,11 +32,12 @@ pub trait Backend {
     fn status(&self) -> ReplicaStatus;
 
     /// Executes an admin request on this replica. It is not forwarded to other nodes.
-    fn order(&self, order: Order, timeout: Duration) -> LocalBoxFuture<'static, OrderResult>;
+    fn order(&self, order: AdminRequest, timeout: Duration)
+    -> LocalBoxFuture<'static, AdminResult>;
 
     /// Returns a copy of the local state, which costs next to nothing, or `None` while the log is
     /// being repaired.
-    fn state(&self) -> Option<Machine>;
+    fn state(&self) -> Option<StateMachine>;
 
     /// True if this member has no vote and is not about to get one.
     fn is_learner(&self) -> bool;

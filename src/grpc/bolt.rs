@@ -119,8 +119,8 @@ impl<F: Write + Seek> Database<F> {
     fn write_leaf(&mut self, entries: Vec<Entry>) -> io::Result<(Vec<u8>, u64)> {
         let (mut elements, mut data) = (Vec::new(), Vec::new());
         for (at, Entry { is_bucket, key, value }) in entries.iter().enumerate() {
-            let place = (entries.len() - at) * ELEMENT_BYTES + data.len();
-            for number in [usize::from(*is_bucket), place, key.len(), value.len()] {
+            let offset = (entries.len() - at) * ELEMENT_BYTES + data.len();
+            for number in [usize::from(*is_bucket), offset, key.len(), value.len()] {
                 elements.extend((number as u32).to_le_bytes());
             }
             data.extend_from_slice(key);
@@ -151,8 +151,8 @@ impl<F: Write + Seek> Database<F> {
     fn write_branch(&mut self, children: &[(Vec<u8>, u64)]) -> io::Result<(Vec<u8>, u64)> {
         let (mut elements, mut keys) = (Vec::new(), Vec::new());
         for (at, (key, page)) in children.iter().enumerate() {
-            let place = (children.len() - at) * ELEMENT_BYTES + keys.len();
-            elements.extend((place as u32).to_le_bytes());
+            let offset = (children.len() - at) * ELEMENT_BYTES + keys.len();
+            elements.extend((offset as u32).to_le_bytes());
             elements.extend((key.len() as u32).to_le_bytes());
             elements.extend(page.to_le_bytes());
             keys.extend_from_slice(key);
@@ -205,8 +205,8 @@ mod tests {
         let elements = (0..number(bytes, 10, 2)).map(element);
         if number(bytes, 8, 2) == usize::from(LEAF) {
             let entry = |it: &[u8]| {
-                let (place, key) = (number(it, 4, 4), number(it, 8, 4));
-                let (key, rest) = it[place..].split_at(key);
+                let (offset, key) = (number(it, 4, 4), number(it, 8, 4));
+                let (key, rest) = it[offset..].split_at(key);
                 (key.to_vec(), rest[..number(it, 12, 4)].to_vec())
             };
             return elements.map(entry).collect();
@@ -215,8 +215,8 @@ mod tests {
         elements
             .flat_map(|it| {
                 let below = read(file, number(it, 8, 8), seen);
-                let place = number(it, 0, 4);
-                assert_eq!(it[place..place + number(it, 4, 4)], below[0].0);
+                let offset = number(it, 0, 4);
+                assert_eq!(it[offset..offset + number(it, 4, 4)], below[0].0);
                 below
             })
             .collect()

@@ -1,14 +1,14 @@
 //! Calls on their way to a service: one message for one message, or streams.
 //!
 //! # The rule
-//! A call counts against the server's limits ([`Claim`]) until the client has taken its answer, or
+//! A call counts against the server's limits ([`CallPermit`]) until the client has taken its answer, or
 //! the last message of its stream. The server accepts at most 20,000 calls and refuses more. Their
 //! answers take this much memory:
 //!
 //! - up to 16 KiB for each small answer;
 //! - for larger answers, 256 MiB in all that are handed out and unread, and as much again that
-//!   waits to be handed out. In each of the two, a single answer may be larger (`bounds.rs`);
-//! - for each stream, [`REPLIES`] messages, one that is being handed on, and two more plus 128 KiB
+//!   waits to be handed out. In each of the two, a single answer may be larger (`admission.rs`);
+//! - for each stream, [`REPLY_QUEUE_CAPACITY`] messages, one that is being handed on, and two more plus 128 KiB
 //!   in the libraries. The service determines the size of these messages. Over all streams, only
 //!   their number limits the sum.
 //!
@@ -34,43 +34,43 @@ use tonic::server::{Grpc, StreamingService};
 use tonic::{Code, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
+use super::admission::CallPermit;
 use super::backend::Backend;
-use super::bounds::Claim;
-use super::message::{self, MAX_MESSAGE_BYTES, Reply};
-use super::meter::Counted;
+use super::call_metrics::CallTracker;
 use super::status;
+use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
 
 /// Timeout for calls that set none. Same as etcd's limit.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Number of messages of a stream that wait for the client.
-const REPLIES: usize = 4;
+const REPLY_QUEUE_CAPACITY: usize = 4;
 
 /// Interval at which a stream that requires a leader checks for one.
-const LOOK_FOR_A_LEADER: Duration = Duration::from_millis(100);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without a leader after which such a stream ends.
-const WITHOUT_A_LEADER: Duration = Duration::from_secs(3);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Call with the resources that it holds.
 pub struct Call {
     pub request: Request<Body>,
     pub backend: Rc<dyn Backend>,
-    pub counted: Counted,
+    pub tracker: CallTracker,
     /// Time limit from the first byte to the answer. Also ends calls whose message remains
     /// incomplete.
     pub limit: Duration,
-    pub claim: Arc<Claim>,
+    pub permit: Arc<CallPermit>,
 }
 
 /// Sender of a stream's answers.
 pub type Replies<A> = mpsc::Sender<Result<A, Status>>;
 
 /// Error: the client has gone away and needs no answer.
-pub struct Gone;
+pub struct ClientGone;
 
 /// Sends one answer of a stream as soon as there is room for it.
-pub async fn reply<A>(replies: &Replies<A>, answer: A) -> Result<(), Gone> {
-    replies.send(Ok(answer)).await.map_err(|_| Gone)
+pub async fn reply<A>(replies: &Replies<A>, answer: A) -> Result<(), ClientGone> {
+    replies.send(Ok(answer)).await.map_err(|_| ClientGone)
 }
 
 impl Call {
@@ -86,7 +86,7 @@ impl Call {
 
     /// Answers the call with an error, without reading it.
     pub fn refuse(self, status: Status) -> http::Response<Body> {
-        self.counted.ends(status.code());
+        self.tracker.finish(status.code());
         status.into_http()
     }
 
@@ -100,7 +100,7 @@ impl Call {
         A: Reply + 'static,
     {
         let limit = self.limit;
-        let mut answered = pin!(self.patient(answer));
+        let mut answered = pin!(self.unary_without_deadline(answer));
         // Many calls complete at once and need no timer.
         if let Poll::Ready(response) = futures::poll!(&mut answered) {
             return response;
@@ -111,7 +111,7 @@ impl Call {
 
     /// Answers one message with one message. The time limit applies only to the request; the answer
     /// may take any time.
-    pub async fn patient<M, A>(
+    pub async fn unary_without_deadline<M, A>(
         self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
     ) -> http::Response<Body>
@@ -121,16 +121,15 @@ impl Call {
     {
         let timeout = self.timeout();
         let (head, body) = self.request.into_parts();
-        let received =
-            tokio::time::timeout(self.limit, message::receive(&head.headers, body)).await;
+        let received = tokio::time::timeout(self.limit, unary::receive(&head.headers, body)).await;
         let answered = async {
             let message = received.unwrap_or_else(|_| Err(status::timed_out()))?;
             let answer = answer(message, timeout).await?.framed()?;
-            self.claim.answer(answer.length(), timeout).await?;
-            Ok(message::send(answer))
+            self.permit.reserve_response(answer.length(), timeout).await?;
+            Ok(unary::send(answer))
         };
         let answered = answered.await;
-        self.counted.ends(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
         answered.unwrap_or_else(Status::into_http)
     }
 
@@ -144,13 +143,13 @@ impl Call {
         A: prost::Message + 'static,
     {
         let wants_leader = self.wants_leader();
-        let Call { request, backend, counted, claim, .. } = self;
+        let Call { request, backend, tracker, permit, .. } = self;
         let (incoming, accepted) = oneshot::channel();
-        let (replies, outgoing) = mpsc::channel(REPLIES);
-        let ends = Ends { incoming: Some(incoming), outgoing: Some(Outgoing(outgoing)) };
-        let response = grpc::<M, A>().streaming(ends, request).await;
+        let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
+        let bridge = StreamBridge { incoming: Some(incoming), outgoing: Some(Outgoing(outgoing)) };
+        let response = grpc::<M, A>().streaming(bridge, request).await;
         let Ok(incoming) = accepted.await else {
-            counted.ends(Code::Internal);
+            tracker.finish(Code::Internal);
             return response;
         };
         tokio::task::spawn_local(async move {
@@ -159,17 +158,17 @@ impl Call {
                 () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
                 () = replies.closed() => Err(Status::cancelled("the client has gone away")),
             };
-            counted.ends(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
+            tracker.finish(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
             if let Err(status) = served {
                 let _ = replies.send(Err(status)).await;
             }
-            drop(claim);
+            drop(permit);
         });
         response
     }
 
     /// Answers one message with a stream.
-    pub async fn answers<M, A>(
+    pub async fn server_stream<M, A>(
         self,
         serve: impl AsyncFnOnce(M, Replies<A>) -> Result<(), Status> + 'static,
     ) -> http::Response<Body>
@@ -202,12 +201,12 @@ where
 async fn leaderless(backend: &dyn Backend) {
     let mut since = None;
     loop {
-        tokio::time::sleep(LOOK_FOR_A_LEADER).await;
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         match backend.leader() {
             Some(_) => since = None,
             None => {
                 let since = *since.get_or_insert_with(tokio::time::Instant::now);
-                if since.elapsed() >= WITHOUT_A_LEADER {
+                if since.elapsed() >= NO_LEADER_TIMEOUT {
                     return;
                 }
             }
@@ -217,12 +216,12 @@ async fn leaderless(backend: &dyn Backend) {
 
 /// Both ends of a stream. The library requires a service that can move between threads, and this
 /// one can. It passes the ends on to the actual service, which cannot.
-struct Ends<M, A> {
+struct StreamBridge<M, A> {
     incoming: Option<oneshot::Sender<Streaming<M>>>,
     outgoing: Option<Outgoing<A>>,
 }
 
-impl<M, A> StreamingService<M> for Ends<M, A> {
+impl<M, A> StreamingService<M> for StreamBridge<M, A> {
     type Response = A;
     type ResponseStream = Outgoing<A>;
     type Future = std::future::Ready<Result<Response<Outgoing<A>>, Status>>;

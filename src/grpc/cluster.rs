@@ -1,7 +1,7 @@
 //! `etcdserverpb.Cluster`: lists and changes the members.
 //!
 //! Any member accepts a change and forwards it to the leader, which checks it by etcd's rules
-//! ([`replica::members`](crate::replica::members)).
+//! ([`replica::member_requests`](crate::replica::member_requests)).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use tonic::body::Body;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::header;
-use super::kv::{Kv, another_kind};
+use super::kv::{Kv, unexpected_response};
 use super::pb::etcdserverpb as pb;
 use super::{member, status};
-use crate::kv::version::MEMBERS_ARE_KNOWN;
-use crate::replica::{MemberOrder, MemberResult, Request, Response};
+use crate::kv::version::CLUSTER_INFO_VERSION;
+use crate::replica::{MemberRequest, MemberResult, Request, Response};
 use crate::types::{NodeId, Revision};
 
 /// Cluster service of one connection.
@@ -55,8 +55,8 @@ impl Cluster {
         timeout: Duration,
     ) -> Result<pb::MemberAddResponse, Status> {
         let address = self.address_of(&request.peer_ur_ls)?;
-        let order = MemberOrder::Add { address, learner: request.is_learner };
-        let (node, members) = self.change(order, timeout).await?;
+        let change = MemberRequest::Add { address, learner: request.is_learner };
+        let (node, members) = self.change(change, timeout).await?;
         let member = members.iter().find(|member| member.id == node.0).cloned();
         Ok(pb::MemberAddResponse { header: self.header(), member, members })
     }
@@ -66,8 +66,8 @@ impl Cluster {
         request: pb::MemberPromoteRequest,
         timeout: Duration,
     ) -> Result<pb::MemberPromoteResponse, Status> {
-        let order = MemberOrder::Promote { node: somebody(request.id)? };
-        let (_, members) = self.change(order, timeout).await?;
+        let change = MemberRequest::Promote { node: member_id(request.id)? };
+        let (_, members) = self.change(change, timeout).await?;
         Ok(pb::MemberPromoteResponse { header: self.header(), members })
     }
 
@@ -76,8 +76,8 @@ impl Cluster {
         request: pb::MemberRemoveRequest,
         timeout: Duration,
     ) -> Result<pb::MemberRemoveResponse, Status> {
-        let order = MemberOrder::Remove { node: somebody(request.id)? };
-        let (_, members) = self.change(order, timeout).await?;
+        let change = MemberRequest::Remove { node: member_id(request.id)? };
+        let (_, members) = self.change(change, timeout).await?;
         Ok(pb::MemberRemoveResponse { header: self.header(), members })
     }
 
@@ -86,7 +86,7 @@ impl Cluster {
         request: pb::MemberUpdateRequest,
         timeout: Duration,
     ) -> Result<pb::MemberUpdateResponse, Status> {
-        let node = somebody(request.id)?;
+        let node = member_id(request.id)?;
         // As in etcd, a missing member is reported before invalid URLs.
         if !self.members().iter().any(|member| member.id == node.0) {
             self.kv.catch_up(timeout).await?;
@@ -95,7 +95,7 @@ impl Cluster {
             }
         }
         let address = self.address_of(&request.peer_ur_ls)?;
-        let (_, members) = self.change(MemberOrder::Update { node, address }, timeout).await?;
+        let (_, members) = self.change(MemberRequest::Update { node, address }, timeout).await?;
         Ok(pb::MemberUpdateResponse { header: self.header(), members })
     }
 
@@ -108,15 +108,15 @@ impl Cluster {
     /// change.
     async fn change(
         &self,
-        order: MemberOrder,
+        change: MemberRequest,
         timeout: Duration,
     ) -> Result<(NodeId, Vec<pb::Member>), Status> {
         let state = self.backend.state().ok_or_else(status::no_leader)?;
-        if state.version() < MEMBERS_ARE_KNOWN {
+        if state.version() < CLUSTER_INFO_VERSION {
             return Err(status::not_capable());
         }
-        let removes_own = order == MemberOrder::Remove { node: self.backend.identity().node };
-        match self.backend.ask(Request::Member(order), timeout).await {
+        let removes_own = change == MemberRequest::Remove { node: self.backend.identity().node };
+        match self.backend.ask(Request::Member(change), timeout).await {
             Response::Member(MemberResult::Done { node }) => {
                 // The leader has applied the change, but this member may be behind. A member that
                 // removed itself receives no further entries, so it does not wait.
@@ -125,9 +125,9 @@ impl Cluster {
                 }
                 Ok((node, self.members()))
             }
-            Response::Member(MemberResult::Refused(why)) => Err(status::of_member_refusal(why)),
-            Response::Written(_) | Response::Answer(_) => Err(another_kind()),
-            other => Err(status::of_response(&other)),
+            Response::Member(MemberResult::Refused(why)) => Err(status::from_member_refusal(why)),
+            Response::Written(_) | Response::Answer(_) => Err(unexpected_response()),
+            other => Err(status::from_response(&other)),
         }
     }
 
@@ -142,10 +142,10 @@ impl Cluster {
 }
 
 /// Converts a member ID. Zero denotes no member.
-fn somebody(id: u64) -> Result<NodeId, Status> {
+fn member_id(id: u64) -> Result<NodeId, Status> {
     if id == 0 { Err(no_such_member()) } else { Ok(NodeId(id)) }
 }
 
 fn no_such_member() -> Status {
-    status::of_member_refusal(crate::replica::MemberRefusal::NotFound)
+    status::from_member_refusal(crate::replica::MemberRefusal::NotFound)
 }

@@ -37,7 +37,7 @@ fn revision(number: i64) -> Revision {
 
 /// Converts the upper bound of a revision; zero means no bound. A negative bound excludes all keys,
 /// and so does revision 1, which is the revision of the empty store.
-fn latest(number: i64) -> Revision {
+fn max_revision(number: i64) -> Revision {
     if number < 0 { Revision(1) } else { revision(number) }
 }
 
@@ -83,9 +83,9 @@ pub fn range(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
         count_only: request.count_only,
         revision: revision(request.revision),
         min_mod_revision: revision(request.min_mod_revision),
-        max_mod_revision: latest(request.max_mod_revision),
+        max_mod_revision: max_revision(request.max_mod_revision),
         min_create_revision: revision(request.min_create_revision),
-        max_create_revision: latest(request.max_create_revision),
+        max_create_revision: max_revision(request.max_create_revision),
         sort_order,
         sort_target,
         skip: 0,
@@ -125,10 +125,10 @@ pub fn delete_range(request: pb::DeleteRangeRequest) -> Result<DeleteRangeReques
 /// Converts a transaction and checks it in etcd's order: the number of operations, the keys of the
 /// comparisons, then each operation. [`Transaction::validate`] finds overlaps.
 pub fn transaction(request: pb::TxnRequest) -> Result<Transaction, Status> {
-    within(request, MAX_TRANSACTION_OPS)
+    transaction_with_budget(request, MAX_TRANSACTION_OPS)
 }
 
-fn within(request: pb::TxnRequest, room: usize) -> Result<Transaction, Status> {
+fn transaction_with_budget(request: pb::TxnRequest, room: usize) -> Result<Transaction, Status> {
     let pb::TxnRequest { compare: compares, success, failure } = request;
     let most = compares.len().max(success.len()).max(failure.len());
     let left = room.checked_sub(most).ok_or_else(status::too_many_operations)?;
@@ -146,7 +146,9 @@ fn request_op(operation: pb::RequestOp, left: usize) -> Result<RequestOp, Status
         request_op::Request::RequestDeleteRange(request) => {
             RequestOp::DeleteRange(delete_range(request)?)
         }
-        request_op::Request::RequestTxn(request) => RequestOp::Transaction(within(request, left)?),
+        request_op::Request::RequestTxn(request) => {
+            RequestOp::Transaction(transaction_with_budget(request, left)?)
+        }
     })
 }
 
@@ -158,7 +160,7 @@ fn compare(request: pb::Compare) -> Result<Compare, Status> {
         Ok(Result_::Greater) => CompareResult::Greater,
         Ok(Result_::Less) => CompareResult::Less,
         Ok(Result_::NotEqual) => CompareResult::NotEqual,
-        Err(_) => return Ok(certain(start, end, true)),
+        Err(_) => return Ok(constant_compare(start, end, true)),
     };
     let union = request.target_union;
     let number = match (Target::try_from(request.target), &union) {
@@ -170,7 +172,7 @@ fn compare(request: pb::Compare) -> Result<Compare, Status> {
     if number < 0 {
         // All existing values are greater.
         let holds = matches!(result, CompareResult::Greater | CompareResult::NotEqual);
-        return Ok(certain(start, end, holds));
+        return Ok(constant_compare(start, end, holds));
     }
     let target = match Target::try_from(request.target) {
         Ok(Target::Version) => CompareTarget::Version(unsigned(number)),
@@ -185,13 +187,13 @@ fn compare(request: pb::Compare) -> Result<Compare, Status> {
             _ => LeaseId(0),
         }),
         // etcd treats the values as equal.
-        Err(_) => return Ok(certain(start, end, result == CompareResult::Equal)),
+        Err(_) => return Ok(constant_compare(start, end, result == CompareResult::Equal)),
     };
     Ok(Compare { start, end, result, target })
 }
 
 /// Creates a comparison that always holds, or never does: no key has so many versions.
-fn certain(start: Bytes, end: Bytes, holds: bool) -> Compare {
+fn constant_compare(start: Bytes, end: Bytes, holds: bool) -> Compare {
     let result = if holds { CompareResult::NotEqual } else { CompareResult::Equal };
     Compare { start, end, result, target: CompareTarget::Version(u64::MAX) }
 }
@@ -221,14 +223,18 @@ pub fn range_response(header: pb::ResponseHeader, answer: Answer) -> pb::RangeRe
 /// that operation. `before` is the revision before the transaction.
 pub fn responses(result: &TransactionResult, before: Revision) -> Vec<pb::ResponseOp> {
     let mut changed = false;
-    list(&result.responses, before, &mut changed)
+    convert_responses(&result.responses, before, &mut changed)
 }
 
-fn list(responses: &[ResponseOp], before: Revision, changed: &mut bool) -> Vec<pb::ResponseOp> {
-    responses.iter().map(|response| one(response, before, changed)).collect()
+fn convert_responses(
+    responses: &[ResponseOp],
+    before: Revision,
+    changed: &mut bool,
+) -> Vec<pb::ResponseOp> {
+    responses.iter().map(|response| convert_response(response, before, changed)).collect()
 }
 
-fn one(response: &ResponseOp, before: Revision, changed: &mut bool) -> pb::ResponseOp {
+fn convert_response(response: &ResponseOp, before: Revision, changed: &mut bool) -> pb::ResponseOp {
     *changed |= match response {
         ResponseOp::Put { .. } => true,
         ResponseOp::DeleteRange { deleted, .. } => *deleted > 0,
@@ -263,7 +269,7 @@ fn one(response: &ResponseOp, before: Revision, changed: &mut bool) -> pb::Respo
             // etcd sends an empty header here.
             header: Some(pb::ResponseHeader::default()),
             succeeded: inner.succeeded,
-            responses: list(&inner.responses, before, changed),
+            responses: convert_responses(&inner.responses, before, changed),
         }),
     };
     pb::ResponseOp { response: Some(response) }
@@ -282,13 +288,13 @@ pub fn has_changed(responses: &[ResponseOp]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Command, Machine, Operation, Query};
+    use crate::kv::{Command, Operation, Query, StateMachine};
     use crate::types::LogIndex;
 
     /// As in etcd, no key was changed or created at a negative revision; all keys are newer.
     #[test]
     fn negative_revision_bounds_are_applied() {
-        let mut machine = Machine::new();
+        let mut machine = StateMachine::new();
         let operation = Operation::Put { key: "k".into(), value: "v".into() };
         machine.apply(LogIndex(1), &Command { session: None, operation }.encode());
         let whole = pb::RangeRequest { key: "k".into(), ..Default::default() };

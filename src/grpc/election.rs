@@ -10,19 +10,19 @@ use tonic::body::Body;
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::{key_value, signed};
 use super::header::header;
+use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::Kv;
-use super::lease::{Leases, name};
-use super::lock::lease;
-use super::observing::{Observed, Watched};
+use super::lease::{LeaseService, lease_id};
+use super::lock::ensure_lease;
 use super::pb::v3electionpb as pb;
-use super::turns::{Turns, delete_created_at, inside, is_created_at};
+use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};
 use crate::kv::{KeyValue, PutRequest, RequestOp, Transaction};
 use crate::types::Revision;
 
 /// Election service of one connection.
 pub struct Election {
     pub kv: Rc<Kv>,
-    pub leases: Rc<Leases>,
+    pub leases: Rc<LeaseService>,
 }
 
 impl Election {
@@ -30,53 +30,64 @@ impl Election {
         let it = self;
         Some(match method {
             "Campaign" => {
-                call.patient(async move |message, _| it.campaign(message).await.map_err(inside))
-                    .await
+                call.unary_without_deadline(async move |message, _| {
+                    it.campaign(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             "Proclaim" => {
-                call.unary(async move |message, _| it.proclaim(message).await.map_err(inside)).await
+                call.unary(async move |message, _| {
+                    it.proclaim(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             "Leader" => {
-                call.unary(async move |message, _| it.leader(message).await.map_err(inside)).await
+                call.unary(async move |message, _| {
+                    it.leader(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             "Observe" => {
-                call.answers(async move |message, replies| {
-                    it.observe(message, replies).await.map_err(inside)
+                call.server_stream(async move |message, replies| {
+                    it.observe(message, replies).await.map_err(with_unknown_code)
                 })
                 .await
             }
             "Resign" => {
-                call.unary(async move |message, _| it.resign(message).await.map_err(inside)).await
+                call.unary(async move |message, _| {
+                    it.resign(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             _ => return None,
         })
     }
 
     async fn campaign(&self, request: pb::CampaignRequest) -> Result<pb::CampaignResponse, Status> {
-        let lease = lease(&self.leases, request.lease).await?;
-        let turns = Turns::new(&self.kv, &request.name);
-        let mut joined = turns.join(lease, request.value).await?;
+        let lease = ensure_lease(&self.leases, request.lease).await?;
+        let queue = WaiterQueue::new(&self.kv, &request.name);
+        let mut joined = queue.join(lease, request.value).await?;
         let leader = pb::LeaderKey {
             name: request.name,
-            key: joined.place.key.clone(),
-            rev: signed(joined.place.created.0),
+            key: joined.queued.key.clone(),
+            rev: signed(joined.queued.created.0),
             lease,
         };
         if !joined.is_first {
-            turns.wait(&joined.place).await?;
+            queue.wait(&joined.queued).await?;
             // etcd does not check this, and tells a candidate with an expired lease that it leads.
-            if !joined.place.is_there().await?.1 {
+            if !joined.queued.exists().await?.1 {
                 return Err(not_leader());
             }
         }
-        joined.place.keep();
+        joined.queued.keep();
         let header = Some(header(&*self.kv.backend, joined.revision));
         Ok(pb::CampaignResponse { header, leader: Some(leader) })
     }
 
     async fn proclaim(&self, request: pb::ProclaimRequest) -> Result<pb::ProclaimResponse, Status> {
         let leader = request.leader.ok_or_else(no_leader_field)?;
-        let lease = lease(&self.leases, leader.lease).await?;
+        let lease = ensure_lease(&self.leases, leader.lease).await?;
         let revision = self.announce(&leader, lease, request.value).await?;
         Ok(pb::ProclaimResponse { header: Some(header(&*self.kv.backend, revision)) })
     }
@@ -91,7 +102,7 @@ impl Election {
         let (key, created) = key_of(leader)?;
         let Some(created) = created else { return Err(not_leader()) };
         let compare = vec![is_created_at(&key, created)];
-        let put = PutRequest { key, value, lease: name(lease), ..PutRequest::default() };
+        let put = PutRequest { key, value, lease: lease_id(lease), ..PutRequest::default() };
         let success = vec![RequestOp::Put(put)];
         let transaction = Transaction { compare, success, failure: Vec::new() };
         let (revision, result) = self.kv.transact(transaction, TIMEOUT).await?;
@@ -99,13 +110,13 @@ impl Election {
     }
 
     async fn leader(&self, request: pb::LeaderRequest) -> Result<pb::LeaderResponse, Status> {
-        match Turns::new(&self.kv, &request.name).first().await? {
-            (revision, Some(leader)) => Ok(self.leads(revision, leader)),
+        match WaiterQueue::new(&self.kv, &request.name).first().await? {
+            (revision, Some(leader)) => Ok(self.leader_response(revision, leader)),
             (_, None) => Err(Status::unknown("election: no leader")),
         }
     }
 
-    fn leads(&self, revision: Revision, leader: KeyValue) -> pb::LeaderResponse {
+    fn leader_response(&self, revision: Revision, leader: KeyValue) -> pb::LeaderResponse {
         let header = Some(header(&*self.kv.backend, revision));
         pb::LeaderResponse { header, kv: Some(key_value(leader)) }
     }
@@ -116,32 +127,32 @@ impl Election {
         request: pb::LeaderRequest,
         replies: Replies<pb::LeaderResponse>,
     ) -> Result<(), Status> {
-        let turns = Turns::new(&self.kv, &request.name);
+        let queue = WaiterQueue::new(&self.kv, &request.name);
         // Key and revision that were sent last.
-        let mut told = (Bytes::new(), Revision(0));
+        let mut last_sent = (Bytes::new(), Revision(0));
         loop {
-            let (revision, leader) = turns.first_in_time().await?;
+            let (revision, leader) = queue.first_with_retries().await?;
             let (leader, revision) = match leader {
                 Some(leader) => (leader, revision),
                 None => {
-                    let mut all = Watched::all(&*self.kv.backend, &turns, revision)?;
+                    let mut all = KeyWatcher::all(&*self.kv.backend, &queue, revision)?;
                     let Some(first) = all.next_put().await else { continue };
                     let revision = first.mod_revision;
                     (first, revision)
                 }
             };
-            let mut watched = Watched::key(&*self.kv.backend, &leader.key, revision)?;
+            let mut watcher = KeyWatcher::key(&*self.kv.backend, &leader.key, revision)?;
             // After a gap, this may be what was sent before it.
-            let leads = (leader.key.clone(), leader.mod_revision);
-            if leads != told {
-                told = leads;
-                if reply(&replies, self.leads(revision, leader)).await.is_err() {
+            let current = (leader.key.clone(), leader.mod_revision);
+            if current != last_sent {
+                last_sent = current;
+                if reply(&replies, self.leader_response(revision, leader)).await.is_err() {
                     return Ok(());
                 }
             }
-            while let Observed::Put(item) = watched.next().await {
-                told.1 = item.mod_revision;
-                if reply(&replies, self.leads(told.1, item)).await.is_err() {
+            while let KeyEvent::Put(item) = watcher.next().await {
+                last_sent.1 = item.mod_revision;
+                if reply(&replies, self.leader_response(last_sent.1, item)).await.is_err() {
                     return Ok(());
                 }
             }

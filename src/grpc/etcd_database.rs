@@ -16,11 +16,11 @@ use sha2::{Digest, Sha256};
 
 use super::bolt::Database;
 use super::convert::key_value;
-use crate::kv::{Machine, Query, RangeRequest, SortOrder, SortTarget};
+use crate::kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};
 use crate::types::Revision;
 
 /// Buckets that etcd expects, and fills itself.
-const EMPTY: [&str; 7] =
+const EMPTY_BUCKETS: [&str; 7] =
     ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"];
 
 /// Lease in etcd's storage format.
@@ -37,9 +37,9 @@ struct Lease {
 }
 
 /// Writes the keys and leases of `machine` to the empty `file`. Returns the length of the file.
-pub fn write(machine: &Machine, file: &mut File) -> io::Result<u64> {
+pub fn write(machine: &StateMachine, file: &mut File) -> io::Result<u64> {
     let mut database = Database::create(BufWriter::new(&mut *file))?;
-    for name in EMPTY {
+    for name in EMPTY_BUCKETS {
         database.add_bucket(name, [])?;
     }
     let by_revision = RangeRequest {
@@ -65,7 +65,7 @@ pub fn write(machine: &Machine, file: &mut File) -> io::Result<u64> {
     let meta = ["finishedCompactRev", "scheduledCompactRev"];
     database.add_bucket("meta", meta.map(|key| (key.into(), compacted.clone())))?;
     database.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
-    seal(file)
+    append_checksum(file)
 }
 
 /// Returns a key of etcd's bucket `key`: a revision, and the number of a change within it.
@@ -74,7 +74,7 @@ fn revision_key(revision: Revision, number: u64) -> Vec<u8> {
 }
 
 /// Appends the SHA-256 of the file's contents. Returns the length of the file.
-fn seal(file: &mut File) -> io::Result<u64> {
+fn append_checksum(file: &mut File) -> io::Result<u64> {
     file.seek(SeekFrom::Start(0))?;
     let (mut sum, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
     loop {

@@ -13,7 +13,7 @@
 //! This reader parses the frames as they pass. It replaces `://` with letters, which is enough,
 //! because nothing reads the authority. The text keeps its length, in Huffman code too: the client
 //! later refers to it by its position in a table that must be the same on both sides (RFC 7541,
-//! 2.3.2). After [`FRAMES_A_TURN`] frames, the reader lets the calls run.
+//! 2.3.2). After [`FRAMES_PER_YIELD`] frames, the reader lets the calls run.
 
 use std::io;
 use std::pin::Pin;
@@ -22,30 +22,30 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Number of frames after which the calls get a turn. The last read may exceed it.
-const FRAMES_A_TURN: usize = 1024;
+const FRAMES_PER_YIELD: usize = 1024;
 
 /// Reads frames from a socket. See the [module](self).
-pub struct Frames<S> {
+pub struct FrameFilter<S> {
     socket: S,
-    follower: Follower,
+    parser: FrameParser,
     /// Frames read since the calls last had a turn.
     passed: usize,
 }
 
-impl<S> Frames<S> {
+impl<S> FrameFilter<S> {
     /// Creates a reader. `socket` must begin with the client's preface.
-    pub fn new(socket: S) -> Frames<S> {
-        Frames { socket, follower: Follower::default(), passed: 0 }
+    pub fn new(socket: S) -> FrameFilter<S> {
+        FrameFilter { socket, parser: FrameParser::default(), passed: 0 }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Frames<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for FrameFilter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.passed >= FRAMES_A_TURN {
+        if self.passed >= FRAMES_PER_YIELD {
             self.passed = 0;
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -56,12 +56,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Frames<S> {
             self.passed = 0;
         }
         ready!(read)?;
-        self.passed += self.follower.follow(&mut into.filled_mut()[before..]);
+        self.passed += self.parser.parse(&mut into.filled_mut()[before..]);
         Poll::Ready(Ok(()))
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Frames<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for FrameFilter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -89,7 +89,7 @@ const PRIORITY: u8 = 0x20;
 
 /// Parser for frames that reads may split anywhere (RFC 9113, 4.1 and 6.2). Bytes that are not
 /// HTTP/2 confuse it, but the library rejects them anyway.
-struct Follower {
+struct FrameParser {
     head: [u8; HEAD_BYTES],
     /// Bytes of the frame's head that have arrived.
     arrived: usize,
@@ -102,12 +102,12 @@ struct Follower {
     /// Bytes of padding at the end of the frame.
     padding: usize,
     has_fields: bool,
-    fields: Fields,
+    fields: HpackParser,
 }
 
-impl Default for Follower {
-    fn default() -> Follower {
-        Follower {
+impl Default for FrameParser {
+    fn default() -> FrameParser {
+        FrameParser {
             head: [0; HEAD_BYTES],
             arrived: 0,
             left: PREFACE_BYTES,
@@ -115,14 +115,14 @@ impl Default for Follower {
             skipped: 0,
             padding: 0,
             has_fields: false,
-            fields: Fields::default(),
+            fields: HpackParser::default(),
         }
     }
 }
 
-impl Follower {
+impl FrameParser {
     /// Processes the bytes and returns the number of frames whose head is complete.
-    fn follow(&mut self, mut bytes: &mut [u8]) -> usize {
+    fn parse(&mut self, mut bytes: &mut [u8]) -> usize {
         let mut begun = 0;
         while !bytes.is_empty() {
             let taken = match self.left {
@@ -152,7 +152,7 @@ impl Follower {
         self.has_fields = matches!(kind, HEADERS | CONTINUATION);
         (self.is_padded, self.skipped, self.padding) = (false, 0, 0);
         if kind == HEADERS {
-            self.fields = Fields::default();
+            self.fields = HpackParser::default();
             self.is_padded = flags & PADDED != 0;
             self.skipped = if flags & PRIORITY != 0 { 5 } else { 0 };
         }
@@ -169,7 +169,7 @@ impl Follower {
             self.skipped -= taken;
         } else if self.has_fields {
             let end = taken.min(self.left.saturating_sub(self.padding));
-            bytes[..end].iter_mut().for_each(|byte| self.fields.take(byte));
+            bytes[..end].iter_mut().for_each(|byte| self.fields.parse_byte(byte));
         }
         self.left -= taken;
         taken
@@ -178,7 +178,7 @@ impl Follower {
 
 /// Next element of a header block (RFC 7541, 6).
 #[derive(Clone, Copy)]
-enum Next {
+enum HpackState {
     Field,
     /// Further bytes of the index of a field or of its name.
     Number,
@@ -190,8 +190,8 @@ enum Next {
 }
 
 /// Parser for the fields of a header block, byte by byte.
-struct Fields {
-    next: Next,
+struct HpackParser {
+    next: HpackState,
     /// Strings of this field that are still to come: the name, unless it has an index, and the
     /// value.
     texts: u8,
@@ -205,10 +205,10 @@ struct Fields {
     is_url: bool,
 }
 
-impl Default for Fields {
-    fn default() -> Fields {
-        Fields {
-            next: Next::Field,
+impl Default for HpackParser {
+    fn default() -> HpackParser {
+        HpackParser {
+            next: HpackState::Field,
             texts: 0,
             is_authority: false,
             is_huffman: false,
@@ -245,30 +245,30 @@ const HUFFMAN: [(u8, u8, u8); 6] = [
     (0x00, 0x80, 0x80),
 ];
 
-impl Fields {
-    fn take(&mut self, byte: &mut u8) {
+impl HpackParser {
+    fn parse_byte(&mut self, byte: &mut u8) {
         match self.next {
-            Next::Field => self.begin(*byte),
-            Next::Number if *byte & 0x80 != 0 => {}
-            Next::Number => self.proceed(),
-            Next::Length => {
+            HpackState::Field => self.begin(*byte),
+            HpackState::Number if *byte & 0x80 != 0 => {}
+            HpackState::Number => self.proceed(),
+            HpackState::Length => {
                 self.is_huffman = *byte & 0x80 != 0;
                 self.length = usize::from(*byte & 0x7f);
                 match self.length {
-                    0x7f => self.next = Next::MoreLength { shift: 0 },
+                    0x7f => self.next = HpackState::MoreLength { shift: 0 },
                     _ => self.begin_text(),
                 }
             }
-            Next::MoreLength { shift } => {
+            HpackState::MoreLength { shift } => {
                 // The library rejects longer strings.
                 let more = usize::from(*byte & 0x7f) << shift.min(21);
                 self.length = self.length.saturating_add(more);
                 match *byte & 0x80 != 0 {
-                    true => self.next = Next::MoreLength { shift: shift.saturating_add(7) },
+                    true => self.next = HpackState::MoreLength { shift: shift.saturating_add(7) },
                     false => self.begin_text(),
                 }
             }
-            Next::Text => self.read(byte),
+            HpackState::Text => self.read(byte),
         }
     }
 
@@ -288,15 +288,15 @@ impl Fields {
             self.texts = 2;
         }
         match number == most {
-            true => self.next = Next::Number,
+            true => self.next = HpackState::Number,
             false => self.proceed(),
         }
     }
 
     fn proceed(&mut self) {
         self.next = match self.texts {
-            0 => Next::Field,
-            _ => Next::Length,
+            0 => HpackState::Field,
+            _ => HpackState::Length,
         };
     }
 
@@ -305,7 +305,7 @@ impl Fields {
         (self.seen, self.is_url) = (0, self.is_authority);
         match self.length {
             0 => self.proceed(),
-            _ => self.next = Next::Text,
+            _ => self.next = HpackState::Text,
         }
     }
 

@@ -25,7 +25,7 @@ impl Health {
                 .await
             }
             "Watch" => {
-                call.answers(async |request: pb::HealthCheckRequest, replies| {
+                call.server_stream(async |request: pb::HealthCheckRequest, replies| {
                     let status = match request.service.is_empty() {
                         true => ServingStatus::Serving,
                         false => ServingStatus::ServiceUnknown,

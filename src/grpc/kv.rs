@@ -11,13 +11,13 @@ use tonic::body::Body;
 use super::backend::Backend;
 use super::call::Call;
 use super::header::header;
-use super::large::{LargeQueries, unrefused};
-use super::message::{Framed, Reply};
 use super::pb::etcdserverpb as pb;
 use super::pb::etcdserverpb::request_op;
+use super::query_offload::{QueryOffloader, into_result};
+use super::unary::{Framed, Reply};
 use super::{convert, range_stream, status};
 use crate::kv::{
-    Answer, Command, DeleteRangeRequest, Effect, Operation, Outcome, PutRequest, Query,
+    Answer, Command, DeleteRangeRequest, Operation, OperationResult, Outcome, PutRequest, Query,
     RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult, is_one_key,
 };
 use crate::replica::{Consistency, Request, Response};
@@ -26,7 +26,7 @@ use crate::types::Revision;
 /// KV service of one connection.
 pub struct Kv {
     pub backend: Rc<dyn Backend>,
-    pub large: Rc<LargeQueries>,
+    pub offloader: Rc<QueryOffloader>,
 }
 
 impl Kv {
@@ -35,8 +35,8 @@ impl Kv {
         Some(match method {
             "Range" => call.unary(async move |message, time| kv.range(message, time).await).await,
             "RangeStream" => {
-                let (timeout, claim) = (call.timeout(), Arc::clone(&call.claim));
-                call.answers(async move |message, replies| {
+                let (timeout, claim) = (call.timeout(), Arc::clone(&call.permit));
+                call.server_stream(async move |message, replies| {
                     range_stream::serve(&kv, message, timeout, &claim, &replies).await
                 })
                 .await
@@ -59,20 +59,20 @@ impl Kv {
         timeout: Duration,
     ) -> Result<Framed, Status> {
         if !request.serializable && self.backend.is_learner() {
-            return Err(status::not_at_learner());
+            return Err(status::not_supported_for_learner());
         }
         let consistency = match request.serializable {
             true => Consistency::Stale,
             false => Consistency::Linearizable,
         };
         let query = Query::Range(convert::range(request)?);
-        let small = self.look(&query, consistency, timeout).await?;
+        let small = self.query_small(&query, consistency, timeout).await?;
         // Encoding a large answer is expensive too, so it happens on the same thread as the query.
         let header = header(&*self.backend, Revision(0));
         let write = move |answer| convert::range_response(header, answer).framed();
         match small {
             Some(answer) => write(answer),
-            None => self.large.answer(&*self.backend, query, timeout, write).await,
+            None => self.offloader.answer(&*self.backend, query, timeout, write).await,
         }
     }
 
@@ -90,7 +90,7 @@ impl Kv {
             return Ok(pb::PutResponse { header, prev_kv: None });
         }
         let lease = put.lease;
-        let done = match self.alone(RequestOp::Put(put), timeout).await {
+        let done = match self.transact_one(RequestOp::Put(put), timeout).await {
             // The key and the lease may both be missing. The transaction reports the missing key
             // first, but a put must report the missing lease.
             Err(status)
@@ -103,7 +103,7 @@ impl Kv {
             other => other,
         };
         let (revision, response) = done?;
-        let ResponseOp::Put { prev } = response else { return Err(another_kind()) };
+        let ResponseOp::Put { prev } = response else { return Err(unexpected_response()) };
         let header = Some(header(&*self.backend, revision));
         Ok(pb::PutResponse { header, prev_kv: prev.map(convert::key_value) })
     }
@@ -116,7 +116,8 @@ impl Kv {
         let delete = convert::delete_range(request)?;
         // The result may be too large for an outcome, or a long key that is named twice may make
         // the request too large. In both cases nothing was deleted.
-        let too_large = [status::of_refusal(Refusal::ResultTooLarge), status::request_too_large()];
+        let too_large =
+            [status::from_refusal(Refusal::ResultTooLarge), status::request_too_large()];
         let is_too_large = |it: &Status| too_large.iter().any(|too| too.message() == it.message());
         match self.delete(delete.clone(), timeout).await {
             Err(status) if delete.prev_kv && is_too_large(&status) => {
@@ -135,14 +136,14 @@ impl Kv {
             // A range names the key twice, which makes the command too large for a long key.
             true if !delete.prev_kv => {
                 let outcome = self.write(Operation::Delete { key: delete.start }, timeout).await?;
-                let Effect::Deleted { existed } = outcome.effect else {
-                    return Err(another_kind());
+                let OperationResult::Deleted { existed } = outcome.effect else {
+                    return Err(unexpected_response());
                 };
                 (outcome.revision, u64::from(existed), Vec::new())
             }
-            _ => match self.alone(RequestOp::DeleteRange(delete), timeout).await? {
+            _ => match self.transact_one(RequestOp::DeleteRange(delete), timeout).await? {
                 (revision, ResponseOp::DeleteRange { deleted, prev }) => (revision, deleted, prev),
-                _ => return Err(another_kind()),
+                _ => return Err(unexpected_response()),
             },
         };
         Ok(pb::DeleteRangeResponse {
@@ -174,7 +175,8 @@ impl Kv {
             let prev_kvs = found.items.into_iter().map(convert::key_value).collect();
             pb::DeleteRangeResponse { prev_kvs, ..done }.framed()
         };
-        let written = self.large.answer(&*self.backend, Query::Range(range), timeout, write).await;
+        let written =
+            self.offloader.answer(&*self.backend, Query::Range(range), timeout, write).await;
         written.map_err(|error| match error.message() == status::compacted().message() {
             // The original error would suggest that nothing was deleted.
             true => Status::unknown("etcdserver: keys deleted, but their values are compacted"),
@@ -183,14 +185,14 @@ impl Kv {
     }
 
     /// Executes a single operation as a transaction.
-    async fn alone(
+    async fn transact_one(
         &self,
         operation: RequestOp,
         timeout: Duration,
     ) -> Result<(Revision, ResponseOp), Status> {
         let transaction = Transaction { success: vec![operation], ..Transaction::default() };
         let (revision, mut result) = self.transact(transaction, timeout).await?;
-        let response = result.responses.pop().ok_or_else(another_kind)?;
+        let response = result.responses.pop().ok_or_else(unexpected_response)?;
         Ok((revision, response))
     }
 
@@ -201,8 +203,10 @@ impl Kv {
     ) -> Result<(Revision, TransactionResult), Status> {
         let outcome = self.write(Operation::Transaction(transaction), timeout).await?;
         match outcome.effect {
-            Effect::Transaction(result) => Ok((outcome.revision, Arc::unwrap_or_clone(result))),
-            _ => Err(another_kind()),
+            OperationResult::Transaction(result) => {
+                Ok((outcome.revision, Arc::unwrap_or_clone(result)))
+            }
+            _ => Err(unexpected_response()),
         }
     }
 
@@ -214,7 +218,7 @@ impl Kv {
         let consistency = consistency(&request);
         let transaction = convert::transaction(request)?;
         let (revision, result) = match transaction.only_reads() {
-            true => self.read_together(transaction, consistency, timeout).await?,
+            true => self.transact_read_only(transaction, consistency, timeout).await?,
             false => self.transact(transaction, timeout).await?,
         };
         let changed = convert::has_changed(&result.responses);
@@ -227,7 +231,7 @@ impl Kv {
     }
 
     /// Executes a read-only transaction as a query, which needs no log entry.
-    async fn read_together(
+    async fn transact_read_only(
         &self,
         transaction: Transaction,
         consistency: Consistency,
@@ -235,7 +239,7 @@ impl Kv {
     ) -> Result<(Revision, TransactionResult), Status> {
         let query = Query::Transaction(transaction);
         let answer = self.query(query, consistency, timeout).await?;
-        Ok((answer.revision, answer.transaction.ok_or_else(another_kind)?))
+        Ok((answer.revision, answer.transaction.ok_or_else(unexpected_response)?))
     }
 
     pub async fn compact(
@@ -262,15 +266,15 @@ impl Kv {
     /// Writes through the log. Does not retry, because etcd's clients do so themselves.
     pub async fn write(&self, operation: Operation, timeout: Duration) -> Result<Outcome, Status> {
         let command = Command { session: None, operation };
-        command.validate().map_err(|invalid| status::of_invalid(&invalid))?;
+        command.validate().map_err(|invalid| status::from_invalid(&invalid))?;
         let request = Request::Write { command: command.encode() };
         let written = match self.backend.ask(request, timeout).await {
             Response::Written(bytes) => bytes,
-            other => return Err(status::of_response(&other)),
+            other => return Err(status::from_response(&other)),
         };
         let outcome = decoded(Outcome::decode(&written))?;
         match outcome.effect {
-            Effect::Refused(refusal) => Err(status::of_refusal(refusal)),
+            OperationResult::Refused(refusal) => Err(status::from_refusal(refusal)),
             _ => Ok(outcome),
         }
     }
@@ -282,24 +286,24 @@ impl Kv {
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<Answer, Status> {
-        match self.look(&query, consistency, timeout).await? {
+        match self.query_small(&query, consistency, timeout).await? {
             Some(answer) => Ok(answer),
-            None => self.large.answer(&*self.backend, query, timeout, Ok).await,
+            None => self.offloader.answer(&*self.backend, query, timeout, Ok).await,
         }
     }
 
     /// Queries the local state machine. Returns `None` if the query is too expensive for the node's
     /// thread.
-    async fn look(
+    async fn query_small(
         &self,
         query: &Query,
         consistency: Consistency,
         timeout: Duration,
     ) -> Result<Option<Answer>, Status> {
-        query.validate().map_err(|invalid| status::of_invalid(&invalid))?;
+        query.validate().map_err(|invalid| status::from_invalid(&invalid))?;
         let looked = self.backend.look(query.clone(), consistency, timeout).await;
-        let answer = looked.map_err(|response| status::of_response(&response))?;
-        answer.map(unrefused).transpose()
+        let answer = looked.map_err(|response| status::from_response(&response))?;
+        answer.map(into_result).transpose()
     }
 }
 
@@ -319,6 +323,6 @@ pub(super) fn decoded<T>(result: Result<T, crate::kv::DecodeError>) -> Result<T,
     result.map_err(|error| Status::internal(format!("etcdserver: {error}")))
 }
 
-pub fn another_kind() -> Status {
+pub fn unexpected_response() -> Status {
     Status::internal("etcdserver: the replica returned an unexpected response")
 }

@@ -15,29 +15,29 @@ use tonic::{Code, Status, Streaming};
 use super::call::{Call, Replies, TIMEOUT, reply};
 use super::convert::{signed, unsigned};
 use super::header::header;
-use super::kv::{Kv, another_kind, decoded};
+use super::kv::{Kv, decoded, unexpected_response};
 use super::pb::etcdserverpb as pb;
 use super::status;
 use crate::kv::limits::MAX_LEASE_TTL;
 use crate::kv::{Answer, Operation, Outcome, Query, Refusal};
-use crate::replica::{Consistency, LeaseAsk, Refused, Request, Response};
+use crate::replica::{Consistency, LeaseRequest, RefusalReason, Request, Response};
 use crate::types::LeaseId;
 
 /// Minimum duration of a lease in seconds. Same as in etcd with its default election timeout.
 const MIN_TTL: u64 = 2;
 
 /// Maximum number of attempts to draw a free ID.
-const DRAWS: u32 = 3;
+const MAX_ID_ATTEMPTS: u32 = 3;
 
 /// Maximum number of keep-alives in flight on one stream. The next is read when one is answered.
-const PIPELINE: usize = 64;
+const MAX_KEEP_ALIVES_IN_FLIGHT: usize = 64;
 
 /// Lease service of one connection.
-pub struct Leases {
+pub struct LeaseService {
     pub kv: Rc<Kv>,
 }
 
-impl Leases {
+impl LeaseService {
     pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
         let it = self;
         Some(match method {
@@ -68,7 +68,7 @@ impl Leases {
             return Err(status::too_large_ttl());
         }
         let ttl = unsigned(request.ttl).max(MIN_TTL);
-        let (id, outcome) = self.begin(request.id, ttl, timeout).await?;
+        let (id, outcome) = self.grant_with_id(request.id, ttl, timeout).await?;
         Ok(pb::LeaseGrantResponse {
             header: Some(header(&*self.kv.backend, outcome.revision)),
             id,
@@ -78,7 +78,7 @@ impl Leases {
     }
 
     /// Grants a lease with the given ID. If that is 0, draws a free positive ID.
-    pub async fn begin(
+    pub async fn grant_with_id(
         &self,
         id: i64,
         ttl: u64,
@@ -87,11 +87,13 @@ impl Leases {
         let mut draws = 0;
         loop {
             let drawn = if id == 0 { rand::random_range(1..=i64::MAX) } else { id };
-            let operation = Operation::LeaseGrant { id: name(drawn), ttl };
+            let operation = Operation::LeaseGrant { id: lease_id(drawn), ttl };
             draws += 1;
             match self.kv.write(operation, timeout).await {
                 Err(error)
-                    if id == 0 && draws < DRAWS && error.code() == Code::FailedPrecondition => {}
+                    if id == 0
+                        && draws < MAX_ID_ATTEMPTS
+                        && error.code() == Code::FailedPrecondition => {}
                 granted => return granted.map(|outcome| (drawn, outcome)),
             }
         }
@@ -102,7 +104,7 @@ impl Leases {
         request: pb::LeaseRevokeRequest,
         timeout: Duration,
     ) -> Result<pb::LeaseRevokeResponse, Status> {
-        let operation = Operation::LeaseRevoke { id: name(request.id) };
+        let operation = Operation::LeaseRevoke { id: lease_id(request.id) };
         let outcome = self.kv.write(operation, timeout).await?;
         Ok(pb::LeaseRevokeResponse { header: Some(header(&*self.kv.backend, outcome.revision)) })
     }
@@ -113,17 +115,17 @@ impl Leases {
         mut requests: Streaming<pb::LeaseKeepAliveRequest>,
         replies: Replies<pb::LeaseKeepAliveResponse>,
     ) -> Result<(), Status> {
-        let mut under_way = FuturesOrdered::new();
+        let mut in_flight = FuturesOrdered::new();
         let mut is_open = true;
         loop {
             tokio::select! {
-                request = requests.message(), if is_open && under_way.len() < PIPELINE => {
+                request = requests.message(), if is_open && in_flight.len() < MAX_KEEP_ALIVES_IN_FLIGHT => {
                     match request? {
-                        Some(request) => under_way.push_back(self.renew(request.id)),
+                        Some(request) => in_flight.push_back(self.renew(request.id)),
                         None => is_open = false,
                     }
                 }
-                Some(renewed) = under_way.next() => {
+                Some(renewed) = in_flight.next() => {
                     if reply(&replies, renewed?).await.is_err() {
                         return Ok(());
                     }
@@ -134,7 +136,7 @@ impl Leases {
     }
 
     async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
-        let answer = self.ask(id, LeaseAsk::KeepAlive, TIMEOUT).await?;
+        let answer = self.ask_leader(id, LeaseRequest::KeepAlive, TIMEOUT).await?;
         Ok(pb::LeaseKeepAliveResponse {
             header: Some(header(&*self.kv.backend, answer.revision)),
             id,
@@ -148,10 +150,10 @@ impl Leases {
         timeout: Duration,
     ) -> Result<pb::LeaseTimeToLiveResponse, Status> {
         let id = request.id;
-        let mut answer = self.ask(id, LeaseAsk::TimeToLive, timeout).await?;
+        let mut answer = self.ask_leader(id, LeaseRequest::TimeToLive, timeout).await?;
         let mut keys = Vec::new();
         if request.keys && !answer.leases.is_empty() {
-            match self.keys(name(id), timeout).await {
+            match self.keys(lease_id(id), timeout).await {
                 Ok(found) => keys = found,
                 // The lease has ended in the meantime.
                 Err(error) if error.code() == Code::NotFound => answer.leases.clear(),
@@ -193,23 +195,30 @@ impl Leases {
     }
 
     /// Sends a lease request to the leader. Returns an empty answer if the lease does not exist.
-    async fn ask(&self, id: i64, ask: LeaseAsk, timeout: Duration) -> Result<Answer, Status> {
-        let request = Request::Lease { id: name(id), ask };
+    async fn ask_leader(
+        &self,
+        id: i64,
+        ask: LeaseRequest,
+        timeout: Duration,
+    ) -> Result<Answer, Status> {
+        let request = Request::Lease { id: lease_id(id), ask };
         let answer = match self.kv.backend.ask(request, timeout).await {
             Response::Answer(bytes) => decoded(Answer::decode(&bytes))?,
             // The leader runs an older program, which does not know the request.
-            Response::Refused { why: Refused::Invalid, .. } => return Err(status::not_capable()),
-            Response::Written(_) => return Err(another_kind()),
-            other => return Err(status::of_response(&other)),
+            Response::Refused { why: RefusalReason::Invalid, .. } => {
+                return Err(status::not_capable());
+            }
+            Response::Written(_) => return Err(unexpected_response()),
+            other => return Err(status::from_response(&other)),
         };
         match answer.refused {
             None | Some(Refusal::LeaseNotFound) => Ok(answer),
-            Some(refusal) => Err(status::of_refusal(refusal)),
+            Some(refusal) => Err(status::from_refusal(refusal)),
         }
     }
 }
 
 /// Converts a lease ID. All 64-bit values are valid.
-pub fn name(id: i64) -> LeaseId {
+pub fn lease_id(id: i64) -> LeaseId {
     LeaseId(id as u64)
 }

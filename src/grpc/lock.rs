@@ -9,9 +9,9 @@ use super::call::{Call, TIMEOUT};
 use super::convert;
 use super::header::header;
 use super::kv::Kv;
-use super::lease::Leases;
+use super::lease::LeaseService;
 use super::pb::{etcdserverpb, v3lockpb as pb};
-use super::turns::{Turns, inside};
+use super::waiter_queue::{WaiterQueue, with_unknown_code};
 
 /// Time to live, in seconds, of the lease created for a client that has none.
 const TTL: u64 = 60;
@@ -19,7 +19,7 @@ const TTL: u64 = 60;
 /// Lock service of one connection.
 pub struct Lock {
     pub kv: Rc<Kv>,
-    pub leases: Rc<Leases>,
+    pub leases: Rc<LeaseService>,
 }
 
 impl Lock {
@@ -27,31 +27,37 @@ impl Lock {
         let it = self;
         Some(match method {
             "Lock" => {
-                call.patient(async move |message, _| it.lock(message).await.map_err(inside)).await
+                call.unary_without_deadline(async move |message, _| {
+                    it.lock(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             "Unlock" => {
-                call.unary(async move |message, _| it.unlock(message).await.map_err(inside)).await
+                call.unary(async move |message, _| {
+                    it.unlock(message).await.map_err(with_unknown_code)
+                })
+                .await
             }
             _ => return None,
         })
     }
 
     async fn lock(&self, request: pb::LockRequest) -> Result<pb::LockResponse, Status> {
-        let lease = lease(&self.leases, request.lease).await?;
-        let turns = Turns::new(&self.kv, &request.name);
-        let mut joined = turns.join(lease, Default::default()).await?;
+        let lease = ensure_lease(&self.leases, request.lease).await?;
+        let queue = WaiterQueue::new(&self.kv, &request.name);
+        let mut joined = queue.join(lease, Default::default()).await?;
         let mut revision = joined.revision;
         if !joined.is_first {
-            turns.wait(&joined.place).await?;
-            let (read, is_there) = joined.place.is_there().await?;
-            if !is_there {
+            queue.wait(&joined.queued).await?;
+            let (read, exists) = joined.queued.exists().await?;
+            if !exists {
                 return Err(Status::unknown("mutex: session is expired"));
             }
             revision = read;
         }
-        joined.place.keep();
+        joined.queued.keep();
         let header = Some(header(&*self.kv.backend, revision));
-        Ok(pb::LockResponse { header, key: joined.place.key.clone() })
+        Ok(pb::LockResponse { header, key: joined.queued.key.clone() })
     }
 
     async fn unlock(&self, request: pb::UnlockRequest) -> Result<pb::UnlockResponse, Status> {
@@ -63,9 +69,9 @@ impl Lock {
 }
 
 /// Returns the lease that a client names, or grants a new one.
-pub async fn lease(leases: &Leases, named: i64) -> Result<i64, Status> {
+pub async fn ensure_lease(leases: &LeaseService, named: i64) -> Result<i64, Status> {
     match named {
-        0 => leases.begin(0, TTL, TIMEOUT).await.map(|(id, _)| id),
+        0 => leases.grant_with_id(0, TTL, TIMEOUT).await.map(|(id, _)| id),
         named => Ok(named),
     }
 }

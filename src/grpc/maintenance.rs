@@ -11,13 +11,15 @@ use super::backend::Backend;
 use super::call::Call;
 use super::convert::{signed, unsigned};
 use super::header::header;
-use super::kv::{Kv, another_kind};
+use super::kv::{Kv, unexpected_response};
 use super::pb::etcdserverpb as pb;
 use super::pb::etcdserverpb::alarm_request::AlarmAction;
 use super::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use super::{snapshot, status};
-use crate::kv::{Alarm, AlarmKind, AlarmOrder, Effect, Machine, Operation, Patience};
-use crate::replica::{Order, OrderResult};
+use crate::kv::{
+    Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
+};
+use crate::replica::{AdminRequest, AdminResult};
 use crate::types::{NodeId, Revision};
 
 /// Version of etcd whose API this server implements. Clients parse it.
@@ -28,10 +30,10 @@ pub const CLUSTER_VERSION: &str = "3.5.0";
 
 /// Timeout for taking a snapshot. A large state takes long, but the server's time limit for calls
 /// still applies.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(25);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Number of keys to hash before the next check that the client still waits.
-const HASHED_AT_ONCE: usize = 4096;
+const HASH_BATCH_KEYS: usize = 4096;
 
 /// Maintenance service of one connection.
 pub struct Maintenance {
@@ -56,7 +58,7 @@ impl Maintenance {
             "Downgrade" => call.unary(async move |message, _| it.downgrade(&message)).await,
             "Snapshot" => {
                 let backend = Rc::clone(&it.backend);
-                call.answers(async move |_: pb::SnapshotRequest, replies| {
+                call.server_stream(async move |_: pb::SnapshotRequest, replies| {
                     it.take_snapshot().await?;
                     snapshot::send(&*backend, &replies).await
                 })
@@ -74,7 +76,7 @@ impl Maintenance {
             errors.push("etcdserver: no leader".to_owned());
         }
         let state = self.backend.state();
-        let alarms = state.iter().flat_map(|state| state.roster().alarms());
+        let alarms = state.iter().flat_map(|state| state.cluster_info().alarms());
         errors.extend(alarms.map(|Alarm { member, kind }| {
             let name = alarm_type(kind).as_str_name();
             format!("memberID:{member} alarm:{name} ")
@@ -115,9 +117,11 @@ impl Maintenance {
         let alarms = match (is_on, kind) {
             (Some(is_on), Some(kind)) => {
                 let alarm = Alarm { member: NodeId(request.member_id), kind };
-                let operation = Operation::Alarm(AlarmOrder { alarm, is_on });
+                let operation = Operation::Alarm(AlarmUpdate { alarm, is_on });
                 let outcome = kv.write(operation, timeout).await?;
-                let Effect::Alarm { alarm } = outcome.effect else { return Err(another_kind()) };
+                let OperationResult::Alarm { alarm } = outcome.effect else {
+                    return Err(unexpected_response());
+                };
                 alarm.into_iter().collect()
             }
             // An alarm without a kind has no effect, whether it is switched on or off.
@@ -128,7 +132,7 @@ impl Maintenance {
                     0 => true,
                     _ => Some(alarm.kind) == kind,
                 };
-                self.state()?.roster().alarms().filter(of_kind).collect()
+                self.state()?.cluster_info().alarms().filter(of_kind).collect()
             }
         };
         let shown = |Alarm { member, kind }| pb::AlarmMember {
@@ -149,12 +153,12 @@ impl Maintenance {
     }
 
     async fn take_snapshot(&self) -> Result<(), Status> {
-        match self.backend.order(Order::TakeSnapshot, SNAPSHOT_PATIENCE).await {
-            OrderResult::Done(_) => Ok(()),
-            OrderResult::Refused { message, .. } => {
+        match self.backend.order(AdminRequest::TakeSnapshot, SNAPSHOT_TIMEOUT).await {
+            AdminResult::Done(_) => Ok(()),
+            AdminResult::Refused { message, .. } => {
                 Err(Status::unavailable(format!("etcdserver: {message}")))
             }
-            OrderResult::Unknown(_) => Err(status::timed_out()),
+            AdminResult::Unknown(_) => Err(status::timed_out()),
         }
     }
 
@@ -163,13 +167,13 @@ impl Maintenance {
         _: pb::HashRequest,
         timeout: Duration,
     ) -> Result<pb::HashResponse, Status> {
-        let hash = |mut state: Machine, _: Patience<'_>| {
+        let hash = |mut state: StateMachine, _: CancelCheck<'_>| {
             state.finish_deletions(usize::MAX);
             Ok((state.revision(), state.state_hash()))
         };
-        let (revision, hash) = self.kv.large.compute(&*self.backend, timeout, hash).await?;
+        let (revision, hash) = self.kv.offloader.compute(&*self.backend, timeout, hash).await?;
         let header = Some(header(&*self.backend, revision));
-        Ok(pb::HashResponse { header, hash: folded(hash) })
+        Ok(pb::HashResponse { header, hash: fold_hash(hash) })
     }
 
     /// Returns the hash of the keys at a revision.
@@ -179,21 +183,21 @@ impl Maintenance {
         timeout: Duration,
     ) -> Result<pb::HashKvResponse, Status> {
         let wanted = Revision(unsigned(request.revision));
-        let hash = move |mut state: Machine, patience: Patience<'_>| {
+        let hash = move |mut state: StateMachine, should_continue: CancelCheck<'_>| {
             state.finish_deletions(usize::MAX);
             let (now, compacted) = (state.revision(), state.last_compaction());
             let revision = if wanted == Revision(0) { now } else { wanted };
             let hash = match revision == now {
                 true => state.keys_hash(),
-                false => hash_at(&state, revision, patience)?,
+                false => hash_at(&state, revision, should_continue)?,
             };
             Ok((now, revision, hash, compacted))
         };
-        let hashed = self.kv.large.compute(&*self.backend, timeout, hash).await?;
+        let hashed = self.kv.offloader.compute(&*self.backend, timeout, hash).await?;
         let (now, revision, hash, compacted) = hashed;
         Ok(pb::HashKvResponse {
             header: Some(header(&*self.backend, now)),
-            hash: folded(hash),
+            hash: fold_hash(hash),
             compact_revision: compacted.map_or(-1, |revision| signed(revision.0)),
             hash_revision: signed(revision.0),
         })
@@ -215,10 +219,10 @@ impl Maintenance {
         if to == own {
             return Ok(moved);
         }
-        match self.backend.order(Order::Transfer { to: Some(to) }, timeout).await {
-            OrderResult::Done(_) => Ok(moved),
-            OrderResult::Refused { leader, .. } if leader != Some(own) => Err(status::not_leader()),
-            OrderResult::Refused { .. } | OrderResult::Unknown(_) => Err(status::timed_out()),
+        match self.backend.order(AdminRequest::Transfer { to: Some(to) }, timeout).await {
+            AdminResult::Done(_) => Ok(moved),
+            AdminResult::Refused { leader, .. } if leader != Some(own) => Err(status::not_leader()),
+            AdminResult::Refused { .. } | AdminResult::Unknown(_) => Err(status::timed_out()),
         }
     }
 
@@ -243,7 +247,7 @@ impl Maintenance {
         }
     }
 
-    fn state(&self) -> Result<Machine, Status> {
+    fn state(&self) -> Result<StateMachine, Status> {
         self.backend.state().ok_or_else(status::no_leader)
     }
 
@@ -261,11 +265,15 @@ fn alarm_type(kind: AlarmKind) -> pb::AlarmType {
 }
 
 /// Returns the hash of the keys at `revision`. Slow if there are many keys.
-fn hash_at(state: &Machine, revision: Revision, patience: Patience<'_>) -> Result<u128, Status> {
+fn hash_at(
+    state: &StateMachine,
+    revision: Revision,
+    should_continue: CancelCheck<'_>,
+) -> Result<u128, Status> {
     let (mut sum, mut start) = (0u128, Bytes::new());
-    while patience() {
-        let piece = state.hash_of_keys_at(revision, &start, HASHED_AT_ONCE);
-        let (hash, next) = piece.map_err(status::of_refusal)?;
+    while should_continue() {
+        let piece = state.hash_of_keys_at(revision, &start, HASH_BATCH_KEYS);
+        let (hash, next) = piece.map_err(status::from_refusal)?;
         sum = sum.wrapping_add(hash);
         match next {
             Some(next) => start = next,
@@ -276,7 +284,7 @@ fn hash_at(state: &Machine, revision: Revision, patience: Patience<'_>) -> Resul
 }
 
 /// Folds a hash into 32 bits, the size of etcd's hashes.
-fn folded(hash: u128) -> u32 {
+fn fold_hash(hash: u128) -> u32 {
     let half = (hash >> 64) as u64 ^ hash as u64;
     (half >> 32) as u32 ^ half as u32
 }

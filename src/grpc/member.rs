@@ -9,8 +9,8 @@ use super::pb::etcdserverpb as pb;
 use super::status;
 use crate::config::PeerUrls;
 use crate::consensus::Configuration;
-use crate::kv::Machine;
-use crate::kv::version::{MEMBERS_ARE_KNOWN, MEMBERS_HAVE_URLS};
+use crate::kv::StateMachine;
+use crate::kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
 use crate::types::NodeId;
 
 use super::backend::Identity;
@@ -19,16 +19,17 @@ use super::backend::Identity;
 /// is this member's own.
 pub fn list(
     configuration: &Configuration,
-    state: Option<&Machine>,
+    state: Option<&StateMachine>,
     own: &Identity,
 ) -> Vec<pb::Member> {
     let Configuration { voters, learners, addresses, .. } = configuration;
     let mut ids: Vec<NodeId> = voters.iter().chain(learners).copied().collect();
     ids.sort();
-    let roster = state.filter(|it| it.version() >= MEMBERS_ARE_KNOWN).map(Machine::roster);
+    let cluster_info =
+        state.filter(|it| it.version() >= CLUSTER_INFO_VERSION).map(StateMachine::cluster_info);
     let member = |id: NodeId| {
-        let known = roster.and_then(|roster| roster.member(id));
-        let (name, client_ur_ls) = match (roster, known) {
+        let known = cluster_info.and_then(|cluster_info| cluster_info.member(id));
+        let (name, client_ur_ls) = match (cluster_info, known) {
             (_, Some(known)) => (known.name.clone(), known.client_urls.clone()),
             (Some(_), None) => (String::new(), Vec::new()),
             (None, None) if id == own.node => (format!("node-{id}"), vec![own.url.clone()]),
@@ -56,7 +57,7 @@ fn urls_of(address: &str) -> Vec<String> {
 /// Returns the text that stores these peer URLs in the log, for a state machine of this `version`.
 pub fn address_of(urls: &[String], version: u16) -> Result<String, Status> {
     let urls = PeerUrls::from_urls(urls).ok_or_else(status::invalid_member_urls)?;
-    if version >= MEMBERS_HAVE_URLS {
+    if version >= MEMBER_URLS_VERSION {
         return Ok(urls.to_string());
     }
     urls.as_address().map(|address| address.to_string()).ok_or_else(status::not_capable)
@@ -79,17 +80,17 @@ mod tests {
             &["https://localhost:1"],
             &["http://a.example:2380", "http://127.0.0.1:2380"],
         ] {
-            assert_eq!(urls_of(&given(urls, MEMBERS_HAVE_URLS).unwrap()), urls);
+            assert_eq!(urls_of(&given(urls, MEMBER_URLS_VERSION).unwrap()), urls);
         }
         let invalid = Err("etcdserver: given member URLs are invalid".to_owned());
-        assert_eq!(given(&["http://127.0.0.1"], MEMBERS_HAVE_URLS), invalid);
-        assert_eq!(given(&[], MEMBERS_ARE_KNOWN), invalid);
+        assert_eq!(given(&["http://127.0.0.1"], MEMBER_URLS_VERSION), invalid);
+        assert_eq!(given(&[], CLUSTER_INFO_VERSION), invalid);
     }
 
     /// An old program would find no address in the log and never contact the new member.
     #[test]
     fn an_old_member_gets_one_address_or_nothing() {
-        let old = MEMBERS_HAVE_URLS - 1;
+        let old = MEMBER_URLS_VERSION - 1;
         assert_eq!(given(&["https://localhost:1"], old).unwrap(), "tcp:127.0.0.1:1");
         let not_capable = Err("etcdserver: not capable".to_owned());
         assert_eq!(given(&["http://a.example:1"], old), not_capable);

@@ -17,7 +17,7 @@
 //! ```
 //!
 //! Messages are the generated types of `pb`; the gateway converts them from and to JSON. Expensive
-//! queries of `kv` run on a thread of their own (`large`).
+//! queries of `kv` run on a thread of their own (`query_offload`).
 //!
 //! # Why not generated servers
 //! A node is single-threaded. Generated services require futures that can move between threads, so
@@ -27,48 +27,48 @@
 //! # Not implemented
 //! Users and roles: see `auth.rs`.
 
+mod admission;
 mod auth;
 mod backend;
 mod bolt;
-mod bounds;
+mod byte_counter;
 mod call;
+mod call_metrics;
 mod cluster;
 mod convert;
 mod election;
 pub mod etcd_database;
 mod frames;
 mod gateway;
-mod gather;
 mod header;
 mod health;
-#[cfg(test)]
-mod idle;
+mod key_watcher;
 mod kv;
-mod large;
 mod lease;
 mod lock;
 mod maintenance;
 mod member;
-mod message;
-mod meter;
-mod metered;
-mod observing;
 pub mod pb;
+mod query_offload;
 mod range_stream;
 mod reflection;
 mod routes;
 mod server;
 pub mod snapshot;
+mod stall_detector;
+mod startup_grace;
 mod status;
-mod taking;
-mod turns;
+#[cfg(test)]
+mod stub_backend;
+mod unary;
+mod unvectored;
+mod waiter_queue;
 pub mod watch;
-mod youth;
 
 pub use backend::{Backend, Backends, Identity};
+pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
-pub use gather::Gather;
 pub use maintenance::ETCD_VERSION;
-pub use meter::{CODES, Meter, Method};
 pub use server::{GrpcLimits, Server};
 pub use snapshot::SnapshotBytes;
+pub use unvectored::Unvectored;

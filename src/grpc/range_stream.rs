@@ -7,7 +7,7 @@
 //! # The rule
 //! The range is read once, so all messages show the same revision. The stream shares its keys and
 //! values with the state until they are sent, and they count against the limit on unread answers
-//! ([`bounds`](super::bounds)). A client that takes nothing for [`STALL`] loses the stream, but not
+//! ([`admission`](super::admission)). A client that takes nothing for [`STALL_TIMEOUT`] loses the stream, but not
 //! its connection.
 //!
 //! As in etcd, only the last message has a header, `more` and `count`, and keys are always in
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use tonic::Status;
 
-use super::bounds::Claim;
+use super::admission::CallPermit;
 use super::call::Replies;
 use super::convert;
 use super::header::header;
@@ -33,13 +33,13 @@ use crate::replica::Consistency;
 const MESSAGE_BYTES: usize = 512 << 10;
 
 /// Time limit for the client to take the next message.
-const STALL: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn serve(
     kv: &Kv,
     request: pb::RangeRequest,
     timeout: Duration,
-    claim: &Claim,
+    permit: &CallPermit,
     replies: &Replies<pb::RangeStreamResponse>,
 ) -> Result<(), Status> {
     check(&request)?;
@@ -51,7 +51,7 @@ pub async fn serve(
     let query = Query::Range(convert::range(request)?);
     let mut answer = kv.query(query, consistency, timeout).await?;
     let items = std::mem::take(&mut answer.items);
-    claim.hold(items.iter().map(size).sum(), timeout).await?;
+    permit.reserve_stream(items.iter().map(size).sum(), timeout).await?;
     let mut items = items.into_iter().peekable();
     loop {
         let mut kvs = Vec::new();
@@ -98,7 +98,7 @@ async fn send(
     response: pb::RangeResponse,
 ) -> Result<(), Status> {
     let message = pb::RangeStreamResponse { range_response: Some(response) };
-    match tokio::time::timeout(STALL, replies.send(Ok(message))).await {
+    match tokio::time::timeout(STALL_TIMEOUT, replies.send(Ok(message))).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(_)) => Err(Status::cancelled("the client has gone away")),
         Err(_) => Err(status::timed_out()),

@@ -27,8 +27,8 @@ impl Reflection {
             return None;
         }
         let served =
-            call.stream(async |mut questions: Streaming<pb::ServerReflectionRequest>, replies| {
-                while let Some(question) = questions.message().await? {
+            call.stream(async |mut requests: Streaming<pb::ServerReflectionRequest>, replies| {
+                while let Some(question) = requests.message().await? {
                     if reply(&replies, answer(question)).await.is_err() {
                         break;
                     }

@@ -8,30 +8,30 @@ use std::time::Duration;
 use http::Request;
 use tonic::body::Body;
 
+use super::admission::CallPermit;
 use super::auth::Auth;
 use super::backend::Backend;
-use super::bounds::Claim;
 use super::call::Call;
+use super::call_metrics::CallMetrics;
 use super::cluster::Cluster;
 use super::election::Election;
 use super::health::Health;
 use super::kv::Kv;
-use super::lease::Leases;
+use super::lease::LeaseService;
 use super::lock::Lock;
 use super::maintenance::Maintenance;
-use super::meter::Meter;
 use super::reflection::Reflection;
+use super::startup_grace::StartupGrace;
 use super::status;
 use super::watch::WatchService;
-use super::youth::Youth;
 
 /// Services of one connection.
 pub struct Routes {
     backend: Rc<dyn Backend>,
-    meter: Rc<Meter>,
-    youth: Rc<Youth>,
+    call_metrics: Rc<CallMetrics>,
+    startup_grace: Rc<StartupGrace>,
     kv: Rc<Kv>,
-    leases: Rc<Leases>,
+    leases: Rc<LeaseService>,
     lock: Rc<Lock>,
     election: Rc<Election>,
     cluster: Rc<Cluster>,
@@ -41,9 +41,9 @@ pub struct Routes {
 }
 
 impl Routes {
-    pub fn new(kv: Kv, meter: Rc<Meter>, youth: Rc<Youth>) -> Routes {
+    pub fn new(kv: Kv, call_metrics: Rc<CallMetrics>, startup_grace: Rc<StartupGrace>) -> Routes {
         let (backend, kv) = (Rc::clone(&kv.backend), Rc::new(kv));
-        let leases = Rc::new(Leases { kv: Rc::clone(&kv) });
+        let leases = Rc::new(LeaseService { kv: Rc::clone(&kv) });
         let own = (Rc::clone(&kv), Rc::clone(&leases));
         let (election, lock) = (own.clone(), own);
         Routes {
@@ -56,8 +56,8 @@ impl Routes {
             watch: Rc::new(WatchService { backend: Rc::clone(&backend) }),
             auth: Rc::new(Auth { backend: Rc::clone(&backend) }),
             backend,
-            meter,
-            youth,
+            call_metrics,
+            startup_grace,
         }
     }
 
@@ -66,25 +66,25 @@ impl Routes {
         &self,
         request: Request<Body>,
         limit: Duration,
-        claim: Arc<Claim>,
+        permit: Arc<CallPermit>,
     ) -> http::Response<Body> {
         // Cheap: both share the same bytes.
         let uri = request.uri().clone();
         let path = uri.path();
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
-        let (backend, counted) = (Rc::clone(&self.backend), self.meter.begins(path));
-        let call = Call { request, backend, counted, limit, claim };
+        let (backend, tracker) = (Rc::clone(&self.backend), self.call_metrics.begins(path));
+        let call = Call { request, backend, tracker, limit, permit };
         if call.wants_leader() && self.backend.leader().is_none() {
             return call.refuse(status::no_leader());
         }
-        if self.backend.is_learner() && !learners_may(service, method) {
-            return call.refuse(status::not_at_learner());
+        if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
+            return call.refuse(status::not_supported_for_learner());
         }
         if !matches!(service, "etcdserverpb.Maintenance" | "grpc.health.v1.Health") {
-            self.youth.over(&*self.backend).await;
+            self.startup_grace.wait_for_version(&*self.backend).await;
         }
         if path == "/etcdserverpb.Cluster/MemberList" {
-            self.youth.introductions(&*self.backend).await;
+            self.startup_grace.wait_for_member_names(&*self.backend).await;
         }
         let answered = match service {
             "etcdserverpb.KV" => self.kv.clone().route(method, call).await,
@@ -107,7 +107,7 @@ impl Routes {
 
 /// True if a learner answers the method. The KV service itself checks that a range is serializable.
 /// Snapshots are allowed because backups from a learner cost the voters nothing.
-fn learners_may(service: &str, method: &str) -> bool {
+fn is_allowed_on_learner(service: &str, method: &str) -> bool {
     match service {
         "etcdserverpb.Maintenance" => matches!(method, "Status" | "Snapshot"),
         "etcdserverpb.KV" => method == "Range",

@@ -1,7 +1,7 @@
 //! Server socket: HTTP/2 without TLS, and HTTP/1.1 for the gateway, on the node's own thread.
 //!
 //! The server limits everything that clients can make it hold: connections, calls per connection
-//! and in total, bytes of each message and of all unread answers (`bounds.rs`), the duration of a
+//! and in total, bytes of each message and of all unread answers (`admission.rs`), the duration of a
 //! call, the time an answer may stall, and the time a connection may stay silent. HTTP/2
 //! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
 
@@ -24,23 +24,23 @@ use tokio::task::JoinSet;
 use tokio_io_timeout::TimeoutWriter;
 use tonic::body::Body;
 
+use super::admission::AdmissionControl;
 use super::backend::Backends;
-use super::bounds::Bounds;
-use super::frames::Frames;
-use super::gateway::{Afterwards, Gateway, MetricsPage};
-use super::gather::Gather;
+use super::byte_counter::CountedStream;
+use super::call_metrics::CallMetrics;
+use super::frames::FrameFilter;
+use super::gateway::{Gateway, MetricsPage, UpgradeTask};
 use super::kv::Kv;
-use super::large::LargeQueries;
-use super::meter::Meter;
-use super::metered::Metered;
+use super::query_offload::QueryOffloader;
 use super::routes::Routes;
-use super::taking::{Answer, Taking};
-use super::youth::Youth;
+use super::stall_detector::{StallDetector, TrackedBody};
+use super::startup_grace::StartupGrace;
+use super::unvectored::Unvectored;
 use crate::connections::{Connection, Connections};
-use crate::observe::{Guest, GuestBody, trace};
+use crate::observe::{ExtraRoutes, RouteBody, trace};
 
 /// Preface of every HTTP/2 connection. No HTTP/1.1 connection begins with it.
-const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Bytes of a stream queued for the client before the library stops requesting more.
 const SEND_BUFFER: usize = 64 << 10;
@@ -53,16 +53,16 @@ const SEND_BUFFER: usize = 64 << 10;
 const STREAM_WINDOW: u32 = 512 << 10;
 const CONNECTION_WINDOW: u32 = 64 << 20;
 
-/// Maximum number of streams reset before their call began: more than [`Frames`] passes in one
+/// Maximum number of streams reset before their call began: more than [`FrameFilter`] passes in one
 /// turn.
-const UNBEGUN_RESETS: usize = 4096;
+const MAX_PENDING_RESETS: usize = 4096;
 
 /// Maximum number of refused streams on which the client continued to send, over the lifetime of a
 /// connection. Each costs an answer, which waits if the client does not read.
-const LATE_FRAMES: usize = 65_536;
+const MAX_LOCAL_RESETS: usize = 65_536;
 
 /// Time for a connection to close in an orderly way when it has to make room.
-const FAREWELL: Duration = Duration::from_secs(1);
+const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Limits on clients of etcd's API.
 #[derive(Clone, Copy, Debug)]
@@ -117,11 +117,11 @@ impl Default for GrpcLimits {
 pub struct Server {
     limits: GrpcLimits,
     backends: Backends,
-    bounds: Arc<Bounds>,
+    admission: Arc<AdmissionControl>,
     metrics: MetricsPage,
-    meter: Rc<Meter>,
-    youth: Rc<Youth>,
-    large: Rc<LargeQueries>,
+    call_metrics: Rc<CallMetrics>,
+    startup_grace: Rc<StartupGrace>,
+    offloader: Rc<QueryOffloader>,
 }
 
 impl Server {
@@ -129,18 +129,18 @@ impl Server {
         limits: GrpcLimits,
         backends: Backends,
         metrics: MetricsPage,
-        meter: Rc<Meter>,
+        call_metrics: Rc<CallMetrics>,
     ) -> Server {
-        let bounds = Arc::new(Bounds::new(limits.all_streams, limits.unread));
-        let (youth, large) = (Rc::new(Youth::begin()), Rc::default());
-        Server { limits, backends, bounds, metrics, meter, youth, large }
+        let admission = Arc::new(AdmissionControl::new(limits.all_streams, limits.unread));
+        let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
+        Server { limits, backends, admission, metrics, call_metrics, startup_grace, offloader }
     }
 
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
     pub async fn serve(self: Rc<Self>, listener: TcpListener) {
         let mut open = JoinSet::new();
-        let most = (self.backends)().max_connections().unwrap_or(self.limits.connections);
-        let connections = Connections::new(most, self.limits.idle);
+        let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
+        let connections = Connections::new(max, self.limits.idle);
         loop {
             let accepted = tokio::select! {
                 _ = open.join_next(), if !open.is_empty() => continue,
@@ -150,7 +150,9 @@ impl Server {
                 Ok((stream, _)) => match connections.admit() {
                     Some(connection) => {
                         let _ = stream.set_nodelay(true);
-                        open.spawn_local(Rc::clone(&self).converse(stream, Rc::new(connection)));
+                        open.spawn_local(
+                            Rc::clone(&self).handle_connection(stream, Rc::new(connection)),
+                        );
                     }
                     // The client takes this for an error and waits before it retries.
                     None => {
@@ -175,18 +177,18 @@ impl Server {
 
     /// Serves one connection. An error (the client left, or broke the protocol) affects no other
     /// one.
-    async fn converse(self: Rc<Self>, mut stream: TcpStream, connection: Rc<Connection>) {
-        let mut begun = Vec::with_capacity(HTTP2.len());
-        let first = tokio::time::timeout(self.limits.head, speaks_http2(&mut stream, &mut begun));
+    async fn handle_connection(self: Rc<Self>, mut stream: TcpStream, connection: Rc<Connection>) {
+        let mut preface = Vec::with_capacity(HTTP2_PREFACE.len());
+        let first = tokio::time::timeout(self.limits.head, speaks_http2(&mut stream, &mut preface));
         let is_http2 = tokio::select! {
             first = first => match first {
                 Ok(Ok(is_http2)) => is_http2,
                 Ok(Err(_)) | Err(_) => return,
             },
-            () = connection.must_leave() => return,
+            () = connection.evicted() => return,
         };
         let (reader, writer) = stream.into_split();
-        let reader = Cursor::new(begun).chain(reader);
+        let reader = Cursor::new(preface).chain(reader);
         match is_http2 {
             true => self.http2(tokio::io::join(reader, writer), &connection).await,
             false => {
@@ -199,9 +201,10 @@ impl Server {
 
     /// Creates the routes of one connection.
     fn routes(&self) -> Rc<Routes> {
-        let (meter, youth) = (Rc::clone(&self.meter), Rc::clone(&self.youth));
-        let kv = Kv { backend: (self.backends)(), large: Rc::clone(&self.large) };
-        Rc::new(Routes::new(kv, meter, youth))
+        let (call_metrics, startup_grace) =
+            (Rc::clone(&self.call_metrics), Rc::clone(&self.startup_grace));
+        let kv = Kv { backend: (self.backends)(), offloader: Rc::clone(&self.offloader) };
+        Rc::new(Routes::new(kv, call_metrics, startup_grace))
     }
 
     async fn http2(
@@ -209,35 +212,37 @@ impl Server {
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
         connection: &Rc<Connection>,
     ) {
-        let stream = Metered { socket: stream, meter: Rc::clone(&self.meter) };
-        let stream = Gather(Frames::new(stream));
-        let (routes, taking) = (self.routes(), Rc::new(Taking::default()));
+        let stream = CountedStream { socket: stream, metrics: Rc::clone(&self.call_metrics) };
+        let stream = Unvectored(FrameFilter::new(stream));
+        let (routes, stall_detector) = (self.routes(), Rc::new(StallDetector::default()));
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
-            let (routes, taking) = (Rc::clone(&routes), Rc::clone(&taking));
-            let (admitted, limit) = (self.bounds.admit(), self.limits.call);
-            let underway = connection.request();
+            let (routes, stall_detector) = (Rc::clone(&routes), Rc::clone(&stall_detector));
+            let (admitted, limit) = (self.admission.admit(), self.limits.call);
+            let guard = connection.request();
             async move {
-                let (answer, claim) = match admitted {
-                    Ok(claim) => {
-                        let trace = trace::of_headers(request.headers());
+                let (answer, permit) = match admitted {
+                    Ok(permit) => {
+                        let trace = trace::from_headers(request.headers());
                         let request = request.map(Body::new);
-                        let answer = routes.answer(request, limit, Arc::clone(&claim));
-                        (trace::within(trace, answer).await, Some(claim))
+                        let answer = routes.answer(request, limit, Arc::clone(&permit));
+                        (trace::within(trace, answer).await, Some(permit))
                     }
                     Err(refusal) => (refusal.into_http(), None),
                 };
-                Ok::<_, Infallible>(answer.map(|body| Answer::new(body, claim, &taking, underway)))
+                Ok::<_, Infallible>(
+                    answer.map(|body| TrackedBody::new(body, permit, &stall_detector, guard)),
+                )
             }
             // The future is large, and the library moves it.
             .boxed_local()
         });
-        let served = hyper::server::conn::http2::Builder::new(OnThisThread)
+        let served = hyper::server::conn::http2::Builder::new(LocalExecutor)
             .timer(TokioTimer::new())
             .max_concurrent_streams(self.limits.streams)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
-            .max_pending_accept_reset_streams(UNBEGUN_RESETS)
-            .max_local_error_reset_streams(LATE_FRAMES)
+            .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
+            .max_local_error_reset_streams(MAX_LOCAL_RESETS)
             .keep_alive_interval(self.limits.ping)
             .keep_alive_timeout(self.limits.pong)
             .max_header_list_size(16 << 10)
@@ -249,12 +254,12 @@ impl Server {
         tokio::select! {
             biased;
             ended = &mut served => tracing::trace!(?ended, "a gRPC connection ended"),
-            () = taking.stalls(self.limits.stall) => {
+            () = stall_detector.stalled(self.limits.stall) => {
                 tracing::warn!("closing a gRPC connection: the client stopped reading responses");
             }
-            () = connection.must_leave() => {
+            () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(FAREWELL, served).await;
+                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
             }
         }
     }
@@ -264,14 +269,17 @@ impl Server {
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         connection: &Rc<Connection>,
     ) {
-        let (gateway, taking) = (self.gateway(), Rc::new(Taking::default()));
-        let afterwards = Afterwards::default();
+        let (gateway, stall_detector) = (self.gateway(), Rc::new(StallDetector::default()));
+        let upgrade_task = UpgradeTask::default();
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
-            let (underway, request) = (connection.request(), request.map(Body::new));
-            let (gateway, taking, afterwards) = (&gateway, &taking, &afterwards);
+            let (guard, request) = (connection.request(), request.map(Body::new));
+            let (gateway, stall_detector, upgrade_task) =
+                (&gateway, &stall_detector, &upgrade_task);
             async move {
-                let answer = gateway.answer_or_upgrade(request, afterwards).await;
-                Ok::<_, Infallible>(answer.map(|body| Answer::new(body, None, taking, underway)))
+                let answer = gateway.answer_or_upgrade(request, upgrade_task).await;
+                Ok::<_, Infallible>(
+                    answer.map(|body| TrackedBody::new(body, None, stall_detector, guard)),
+                )
             }
         });
         let served = hyper::server::conn::http1::Builder::new()
@@ -283,13 +291,13 @@ impl Server {
         let mut served = pin!(served);
         tokio::select! {
             ended = &mut served => tracing::trace!(?ended, "a connection to the gateway ended"),
-            () = connection.must_leave() => {
+            () = connection.evicted() => {
                 served.as_mut().graceful_shutdown();
-                let _ = tokio::time::timeout(FAREWELL, served).await;
+                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
             }
         }
-        if let Some(socket) = afterwards.take() {
-            let _underway = connection.request();
+        if let Some(socket) = upgrade_task.take() {
+            let _guard = connection.request();
             socket.await;
         }
     }
@@ -298,28 +306,28 @@ impl Server {
     fn gateway(&self) -> Gateway {
         let routes = self.routes();
         Gateway {
-            calls: Rc::new(move |request, limit, claim| {
+            calls: Rc::new(move |request, limit, permit| {
                 let routes = Rc::clone(&routes);
-                let trace = trace::of_headers(request.headers());
+                let trace = trace::from_headers(request.headers());
                 async move {
-                    let answer = routes.answer(request, limit, claim);
+                    let answer = routes.answer(request, limit, permit);
                     trace::within(trace, answer).await
                 }
                 .boxed_local()
             }),
-            bounds: Arc::clone(&self.bounds),
+            admission: Arc::clone(&self.admission),
             limit: self.limits.call,
             metrics: Rc::clone(&self.metrics),
         }
     }
 }
 
-impl Guest for Server {
+impl ExtraRoutes for Server {
     fn has(&self, path: &str) -> bool {
         Gateway::is_api(path)
     }
 
-    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<GuestBody>> {
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
         let gateway = self.gateway();
         async move {
             let answer = gateway.answer(request.map(Body::new)).await;
@@ -329,22 +337,22 @@ impl Guest for Server {
     }
 }
 
-/// Reads into `begun` until the protocol is clear. Returns true if it is HTTP/2.
-async fn speaks_http2(stream: &mut TcpStream, begun: &mut Vec<u8>) -> io::Result<bool> {
-    while begun.len() < HTTP2.len() && HTTP2.starts_with(begun) {
-        let room = (HTTP2.len() - begun.len()) as u64;
-        if (&mut *stream).take(room).read_buf(begun).await? == 0 {
+/// Reads into `preface` until the protocol is clear. Returns true if it is HTTP/2.
+async fn speaks_http2(stream: &mut TcpStream, preface: &mut Vec<u8>) -> io::Result<bool> {
+    while preface.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(preface) {
+        let room = (HTTP2_PREFACE.len() - preface.len()) as u64;
+        if (&mut *stream).take(room).read_buf(preface).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
-    Ok(begun == HTTP2)
+    Ok(preface == HTTP2_PREFACE)
 }
 
 /// Runs the tasks that a connection spawns on the connection's thread.
 #[derive(Clone, Copy)]
-struct OnThisThread;
+struct LocalExecutor;
 
-impl<F> hyper::rt::Executor<F> for OnThisThread
+impl<F> hyper::rt::Executor<F> for LocalExecutor
 where
     F: Future + 'static,
     F::Output: 'static,

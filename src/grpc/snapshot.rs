@@ -45,7 +45,7 @@ const MAGIC: [u8; 8] = *b"kvraftsn";
 const TRAILER_BYTES: u64 = 16;
 
 /// Length of the checksum.
-const SUM_BYTES: u64 = 32;
+const CHECKSUM_BYTES: u64 = 32;
 
 /// Open snapshot file. It remains complete even when a newer snapshot replaces it.
 #[derive(Clone, Debug)]
@@ -71,8 +71,10 @@ impl SnapshotBytes {
         self.file.read_exact_at(&mut blob[..of_file], offset)?;
         let trailer = [MAGIC, self.bytes.to_le_bytes()].concat();
         let at = self.padded() - TRAILER_BYTES;
-        for (place, byte) in (at..).zip(trailer) {
-            if let Some(slot) = place.checked_sub(offset).and_then(|it| blob.get_mut(it as usize)) {
+        for (position, byte) in (at..).zip(trailer) {
+            if let Some(slot) =
+                position.checked_sub(offset).and_then(|it| blob.get_mut(it as usize))
+            {
                 *slot = byte;
             }
         }
@@ -112,7 +114,7 @@ fn message(remaining_bytes: u64, blob: Bytes) -> SnapshotResponse {
 
 /// Error in a file that `etcdctl snapshot save` wrote.
 #[derive(Debug, thiserror::Error)]
-pub enum Unwrapping {
+pub enum UnwrapError {
     #[error("{0}")]
     Io(#[from] io::Error),
     #[error("its SHA-256 checksum does not match its contents")]
@@ -123,10 +125,10 @@ pub enum Unwrapping {
 
 /// Returns the length of the snapshot in `file` if `etcdctl snapshot save` wrote the file, or
 /// `None` if it is a plain snapshot. Reads the whole file to verify the checksum.
-pub fn unwrap(file: &File) -> Result<Option<u64>, Unwrapping> {
+pub fn unwrap(file: &File) -> Result<Option<u64>, UnwrapError> {
     let whole = file.metadata()?.len();
     let Some(body) = whole
-        .checked_sub(SUM_BYTES)
+        .checked_sub(CHECKSUM_BYTES)
         .filter(|body| body.is_multiple_of(PAGE_BYTES) && *body >= PAGE_BYTES)
     else {
         return Ok(None);
@@ -139,10 +141,10 @@ pub fn unwrap(file: &File) -> Result<Option<u64>, Unwrapping> {
     }
     let said = length.try_into().map(u64::from_le_bytes).unwrap_or_default();
     if (said.saturating_add(TRAILER_BYTES)).checked_next_multiple_of(PAGE_BYTES) != Some(body) {
-        return Err(Unwrapping::WrongLength { said, has: body });
+        return Err(UnwrapError::WrongLength { said, has: body });
     }
-    let mut named = [0; SUM_BYTES as usize];
-    file.read_exact_at(&mut named, body)?;
+    let mut expected = [0; CHECKSUM_BYTES as usize];
+    file.read_exact_at(&mut expected, body)?;
     let (mut sum, mut at, mut buffer) = (Sha256::new(), 0, vec![0; 1 << 20]);
     while at < body {
         let length = (body - at).min(buffer.len() as u64);
@@ -151,8 +153,8 @@ pub fn unwrap(file: &File) -> Result<Option<u64>, Unwrapping> {
         sum.update(&*part);
         at += length;
     }
-    if sum.finalize()[..] != named {
-        return Err(Unwrapping::WrongSum);
+    if sum.finalize()[..] != expected {
+        return Err(UnwrapError::WrongSum);
     }
     Ok(Some(said))
 }
@@ -178,7 +180,7 @@ mod tests {
         all
     }
 
-    fn of(bytes: &[u8]) -> Result<Option<u64>, Unwrapping> {
+    fn of(bytes: &[u8]) -> Result<Option<u64>, UnwrapError> {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes).unwrap();
         unwrap(&file)
@@ -202,12 +204,12 @@ mod tests {
         for at in [0, 999, 1001, all.len() - 1] {
             let mut damaged = all.clone();
             damaged[at] ^= 1;
-            assert!(matches!(of(&damaged), Err(Unwrapping::WrongSum)), "{at}");
+            assert!(matches!(of(&damaged), Err(UnwrapError::WrongSum)), "{at}");
         }
         let mut damaged = all.clone();
         let length_at = all.len() - 32 - 8;
         damaged[length_at + 2] ^= 1;
-        assert!(matches!(of(&damaged), Err(Unwrapping::WrongLength { .. })));
+        assert!(matches!(of(&damaged), Err(UnwrapError::WrongLength { .. })));
         assert_eq!(of(&[7; 1000]).unwrap(), None);
         assert_eq!(of(&[7; 1024 + 32]).unwrap(), None);
         assert_eq!(of(&[]).unwrap(), None);

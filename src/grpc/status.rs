@@ -4,8 +4,8 @@
 
 use tonic::{Code, Status};
 
-use crate::kv::{Invalid, Refusal};
-use crate::replica::{MemberRefusal, Refused, Response};
+use crate::kv::{Refusal, ValidationError};
+use crate::replica::{MemberRefusal, RefusalReason, Response};
 
 pub fn empty_key() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: key is not provided")
@@ -73,7 +73,7 @@ pub fn no_leader() -> Status {
     Status::new(Code::Unavailable, "etcdserver: no leader")
 }
 
-pub fn not_at_learner() -> Status {
+pub fn not_supported_for_learner() -> Status {
     Status::new(Code::Unavailable, "etcdserver: rpc not supported for learner")
 }
 
@@ -118,16 +118,16 @@ pub fn unknown_service(service: &str) -> Status {
 }
 
 /// Converts the response of a replica that did not execute a request.
-pub fn of_response(response: &Response) -> Status {
+pub fn from_response(response: &Response) -> Status {
     let why = match response {
         Response::Refused { why, message } => match why {
-            Refused::NoLeader { .. } | Refused::Repairing => return no_leader(),
-            Refused::Busy { .. } => return too_many_requests(),
-            Refused::NoSpace => return no_space(),
-            Refused::TimedOut => return timed_out(),
-            Refused::Stopping => return stopped(),
-            Refused::Disagreement => return corrupt(),
-            Refused::Invalid => (Code::InvalidArgument, format!("etcdserver: {message}")),
+            RefusalReason::NoLeader { .. } | RefusalReason::Repairing => return no_leader(),
+            RefusalReason::Busy { .. } => return too_many_requests(),
+            RefusalReason::NoSpace => return no_space(),
+            RefusalReason::TimedOut => return timed_out(),
+            RefusalReason::Stopping => return stopped(),
+            RefusalReason::Disagreement => return corrupt(),
+            RefusalReason::Invalid => (Code::InvalidArgument, format!("etcdserver: {message}")),
         },
         // The request may have taken effect. etcd's clients know that this text leaves it open.
         Response::Unknown(_) => return timed_out(),
@@ -139,7 +139,7 @@ pub fn of_response(response: &Response) -> Status {
 }
 
 /// Converts the refusal of a membership change.
-pub fn of_member_refusal(refusal: MemberRefusal) -> Status {
+pub fn from_member_refusal(refusal: MemberRefusal) -> Status {
     use Code::{FailedPrecondition, NotFound, Unavailable, Unknown};
     let (code, text) = match refusal {
         MemberRefusal::NotEnoughStarted => {
@@ -168,22 +168,22 @@ pub fn of_member_refusal(refusal: MemberRefusal) -> Status {
 }
 
 /// Converts the error of an invalid request.
-pub fn of_invalid(invalid: &Invalid) -> Status {
+pub fn from_invalid(invalid: &ValidationError) -> Status {
     match invalid {
-        Invalid::EmptyKey => empty_key(),
-        Invalid::TooLarge { .. } => request_too_large(),
-        Invalid::DuplicateKey => duplicate_key(),
-        Invalid::TooManyOps => too_many_operations(),
-        Invalid::ValueProvided => value_provided(),
-        Invalid::LeaseProvided => lease_provided(),
-        Invalid::ZeroLease => lease_not_found(),
-        Invalid::LeaseTtl { .. } => too_large_ttl(),
+        ValidationError::EmptyKey => empty_key(),
+        ValidationError::TooLarge { .. } => request_too_large(),
+        ValidationError::DuplicateKey => duplicate_key(),
+        ValidationError::TooManyOps => too_many_operations(),
+        ValidationError::ValueProvided => value_provided(),
+        ValidationError::LeaseProvided => lease_provided(),
+        ValidationError::ZeroLease => lease_not_found(),
+        ValidationError::LeaseTtl { .. } => too_large_ttl(),
         other => Status::new(Code::InvalidArgument, format!("etcdserver: {other}")),
     }
 }
 
 /// Converts the refusal of a committed command, or of a query.
-pub fn of_refusal(refusal: Refusal) -> Status {
+pub fn from_refusal(refusal: Refusal) -> Status {
     match refusal {
         Refusal::Compacted => compacted(),
         Refusal::FutureRevision => future_revision(),

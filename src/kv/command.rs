@@ -74,7 +74,7 @@ pub enum Operation {
     /// proposes it, never a client.
     LeaseCheckpoint(Vec<LeaseCheckpoint>),
     /// Raises or clears an alarm. This variant and all below need version 4.
-    Alarm(AlarmOrder),
+    Alarm(AlarmUpdate),
     /// Publishes a member's name and client URLs. Only that member proposes it.
     Announce(Announcement),
     /// Marks a learner to become a voter once it has caught up. Only the cluster itself proposes
@@ -103,7 +103,7 @@ pub enum AlarmKind {
 
 /// Request to raise or clear an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct AlarmOrder {
+pub struct AlarmUpdate {
     pub alarm: Alarm,
     pub is_on: bool,
 }
@@ -118,7 +118,7 @@ pub struct Announcement {
 
 impl Operation {
     /// Returns the maximum number of bytes that the operation can add to
-    /// [`Machine::size`](super::Machine::size); zero if it needs no room. For a transaction, the
+    /// [`StateMachine::size`](super::StateMachine::size); zero if it needs no room. For a transaction, the
     /// larger branch counts.
     pub fn cost(&self) -> u64 {
         match self {
@@ -167,12 +167,12 @@ pub enum Expected {
 pub struct Outcome {
     /// Revision of the store right after the command.
     pub revision: Revision,
-    pub effect: Effect,
+    pub effect: OperationResult,
 }
 
 /// Part of an [`Outcome`] that depends on the operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Effect {
+pub enum OperationResult {
     /// The key was set; `existed` is true if it existed before.
     Put {
         existed: bool,

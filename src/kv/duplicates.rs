@@ -29,10 +29,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 
-use super::{Invalid, RequestOp, Transaction};
+use super::{RequestOp, Transaction, ValidationError};
 
 /// Checks that no key is changed twice, whichever branches run.
-pub fn check(transaction: &Transaction) -> Result<(), Invalid> {
+pub fn check(transaction: &Transaction) -> Result<(), ValidationError> {
     changes_of(&transaction.success)?;
     changes_of(&transaction.failure)?;
     Ok(())
@@ -40,23 +40,23 @@ pub fn check(transaction: &Transaction) -> Result<(), Invalid> {
 
 /// Possible changes of a list of operations.
 #[derive(Default)]
-struct Changes<'a> {
+struct WriteSet<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deleted: Ranges<'a>,
+    deleted: RangeSet<'a>,
 }
 
-impl<'a> Changes<'a> {
+impl<'a> WriteSet<'a> {
     /// Adds a put, which must not conflict with any earlier change.
-    fn put(&mut self, key: &'a [u8]) -> Result<(), Invalid> {
+    fn put(&mut self, key: &'a [u8]) -> Result<(), ValidationError> {
         if self.deleted.contains(key) || !self.puts.insert(key) {
-            return Err(Invalid::DuplicateKey);
+            return Err(ValidationError::DuplicateKey);
         }
         Ok(())
     }
 }
 
-fn changes_of(operations: &[RequestOp]) -> Result<Changes<'_>, Invalid> {
-    let mut all = Changes::default();
+fn changes_of(operations: &[RequestOp]) -> Result<WriteSet<'_>, ValidationError> {
+    let mut all = WriteSet::default();
     for operation in operations {
         if let RequestOp::DeleteRange(delete) = operation
             && !delete.end.is_empty()
@@ -83,9 +83,9 @@ fn changes_of(operations: &[RequestOp]) -> Result<Changes<'_>, Invalid> {
 
 /// Key ranges from start to end, exclusive, merged so that no two touch.
 #[derive(Default)]
-struct Ranges<'a>(BTreeMap<&'a [u8], &'a [u8]>);
+struct RangeSet<'a>(BTreeMap<&'a [u8], &'a [u8]>);
 
-impl<'a> Ranges<'a> {
+impl<'a> RangeSet<'a> {
     fn contains(&self, key: &[u8]) -> bool {
         let before = self.0.range::<[u8], _>((Unbounded, Included(key))).next_back();
         before.is_some_and(|(_, end)| key < *end)
@@ -113,7 +113,7 @@ impl<'a> Ranges<'a> {
         self.0.insert(start, end);
     }
 
-    fn add_all(&mut self, others: Ranges<'a>) {
+    fn add_all(&mut self, others: RangeSet<'a>) {
         others.0.into_iter().for_each(|(start, end)| self.add(start, end));
     }
 }
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn overlapping_ranges_are_merged() {
-        let mut ranges = Ranges::default();
+        let mut ranges = RangeSet::default();
         for (start, end) in [("b", "d"), ("f", "h"), ("x", "x"), ("m", "zz"), ("p", "q")] {
             ranges.add(start.as_bytes(), end.as_bytes());
         }

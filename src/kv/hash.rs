@@ -28,9 +28,9 @@
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::roster::Member;
+use super::cluster_info::Member;
 use super::snapshot::records;
-use super::{Alarm, Effect, KeyValue, Outcome, SessionId};
+use super::{Alarm, KeyValue, OperationResult, Outcome, SessionId};
 use crate::types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Sum of hashes.
@@ -64,7 +64,7 @@ enum Tag {
     Version = 5,
     LeasedKey = 6,
     Change = 7,
-    Past = 8,
+    OldVersion = 8,
     Compacted = 9,
     Lease = 10,
     LastMember = 11,
@@ -94,9 +94,9 @@ pub fn of_change(item: u128, sub: u32) -> u128 {
 }
 
 /// Hashes a past version, or deletion, with the hash `item`.
-pub fn of_past(item: u128) -> u128 {
+pub fn of_old_version(item: u128) -> u128 {
     let [high, low] = halves(item);
-    of_words([Tag::Past as u64, high, low])
+    of_words([Tag::OldVersion as u64, high, low])
 }
 
 /// Hashes the revision at which history begins; `None` if it begins with the first change.
@@ -123,9 +123,9 @@ pub fn of_alarm(Alarm { member, kind }: Alarm) -> u128 {
 
 /// Hashes the published information about a member.
 pub fn of_member(id: NodeId, member: &Member) -> u128 {
-    let mut said = Vec::new();
-    records::put_member(&mut said, id, member);
-    let [high, low] = halves(xxh3_128(&said));
+    let mut encoded = Vec::new();
+    records::put_member(&mut encoded, id, member);
+    let [high, low] = halves(xxh3_128(&encoded));
     of_words([Tag::Member as u64, high, low])
 }
 
@@ -139,22 +139,24 @@ pub fn of_session(id: SessionId, last_used: LogIndex, acknowledged: u64, full: u
 pub fn of_result(id: SessionId, sequence: u64, outcome: &Outcome) -> u128 {
     let [high, low] = halves(id.0);
     let (kind, [a, b]) = match &outcome.effect {
-        Effect::Put { existed } => (1, [u64::from(*existed), 0]),
-        Effect::Deleted { existed } => (2, [u64::from(*existed), 0]),
-        Effect::Swapped => (3, [0, 0]),
-        Effect::Unchanged { found: None } => (4, [0, 0]),
-        Effect::Unchanged { found: Some(found) } => (5, halves(of_item(found))),
-        Effect::Refused(refusal) => (6, [u64::from(refusal.number()), 0]),
-        Effect::Raised { version } => (7, [u64::from(*version), 0]),
-        Effect::Transaction(result) => (8, halves(xxh3_128(&records::of_result(result)))),
-        Effect::Compacted => (9, [0, 0]),
-        Effect::LeaseGranted => (10, [0, 0]),
-        Effect::LeaseRevoked { deleted } => (11, [*deleted, 0]),
-        Effect::LeasesCheckpointed => (12, [0, 0]),
-        Effect::Alarm { alarm: None } => (13, [0, 0]),
-        Effect::Alarm { alarm: Some(alarm) } => (13, [alarm.member.0, alarm.kind as u64]),
-        Effect::Announced => (14, [0, 0]),
-        Effect::Enlisted => (15, [0, 0]),
+        OperationResult::Put { existed } => (1, [u64::from(*existed), 0]),
+        OperationResult::Deleted { existed } => (2, [u64::from(*existed), 0]),
+        OperationResult::Swapped => (3, [0, 0]),
+        OperationResult::Unchanged { found: None } => (4, [0, 0]),
+        OperationResult::Unchanged { found: Some(found) } => (5, halves(of_item(found))),
+        OperationResult::Refused(refusal) => (6, [u64::from(refusal.number()), 0]),
+        OperationResult::Raised { version } => (7, [u64::from(*version), 0]),
+        OperationResult::Transaction(result) => {
+            (8, halves(xxh3_128(&records::encode_result(result))))
+        }
+        OperationResult::Compacted => (9, [0, 0]),
+        OperationResult::LeaseGranted => (10, [0, 0]),
+        OperationResult::LeaseRevoked { deleted } => (11, [*deleted, 0]),
+        OperationResult::LeasesCheckpointed => (12, [0, 0]),
+        OperationResult::Alarm { alarm: None } => (13, [0, 0]),
+        OperationResult::Alarm { alarm: Some(alarm) } => (13, [alarm.member.0, alarm.kind as u64]),
+        OperationResult::Announced => (14, [0, 0]),
+        OperationResult::Enlisted => (15, [0, 0]),
     };
     of_words([Tag::Result as u64, high, low, sequence, outcome.revision.0, kind, a, b])
 }

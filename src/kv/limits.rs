@@ -59,10 +59,10 @@ pub const MAX_TRANSACTION_VISITS: u64 = 1_000_000;
 
 /// First [version](super::version) of the machine that bounds the work of one entry: how much it
 /// sweeps, and how many keys a transaction walks over.
-pub const ENTRIES_ARE_BOUNDED: u16 = 5;
+pub const BOUNDED_WORK_VERSION: u16 = 5;
 
 /// Maximum number of keys that a transaction with changes may walk over, one by one, to compare,
-/// filter or sort them. It replaces the limit above from version [`ENTRIES_ARE_BOUNDED`] on. Keys
+/// filter or sort them. It replaces the limit above from version [`BOUNDED_WORK_VERSION`] on. Keys
 /// that are only counted or deleted do not matter, because this takes no walk. Sorting this many
 /// takes a tenth of a second.
 pub const MAX_WALKED_KEYS: u64 = 500_000;
@@ -123,7 +123,7 @@ pub const SESSION_LIMITS: SessionLimits = SessionLimits {
 
 /// Defect of a request in itself: a retry cannot help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
+pub enum ValidationError {
     #[error("the key is empty: give a key of at least one byte")]
     EmptyKey,
     #[error("the request is {bytes} bytes long, but the limit is {limit}: store less in one key")]
@@ -165,36 +165,36 @@ pub enum Invalid {
 
 impl Command {
     /// Checks that the command may be proposed. Call it before [`Command::encode`].
-    pub fn validate(&self) -> Result<(), Invalid> {
+    pub fn validate(&self) -> Result<(), ValidationError> {
         if let Some(stamp) = &self.session {
             stamp.validate()?;
         }
         if self.session.is_some() && matches!(self.operation, Operation::RaiseVersion { .. }) {
-            return Err(Invalid::RaiseInSession);
+            return Err(ValidationError::RaiseInSession);
         }
         self.operation.validate()?;
-        small_enough(self.encoded_bytes(), MAX_REQUEST_BYTES)
+        check_size(self.encoded_bytes(), MAX_REQUEST_BYTES)
     }
 }
 
 impl SessionStamp {
-    fn validate(&self) -> Result<(), Invalid> {
+    fn validate(&self) -> Result<(), ValidationError> {
         if self.id.0 == 0 {
-            return Err(Invalid::ZeroSession);
+            return Err(ValidationError::ZeroSession);
         }
         if self.sequence == 0 {
-            return Err(Invalid::ZeroSequence);
+            return Err(ValidationError::ZeroSequence);
         }
         if self.acknowledged >= self.sequence {
             let (sequence, acknowledged) = (self.sequence, self.acknowledged);
-            return Err(Invalid::AcknowledgedAhead { sequence, acknowledged });
+            return Err(ValidationError::AcknowledgedAhead { sequence, acknowledged });
         }
         Ok(())
     }
 }
 
 impl Operation {
-    fn validate(&self) -> Result<(), Invalid> {
+    fn validate(&self) -> Result<(), ValidationError> {
         match self {
             Operation::Put { key, .. }
             | Operation::Delete { key }
@@ -203,16 +203,16 @@ impl Operation {
             Operation::LeaseGrant { id, ttl } => {
                 non_zero(*id)?;
                 let possible = (1..=MAX_LEASE_TTL).contains(ttl);
-                if possible { Ok(()) } else { Err(Invalid::LeaseTtl { ttl: *ttl }) }
+                if possible { Ok(()) } else { Err(ValidationError::LeaseTtl { ttl: *ttl }) }
             }
             Operation::LeaseRevoke { id } => non_zero(*id),
             Operation::LeaseCheckpoint(checkpoints) => checkpoints.iter().try_for_each(|it| {
                 let LeaseCheckpoint { id, remaining: ttl } = *it;
                 non_zero(id)?;
-                if ttl <= MAX_LEASE_TTL { Ok(()) } else { Err(Invalid::LeaseTtl { ttl }) }
+                if ttl <= MAX_LEASE_TTL { Ok(()) } else { Err(ValidationError::LeaseTtl { ttl }) }
             }),
             Operation::Announce(announcement) => announcement.validate(),
-            Operation::Enlist { node } => somebody(*node),
+            Operation::Enlist { node } => valid_node_id(*node),
             Operation::RaiseVersion { .. } | Operation::Compact { .. } | Operation::Alarm(_) => {
                 Ok(())
             }
@@ -221,14 +221,14 @@ impl Operation {
 }
 
 impl Announcement {
-    fn validate(&self) -> Result<(), Invalid> {
-        somebody(self.node)?;
+    fn validate(&self) -> Result<(), ValidationError> {
+        valid_node_id(self.node)?;
         if self.name.is_empty() || self.name.len() > MAX_NAME_BYTES {
-            return Err(Invalid::MemberName);
+            return Err(ValidationError::MemberName);
         }
         let too_long = self.client_urls.iter().any(|url| url.len() > MAX_URL_BYTES);
         if self.client_urls.len() > MAX_URLS || too_long {
-            return Err(Invalid::ClientUrls);
+            return Err(ValidationError::ClientUrls);
         }
         Ok(())
     }
@@ -236,16 +236,16 @@ impl Announcement {
 
 impl Transaction {
     /// Checks that the transaction is valid, whatever keys exist.
-    pub fn validate(&self) -> Result<(), Invalid> {
+    pub fn validate(&self) -> Result<(), ValidationError> {
         self.validate_within(MAX_TRANSACTION_OPS, MAX_TRANSACTION_DEPTH)?;
         // Last, because only a transaction within the limits has a bounded size.
         duplicates::check(self)
     }
 
-    fn validate_within(&self, operations: usize, depth: usize) -> Result<(), Invalid> {
-        let depth = depth.checked_sub(1).ok_or(Invalid::TooDeep)?;
-        let most = self.compare.len().max(self.success.len()).max(self.failure.len());
-        let left = operations.checked_sub(most).ok_or(Invalid::TooManyOps)?;
+    fn validate_within(&self, operations: usize, depth: usize) -> Result<(), ValidationError> {
+        let depth = depth.checked_sub(1).ok_or(ValidationError::TooDeep)?;
+        let longest = self.compare.len().max(self.success.len()).max(self.failure.len());
+        let left = operations.checked_sub(longest).ok_or(ValidationError::TooManyOps)?;
         self.success.iter().chain(&self.failure).try_for_each(|operation| match operation {
             RequestOp::Range(_) | RequestOp::DeleteRange(_) => Ok(()),
             RequestOp::Put(put) => put.validate(),
@@ -255,13 +255,13 @@ impl Transaction {
 }
 
 impl PutRequest {
-    fn validate(&self) -> Result<(), Invalid> {
+    fn validate(&self) -> Result<(), ValidationError> {
         non_empty(&self.key)?;
         if self.ignore_value && !self.value.is_empty() {
-            return Err(Invalid::ValueProvided);
+            return Err(ValidationError::ValueProvided);
         }
         if self.ignore_lease && self.lease.0 != 0 {
-            return Err(Invalid::LeaseProvided);
+            return Err(ValidationError::LeaseProvided);
         }
         Ok(())
     }
@@ -269,33 +269,33 @@ impl PutRequest {
 
 impl Query {
     /// Checks that the query is valid. Call it before [`Query::encode`].
-    pub fn validate(&self) -> Result<(), Invalid> {
+    pub fn validate(&self) -> Result<(), ValidationError> {
         match self {
             Query::Get { key } => non_empty(key)?,
             Query::Transaction(transaction) => {
                 transaction.validate()?;
                 if !transaction.only_reads() {
-                    return Err(Invalid::NoQuery);
+                    return Err(ValidationError::NoQuery);
                 }
             }
             Query::Range(_) | Query::Lease { .. } | Query::Leases { .. } | Query::Revision => {}
         }
-        small_enough(self.encoded_bytes(), MAX_QUERY_BYTES)
+        check_size(self.encoded_bytes(), MAX_QUERY_BYTES)
     }
 }
 
-fn non_empty(key: &[u8]) -> Result<(), Invalid> {
-    if key.is_empty() { Err(Invalid::EmptyKey) } else { Ok(()) }
+fn non_empty(key: &[u8]) -> Result<(), ValidationError> {
+    if key.is_empty() { Err(ValidationError::EmptyKey) } else { Ok(()) }
 }
 
-fn non_zero(id: LeaseId) -> Result<(), Invalid> {
-    if id.0 == 0 { Err(Invalid::ZeroLease) } else { Ok(()) }
+fn non_zero(id: LeaseId) -> Result<(), ValidationError> {
+    if id.0 == 0 { Err(ValidationError::ZeroLease) } else { Ok(()) }
 }
 
-fn somebody(node: NodeId) -> Result<(), Invalid> {
-    if node.0 == 0 { Err(Invalid::Nobody) } else { Ok(()) }
+fn valid_node_id(node: NodeId) -> Result<(), ValidationError> {
+    if node.0 == 0 { Err(ValidationError::Nobody) } else { Ok(()) }
 }
 
-fn small_enough(bytes: usize, limit: usize) -> Result<(), Invalid> {
-    if bytes > limit { Err(Invalid::TooLarge { bytes, limit }) } else { Ok(()) }
+fn check_size(bytes: usize, limit: usize) -> Result<(), ValidationError> {
+    if bytes > limit { Err(ValidationError::TooLarge { bytes, limit }) } else { Ok(()) }
 }

@@ -66,7 +66,7 @@ impl Query {
 
 /// Callback for each key visited: true to continue. Once it returns false, the answer is no longer
 /// needed and may be wrong.
-pub type Patience<'a> = &'a dyn Fn() -> bool;
+pub type CancelCheck<'a> = &'a dyn Fn() -> bool;
 
 /// Keys to read, the revision to read them at, and the form of the answer.
 ///

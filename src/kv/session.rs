@@ -64,7 +64,8 @@ use imbl::OrdMap;
 use super::hash::{self, Digest};
 use super::limits::{ITEM_OVERHEAD_BYTES, RESPONSE_OVERHEAD_BYTES, SESSION_LIMITS, SessionLimits};
 use super::{
-    Effect, KeyValue, Outcome, Refusal, ResponseOp, SessionId, SessionStamp, TransactionResult,
+    KeyValue, OperationResult, Outcome, Refusal, ResponseOp, SessionId, SessionStamp,
+    TransactionResult,
 };
 use crate::types::LogIndex;
 
@@ -99,7 +100,7 @@ struct Session {
 
 /// Session without its results, as a snapshot holds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionMark {
+pub struct SessionMetadata {
     pub id: SessionId,
     pub last_used: LogIndex,
     pub acknowledged: u64,
@@ -107,7 +108,7 @@ pub struct SessionMark {
 }
 
 /// Decision about a session's command.
-enum Verdict {
+enum SequenceDecision {
     Apply,
     Repeat(Outcome),
     Refuse(Refusal),
@@ -117,8 +118,10 @@ enum Verdict {
 pub fn result_bytes(outcome: &Outcome) -> usize {
     const RESULT: usize = 128;
     match &outcome.effect {
-        Effect::Unchanged { found: Some(found) } => RESULT + found.key.len() + found.value.len(),
-        Effect::Transaction(result) => RESULT + transaction_bytes(result),
+        OperationResult::Unchanged { found: Some(found) } => {
+            RESULT + found.key.len() + found.value.len()
+        }
+        OperationResult::Transaction(result) => RESULT + transaction_bytes(result),
         _ => RESULT,
     }
 }
@@ -184,12 +187,12 @@ impl Sessions {
         self.by_use.insert(index, stamp.id);
         session.last_used = index;
         session.acknowledge(stamp, digest);
-        let result = match session.judge(stamp.sequence, limits) {
-            Verdict::Repeat(outcome) => Ok(outcome),
-            Verdict::Refuse(refusal) => Err(refusal),
-            Verdict::Apply => {
+        let result = match session.check_sequence(stamp.sequence, limits) {
+            SequenceDecision::Repeat(outcome) => Ok(outcome),
+            SequenceDecision::Refuse(refusal) => Err(refusal),
+            SequenceDecision::Apply => {
                 let outcome = apply();
-                session.keep(stamp.id, stamp.sequence, outcome.clone(), digest);
+                session.store_result(stamp.id, stamp.sequence, outcome.clone(), digest);
                 Ok(outcome)
             }
         };
@@ -197,7 +200,7 @@ impl Sessions {
         *kept += session.kept_bytes;
         // This session is the most recently used one, and its own limit is below the total.
         while self.kept_bytes > limits.total_bytes && self.by_id.len() > 1 {
-            self.forget_oldest();
+            self.evict_oldest();
         }
         result
     }
@@ -212,7 +215,7 @@ impl Sessions {
             return Err(Refusal::SessionExpired);
         }
         while self.by_id.len() >= self.limits.sessions {
-            self.forget_oldest();
+            self.evict_oldest();
         }
         let session = Session {
             last_used: index,
@@ -231,11 +234,11 @@ impl Sessions {
     pub fn expire(&mut self, index: LogIndex) {
         let idle = self.limits.idle_entries;
         while self.by_use.get_min().is_some_and(|(used, _)| used.distance_to(index) > idle) {
-            self.forget_oldest();
+            self.evict_oldest();
         }
     }
 
-    fn forget_oldest(&mut self) {
+    fn evict_oldest(&mut self) {
         let Some(&(last_used, id)) = self.by_use.get_min() else { return };
         self.by_use.remove(&last_used);
         self.floor = self.floor.max(last_used);
@@ -268,11 +271,11 @@ impl Sessions {
     pub fn from(
         &self,
         id: Option<SessionId>,
-    ) -> impl Iterator<Item = (SessionMark, impl Iterator<Item = &(u64, Outcome)>)> {
+    ) -> impl Iterator<Item = (SessionMetadata, impl Iterator<Item = &(u64, Outcome)>)> {
         let lower = id.map_or(Bound::Unbounded, Bound::Included);
         self.by_id.range((lower, Bound::Unbounded)).map(|(id, session)| {
             let Session { last_used, acknowledged, full, .. } = **session;
-            (SessionMark { id: *id, last_used, acknowledged, full }, session.results.iter())
+            (SessionMetadata { id: *id, last_used, acknowledged, full }, session.results.iter())
         })
     }
 
@@ -283,8 +286,12 @@ impl Sessions {
 
     /// Restores a session from a snapshot of the state at index `applied`. Sessions must come in
     /// ascending order.
-    pub fn restore(&mut self, mark: SessionMark, applied: LogIndex) -> Result<(), &'static str> {
-        let SessionMark { id, last_used, acknowledged, full } = mark;
+    pub fn restore(
+        &mut self,
+        metadata: SessionMetadata,
+        applied: LogIndex,
+    ) -> Result<(), &'static str> {
+        let SessionMetadata { id, last_used, acknowledged, full } = metadata;
         if id.0 == 0 || self.by_id.get_max().is_some_and(|(last, _)| *last >= id) {
             return Err("the sessions are out of order");
         }
@@ -322,7 +329,7 @@ impl Sessions {
             return Err("a session keeps more results than this cluster's limits allow");
         }
         self.kept_bytes += result_bytes(&outcome);
-        session.keep(id, sequence, outcome, &mut self.digest);
+        session.store_result(id, sequence, outcome, &mut self.digest);
         Ok(())
     }
 
@@ -371,24 +378,30 @@ impl Session {
         }
     }
 
-    fn judge(&mut self, sequence: u64, limits: SessionLimits) -> Verdict {
+    fn check_sequence(&mut self, sequence: u64, limits: SessionLimits) -> SequenceDecision {
         if sequence <= self.acknowledged {
-            return Verdict::Refuse(Refusal::StaleSequence);
+            return SequenceDecision::Refuse(Refusal::StaleSequence);
         }
         if let Ok(position) = self.position(sequence) {
-            return Verdict::Repeat(self.results[position].1.clone());
+            return SequenceDecision::Repeat(self.results[position].1.clone());
         }
         let room = self.results.len() < limits.results && self.kept_bytes < limits.session_bytes;
         if !room {
             self.full = self.full.max(sequence);
         }
         if sequence <= self.full {
-            return Verdict::Refuse(Refusal::SessionFull);
+            return SequenceDecision::Refuse(Refusal::SessionFull);
         }
-        Verdict::Apply
+        SequenceDecision::Apply
     }
 
-    fn keep(&mut self, id: SessionId, sequence: u64, outcome: Outcome, digest: &mut Digest) {
+    fn store_result(
+        &mut self,
+        id: SessionId,
+        sequence: u64,
+        outcome: Outcome,
+        digest: &mut Digest,
+    ) {
         digest.add(hash::of_result(id, sequence, &outcome));
         self.kept_bytes += result_bytes(&outcome);
         let position = self.position(sequence).unwrap_or_else(|position| position);

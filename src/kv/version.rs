@@ -16,7 +16,7 @@
 //! A leader proposes a raise only after every member has recently reported that its program
 //! supports the next version. A member may still meet a raise that its program does not know, if an
 //! older program replaced the newer one in the meantime. It cannot continue, because its state
-//! would differ from the others'. [`Machine::outgrown`](super::Machine::outgrown) reports this, and
+//! would differ from the others'. [`StateMachine::outgrown`](super::StateMachine::outgrown) reports this, and
 //! the node stops until it is started with a newer program.
 //!
 //! # The versions
@@ -32,7 +32,7 @@
 //!    so earlier versions answer them as far as possible: from current keys, with any filter, and
 //!    without leases.
 //! 4. There are alarms, which make all replicas refuse commands that need room. Members publish
-//!    their names and client URLs ([`roster`](super::roster)). Compaction also drops the versions
+//!    their names and client URLs ([`cluster_info`](super::cluster_info)). Compaction also drops the versions
 //!    that were replaced at the compaction revision itself.
 //! 5. One entry sweeps and visits only a bounded number of keys ([`limits`](super::limits)), so
 //!    that none delays a replica's heartbeats. Members may have URLs that are not plain addresses.
@@ -44,13 +44,13 @@ pub const FIRST_VERSION: u16 = 1;
 pub const LATEST_VERSION: u16 = 5;
 
 /// First version in which unused sessions expire.
-pub(super) const IDLE_SESSIONS_EXPIRE: u16 = 2;
+pub(super) const SESSION_EXPIRY_VERSION: u16 = 2;
 
 /// First version with a history of keys, and with everything that builds on it.
-pub const KEYS_HAVE_A_PAST: u16 = 3;
+pub const HISTORY_VERSION: u16 = 3;
 
 /// First version with alarms and announcements.
-pub const MEMBERS_ARE_KNOWN: u16 = 4;
+pub const CLUSTER_INFO_VERSION: u16 = 4;
 
 /// First version in which the log may hold members' URLs that are not plain addresses.
-pub const MEMBERS_HAVE_URLS: u16 = 5;
+pub const MEMBER_URLS_VERSION: u16 = 5;

@@ -27,7 +27,7 @@ impl Delay {
         let jitter = policy.jitter.as_micros() as u64;
         let offset = match policy.distribution {
             Distribution::Uniform => self.random.below(2 * jitter + 1) as i64 - jitter as i64,
-            Distribution::Normal => (self.bell() * jitter as f64) as i64,
+            Distribution::Normal => (self.standard_normal() * jitter as f64) as i64,
             Distribution::LongTail => self.tail(jitter),
         };
         let micros = (policy.delay.as_micros() as i64).saturating_add(offset).max(0);
@@ -36,7 +36,7 @@ impl Delay {
 
     /// Returns an approximately normal number with mean 0 and standard deviation 1: the sum of
     /// twelve uniform numbers (Irwin–Hall).
-    fn bell(&mut self) -> f64 {
+    fn standard_normal(&mut self) -> f64 {
         const UNIT: f64 = 1.0 / (1u64 << 53) as f64;
         (0..12).map(|_| (self.random.bits() >> 11) as f64 * UNIT).sum::<f64>() - 6.0
     }

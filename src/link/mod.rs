@@ -28,7 +28,7 @@
 //! - *Heartbeats do not wait for bulk data.* [`Class::Control`] has priority on a link with a
 //!   limited rate ([`rate`]), and its own space in the queue. A slow link must seem slow, not dead.
 //! - *Limited memory.* The queue holds a limited number of messages and bytes of each class
-//!   ([`Bounds`]). If it is full, the **newest** message is dropped. Dropped messages must be sent
+//!   ([`QueueLimits`]). If it is full, the **newest** message is dropped. Dropped messages must be sent
 //!   again in any case, but a receiver can use the entries before a gap, and not those after it.
 //! - *Policy changes take effect immediately.* A cut drops all waiting messages. Any other change
 //!   delivers them now, in order.
@@ -53,7 +53,7 @@ pub mod stall;
 mod tests;
 
 pub use policy::{Distribution, InvalidPolicy, MAX_DELAY, Policy};
-pub use queue::{Bounds, Room};
+pub use queue::{QueueLimits, QueueSize};
 
 use self::delay::Delay;
 use self::duplicate::Duplicate;
@@ -123,11 +123,11 @@ pub struct Link<M> {
 impl<M: Clone> Link<M> {
     /// Creates a link without faults. Later faults get their randomness from `random`.
     pub fn new(random: Random) -> Link<M> {
-        Link::with_bounds(random, Bounds::default())
+        Link::with_bounds(random, QueueLimits::default())
     }
 
     /// Creates a link whose queue is limited to `bounds`.
-    pub fn with_bounds(mut random: Random, bounds: Bounds) -> Link<M> {
+    pub fn with_bounds(mut random: Random, bounds: QueueLimits) -> Link<M> {
         let mut own = || Random::from_seed(random.bits());
         Link {
             clear: true,
@@ -156,7 +156,7 @@ impl<M: Clone> Link<M> {
         }
         self.rate = Rate::default();
         self.policy = policy;
-        self.look();
+        self.update_clear();
         Ok(())
     }
 
@@ -168,10 +168,10 @@ impl<M: Clone> Link<M> {
         if self.clear {
             return Some(message);
         }
-        self.pass_faults(message, class, size, now)
+        self.apply_faults(message, class, size, now)
     }
 
-    fn pass_faults(&mut self, message: M, class: Class, size: usize, now: Instant) -> Option<M> {
+    fn apply_faults(&mut self, message: M, class: Class, size: usize, now: Instant) -> Option<M> {
         if cut::cuts(&self.policy) {
             self.counters.cut += 1;
             return None;
@@ -181,19 +181,19 @@ impl<M: Clone> Link<M> {
             return None;
         }
         let copy = self.duplicate.doubles(&self.policy).then(|| message.clone());
-        let leaving = self.carry(message, class, size, now);
+        let leaving = self.send_or_queue(message, class, size, now);
         if let Some(copy) = copy {
             self.counters.duplicated += 1;
             if let Some(at) = self.leaves_at(class, size, now) {
                 self.hold(copy, class, size, at, now);
             }
         }
-        self.look();
+        self.update_clear();
         leaving
     }
 
     /// Queues the message, or returns it if it can leave immediately.
-    fn carry(&mut self, message: M, class: Class, size: usize, now: Instant) -> Option<M> {
+    fn send_or_queue(&mut self, message: M, class: Class, size: usize, now: Instant) -> Option<M> {
         let at = self.leaves_at(class, size, now)?;
         if at <= now && !self.queue.is_due(now) && !stall::stalls(&self.policy) {
             return Some(message);
@@ -229,7 +229,7 @@ impl<M: Clone> Link<M> {
                 return None;
             }
             let message = self.queue.pop(now);
-            self.look();
+            self.update_clear();
             message
         })
     }
@@ -250,12 +250,12 @@ impl<M: Clone> Link<M> {
     }
 
     /// Returns the number of waiting messages, and their bytes.
-    pub fn waiting(&self) -> Room {
+    pub fn waiting(&self) -> QueueSize {
         self.queue.held()
     }
 
     /// Updates `clear`.
-    fn look(&mut self) {
+    fn update_clear(&mut self) {
         self.clear = self.policy.is_empty() && self.queue.next().is_none();
     }
 }

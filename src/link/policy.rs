@@ -278,8 +278,8 @@ mod tests {
              duplicate = 0.001\nrate_bytes_per_second = 5000",
         )
         .unwrap();
-        let told = "delay 100ms ± 20ms, loss 5% in bursts of 4, duplicate 0.1%, rate 5000 B/s";
-        assert_eq!(policy.to_string(), told);
+        let expected = "delay 100ms ± 20ms, loss 5% in bursts of 4, duplicate 0.1%, rate 5000 B/s";
+        assert_eq!(policy.to_string(), expected);
         assert_eq!(Policy::cut().to_string(), "cut");
         assert_eq!(Policy::default().to_string(), "no fault");
     }

@@ -13,24 +13,24 @@ use crate::types::Instant;
 
 /// Limits for each class. A single message may wait whatever its size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
-    pub control: Room,
-    pub bulk: Room,
+pub struct QueueLimits {
+    pub control: QueueSize,
+    pub bulk: QueueSize,
 }
 
 /// Number of messages, and their bytes as counted by the caller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct QueueSize {
     pub messages: usize,
     pub bytes: usize,
 }
 
-impl Default for Bounds {
+impl Default for QueueLimits {
     /// The bulk limit is twice the maximum that a leader has in flight to one follower.
-    fn default() -> Bounds {
-        Bounds {
-            control: Room { messages: 4096, bytes: 1 << 20 },
-            bulk: Room { messages: 8192, bytes: 16 << 20 },
+    fn default() -> QueueLimits {
+        QueueLimits {
+            control: QueueSize { messages: 4096, bytes: 1 << 20 },
+            bulk: QueueSize { messages: 8192, bytes: 16 << 20 },
         }
     }
 }
@@ -38,14 +38,14 @@ impl Default for Bounds {
 #[derive(Clone, Debug)]
 pub(super) struct Queue<M> {
     /// Messages by the time at which they leave, then by order of arrival.
-    waiting: BTreeMap<(Instant, u64), Waiting<M>>,
+    waiting: BTreeMap<(Instant, u64), DelayedMessage<M>>,
     arrivals: u64,
-    control: Lane,
-    bulk: Lane,
+    control: ClassState,
+    bulk: ClassState,
 }
 
 #[derive(Clone, Debug)]
-struct Waiting<M> {
+struct DelayedMessage<M> {
     message: M,
     class: Class,
     size: usize,
@@ -53,16 +53,16 @@ struct Waiting<M> {
 
 /// State of one class.
 #[derive(Clone, Debug)]
-struct Lane {
-    bounds: Room,
-    held: Room,
+struct ClassState {
+    bounds: QueueSize,
+    held: QueueSize,
     /// No further message of this class leaves before this time, unless reordering applies.
     last: Instant,
 }
 
-impl Lane {
-    fn new(bounds: Room) -> Lane {
-        Lane { bounds, held: Room::default(), last: Instant::default() }
+impl ClassState {
+    fn new(bounds: QueueSize) -> ClassState {
+        ClassState { bounds, held: QueueSize::default(), last: Instant::default() }
     }
 
     fn has_room_for(&self, size: usize) -> bool {
@@ -73,16 +73,16 @@ impl Lane {
 }
 
 impl<M> Queue<M> {
-    pub fn new(bounds: Bounds) -> Queue<M> {
+    pub fn new(bounds: QueueLimits) -> Queue<M> {
         Queue {
             waiting: BTreeMap::new(),
             arrivals: 0,
-            control: Lane::new(bounds.control),
-            bulk: Lane::new(bounds.bulk),
+            control: ClassState::new(bounds.control),
+            bulk: ClassState::new(bounds.bulk),
         }
     }
 
-    fn lane(&mut self, class: Class) -> &mut Lane {
+    fn lane(&mut self, class: Class) -> &mut ClassState {
         match class {
             Class::Control => &mut self.control,
             Class::Bulk => &mut self.bulk,
@@ -108,13 +108,13 @@ impl<M> Queue<M> {
         held.messages += 1;
         held.bytes = held.bytes.saturating_add(size);
         self.arrivals += 1;
-        self.waiting.insert((at, self.arrivals), Waiting { message, class, size });
+        self.waiting.insert((at, self.arrivals), DelayedMessage { message, class, size });
     }
 
     /// Removes and returns the first message, if it leaves by `now`.
     pub fn pop(&mut self, now: Instant) -> Option<M> {
         let first = self.waiting.first_entry().filter(|first| first.key().0 <= now)?;
-        let Waiting { message, class, size } = first.remove();
+        let DelayedMessage { message, class, size } = first.remove();
         let held = &mut self.lane(class).held;
         held.messages -= 1;
         held.bytes = held.bytes.saturating_sub(size);
@@ -149,14 +149,14 @@ impl<M> Queue<M> {
         let dropped = self.waiting.len() as u64;
         self.waiting.clear();
         for lane in [&mut self.control, &mut self.bulk] {
-            *lane = Lane::new(lane.bounds);
+            *lane = ClassState::new(lane.bounds);
         }
         dropped
     }
 
     /// Returns the waiting messages and bytes of both classes.
-    pub fn held(&self) -> Room {
-        Room {
+    pub fn held(&self) -> QueueSize {
+        QueueSize {
             messages: self.waiting.len(),
             bytes: self.control.held.bytes.saturating_add(self.bulk.held.bytes),
         }

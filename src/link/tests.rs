@@ -60,7 +60,7 @@ fn a_fixed_delay_shifts_all_messages_equally() {
     let delivered = deliveries(&mut link, 100);
     assert_eq!(delivered, (1..=100).map(|message| (message + 30, message)).collect::<Vec<_>>());
     assert_eq!(link.counters(), Counters { delayed: 100, ..Counters::default() });
-    assert_eq!(link.waiting(), Room::default());
+    assert_eq!(link.waiting(), QueueSize::default());
 }
 
 #[test]
@@ -153,7 +153,8 @@ fn an_invalid_policy_changes_nothing() {
 /// The link keeps its rate under overload, and dropped messages do not slow down later ones.
 #[test]
 fn an_overloaded_link_carries_its_rate_and_no_less() {
-    let bounds = Bounds { bulk: Room { messages: 50, bytes: 1 << 20 }, ..Bounds::default() };
+    let bounds =
+        QueueLimits { bulk: QueueSize { messages: 50, bytes: 1 << 20 }, ..QueueLimits::default() };
     let mut link = Link::with_bounds(Random::from_seed(1), bounds);
     // The rate allows ten messages of 100 bytes in 100 milliseconds, and a hundred are sent.
     link.set_policy(Policy { rate: Some(10_000), ..Policy::default() }, at(0)).unwrap();
@@ -185,14 +186,15 @@ fn heartbeats_pass_bulk_on_a_slow_and_full_link() {
 
 #[test]
 fn the_newest_is_dropped_when_there_is_no_room_and_one_always_fits() {
-    let room = Room { messages: 3, bytes: 100 };
-    let mut link = Link::with_bounds(Random::from_seed(1), Bounds { control: room, bulk: room });
+    let room = QueueSize { messages: 3, bytes: 100 };
+    let mut link =
+        Link::with_bounds(Random::from_seed(1), QueueLimits { control: room, bulk: room });
     link.set_policy(Policy { delay: millis(1), ..Policy::default() }, at(0)).unwrap();
     for message in 1..=5 {
         link.admit(message, Class::Bulk, 10, at(0));
         link.admit(message + 10, Class::Control, 10, at(0));
     }
-    assert_eq!(link.waiting(), Room { messages: 6, bytes: 60 });
+    assert_eq!(link.waiting(), QueueSize { messages: 6, bytes: 60 });
     assert_eq!(link.due(at(1)).collect::<Vec<_>>(), [1, 11, 2, 12, 3, 13]);
     assert_eq!(link.counters().overflowed, 4);
     link.admit(6, Class::Bulk, 5000, at(1));
@@ -293,8 +295,8 @@ proptest! {
         phases in prop::collection::vec((any_policy(), 1..80u64), 1..6),
         seed in any::<u64>(),
     ) {
-        let room = Room { messages: 20, bytes: 4000 };
-        let bounds = Bounds { control: room, bulk: room };
+        let room = QueueSize { messages: 20, bytes: 4000 };
+        let bounds = QueueLimits { control: room, bulk: room };
         let mut link = Link::with_bounds(Random::from_seed(seed), bounds);
         let ordered = phases.iter().all(|(policy, _)| policy.reorder == 0.0);
         let (mut now, mut sent) = (at(0), 0u64);
@@ -318,7 +320,7 @@ proptest! {
             link.set_policy(Policy::default(), now).unwrap();
         }
         delivered.extend(link.due(Instant(Duration::MAX)));
-        prop_assert_eq!(link.waiting(), Room::default());
+        prop_assert_eq!(link.waiting(), QueueSize::default());
         let Counters { cut, lost, overflowed, duplicated, .. } = link.counters();
         prop_assert_eq!(delivered.len() as u64 + cut + lost + overflowed, sent + duplicated);
         if ordered {

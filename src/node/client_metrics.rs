@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter};
 
-use crate::control::Served;
+use crate::control::ServedRequests;
 use crate::kv::Answer;
 use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use crate::replica::{Refused, Response};
+use crate::replica::{RefusalReason, Response};
 
 /// Kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RequestKind {
     Write,
     Read,
     StaleRead,
@@ -43,14 +43,14 @@ fn outcome(response: &Response) -> usize {
         Response::Written(_) | Response::Answer(_) | Response::Member(_) => OK,
         Response::Unknown(_) => 1,
         Response::Refused { why, .. } => match why {
-            Refused::NoLeader { .. } => 2,
-            Refused::Busy { .. } => 3,
-            Refused::Invalid => 4,
-            Refused::NoSpace => 5,
-            Refused::TimedOut => 6,
-            Refused::Stopping => 7,
-            Refused::Disagreement => 8,
-            Refused::Repairing => 9,
+            RefusalReason::NoLeader { .. } => 2,
+            RefusalReason::Busy { .. } => 3,
+            RefusalReason::Invalid => 4,
+            RefusalReason::NoSpace => 5,
+            RefusalReason::TimedOut => 6,
+            RefusalReason::Stopping => 7,
+            RefusalReason::Disagreement => 8,
+            RefusalReason::Repairing => 9,
         },
     }
 }
@@ -85,29 +85,35 @@ impl ClientMetrics {
     }
 
     /// Records the response to a request.
-    pub fn answered(&self, kind: Kind, response: &Response, took: Duration) {
-        self.ended(kind, outcome(response), took);
+    pub fn answered(&self, kind: RequestKind, response: &Response, took: Duration) {
+        self.record(kind, outcome(response), took);
     }
 
     /// Records the result of a query.
-    pub fn looked(&self, kind: Kind, looked: &Result<Option<Answer>, Response>, took: Duration) {
-        self.ended(kind, looked.as_ref().map_or_else(outcome, |_| OK), took);
+    pub fn looked(
+        &self,
+        kind: RequestKind,
+        result: &Result<Option<Answer>, Response>,
+        took: Duration,
+    ) {
+        self.record(kind, result.as_ref().map_or_else(outcome, |_| OK), took);
     }
 
     /// Returns the numbers of successful reads, successful writes and failed requests.
-    pub fn served(&self) -> Served {
-        let ok = |kind: Kind| self.requests[kind as usize][OK].get();
-        let asked = [Kind::Write, Kind::Read, Kind::StaleRead, Kind::Lease];
-        let failed = asked.iter().flat_map(|kind| &self.requests[*kind as usize][OK + 1..]);
-        Served {
-            reads: ok(Kind::Read) + ok(Kind::StaleRead),
-            writes: ok(Kind::Write),
+    pub fn served(&self) -> ServedRequests {
+        let ok = |kind: RequestKind| self.requests[kind as usize][OK].get();
+        let kinds =
+            [RequestKind::Write, RequestKind::Read, RequestKind::StaleRead, RequestKind::Lease];
+        let failed = kinds.iter().flat_map(|kind| &self.requests[*kind as usize][OK + 1..]);
+        ServedRequests {
+            reads: ok(RequestKind::Read) + ok(RequestKind::StaleRead),
+            writes: ok(RequestKind::Write),
             failed: failed.map(IntCounter::get).sum(),
-            ..Served::default()
+            ..ServedRequests::default()
         }
     }
 
-    fn ended(&self, kind: Kind, outcome: usize, took: Duration) {
+    fn record(&self, kind: RequestKind, outcome: usize, took: Duration) {
         self.requests[kind as usize][outcome].inc();
         self.durations[kind as usize].observe(took.as_secs_f64());
     }

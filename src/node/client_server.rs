@@ -1,6 +1,6 @@
 //! Server side of `client.capnp`.
 //!
-//! The server decodes a request, passes it to the [`Desk`], and returns the replica's response. An
+//! The server decodes a request, passes it to the [`InFlightRequests`], and returns the replica's response. An
 //! invalid request also gets a normal response ("refused: invalid"). A client can act on that, but
 //! not on a protocol error.
 
@@ -9,35 +9,36 @@ mod long_reads;
 use std::rc::Rc;
 use std::time::Instant;
 
-use super::client_metrics::{ClientMetrics, Kind};
-use super::desk::{Desk, Share, refused};
+use super::client_metrics::{ClientMetrics, RequestKind};
+use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use crate::observe::trace::within;
-use crate::replica::{Consistency, Refused, Request, Response};
-use crate::rpc::client::{self, Asked, Hello};
+use crate::replica::{Consistency, RefusalReason, Request, Response};
+use crate::rpc::client_messages::{self, Hello, ReceivedRequest};
 use crate::schema::client_capnp::client as schema;
 pub use long_reads::LongReads;
 
 /// Function that returns the node's greeting.
-pub type Greeting = Rc<dyn Fn() -> Hello>;
+pub type HelloSource = Rc<dyn Fn() -> Hello>;
 
 /// Server for one connection.
 pub struct ClientServer {
-    desk: Rc<Desk>,
-    share: Rc<Share>,
+    in_flight: Rc<InFlightRequests>,
+    share: Rc<ConnectionShare>,
     long_reads: Rc<LongReads>,
-    greeting: Greeting,
+    greeting: HelloSource,
     metrics: Rc<ClientMetrics>,
 }
 
 impl ClientServer {
     /// Returns the capability for one connection.
     pub fn capability(
-        desk: Rc<Desk>,
+        in_flight: Rc<InFlightRequests>,
         long_reads: Rc<LongReads>,
-        greeting: Greeting,
+        greeting: HelloSource,
         metrics: Rc<ClientMetrics>,
     ) -> capnp::capability::Client {
-        let server = ClientServer { desk, share: Rc::default(), long_reads, greeting, metrics };
+        let server =
+            ClientServer { in_flight, share: Rc::default(), long_reads, greeting, metrics };
         capnp_rpc::new_client::<schema::Client, _>(server).client
     }
 
@@ -45,29 +46,30 @@ impl ClientServer {
     async fn answer(
         &self,
         params: schema::ExecuteParams,
-    ) -> Result<(Kind, Response), capnp::Error> {
-        let read = client::read_request(params.get()?.get_request()?);
+    ) -> Result<(RequestKind, Response), capnp::Error> {
+        let read = client_messages::read_request(params.get()?.get_request()?);
         // The message is as large as the request, and the response may take long.
         drop(params);
-        let Asked { request, timeout, trace } = match read {
+        let ReceivedRequest { request, timeout, trace } = match read {
             Ok(read) => read,
             Err(error) => {
                 let message = format!("the request cannot be read: {error}");
-                return Ok((Kind::Invalid, refused(Refused::Invalid, &message)));
+                return Ok((RequestKind::Invalid, refused(RefusalReason::Invalid, &message)));
             }
         };
         let kind = match &request {
-            Request::Write { .. } | Request::Member(_) => Kind::Write,
-            Request::Read { consistency: Consistency::Linearizable, .. } => Kind::Read,
-            Request::Read { consistency: Consistency::Stale, .. } => Kind::StaleRead,
-            Request::Lease { .. } => Kind::Lease,
+            Request::Write { .. } | Request::Member(_) => RequestKind::Write,
+            Request::Read { consistency: Consistency::Linearizable, .. } => RequestKind::Read,
+            Request::Read { consistency: Consistency::Stale, .. } => RequestKind::StaleRead,
+            Request::Lease { .. } => RequestKind::Lease,
         };
         if let Some(wanted) = LongReads::wanted(&request) {
             let answer = self.long_reads.answer(&self.share, wanted, timeout);
             return Ok((kind, within(trace, answer).await));
         }
-        let asked = within(trace, async { self.desk.ask(&self.share, request, timeout) });
-        let response = match asked.await {
+        let submitted =
+            within(trace, async { self.in_flight.submit(&self.share, request, timeout) });
+        let response = match submitted.await {
             Ok(answer) => answer.await,
             Err(response) => response,
         };
@@ -92,7 +94,7 @@ impl schema::Server for ClientServer {
     ) -> Result<(), capnp::Error> {
         let began = Instant::now();
         let (kind, response) = self.answer(params).await?;
-        client::write_response(&response, results.get().init_response());
+        client_messages::write_response(&response, results.get().init_response());
         self.metrics.answered(kind, &response, began.elapsed());
         Ok(())
     }

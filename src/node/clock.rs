@@ -19,7 +19,7 @@ use crate::types::Instant;
 pub struct Clock {
     origin: tokio::time::Instant,
     /// Conversion from the true time to the node's time.
-    shown: Rc<Cell<chaos::Clock>>,
+    skewed: Rc<Cell<chaos::SkewedClock>>,
 }
 
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -28,18 +28,18 @@ impl Clock {
     /// Starts a clock that is correct.
     pub fn start() -> Clock {
         let start = Instant(HEAD_START);
-        let shown = Rc::new(Cell::new(chaos::Clock::new(start, start)));
-        Clock { origin: tokio::time::Instant::now(), shown }
+        let skewed = Rc::new(Cell::new(chaos::SkewedClock::new(start, start)));
+        Clock { origin: tokio::time::Instant::now(), skewed }
     }
 
     /// Returns the node's time, as used by the deterministic layers.
     pub fn now(&self) -> Instant {
-        self.shown.get().local(self.true_now())
+        self.skewed.get().local(self.true_now())
     }
 
     /// Converts a moment of the node's time to tokio's clock.
     pub fn at(&self, instant: Instant) -> tokio::time::Instant {
-        self.truly_at(self.shown.get().world(instant))
+        self.truly_at(self.skewed.get().world(instant))
     }
 
     /// Returns the true time.
@@ -62,24 +62,24 @@ impl Clock {
     /// continues at once.
     pub fn disturb(&self, rate: f64, jumps: &[i64], set_back: bool) {
         let now = self.true_now();
-        let mut shown = self.shown.get();
+        let mut skewed = self.skewed.get();
         if !set_back {
-            shown.go_on(now);
+            skewed.resume(now);
         }
-        shown.set_rate(now, rate);
+        skewed.set_rate(now, rate);
         for jump in jumps {
             let by = Duration::from_millis(jump.unsigned_abs());
             match *jump > 0 {
-                true => shown.jump(now, by),
-                false => shown.set_back(now, by),
+                true => skewed.jump(now, by),
+                false => skewed.set_back(now, by),
             }
         }
-        self.shown.set(shown);
+        self.skewed.set(skewed);
     }
 }
 
 /// Returns the time since an arbitrary fixed moment, for measurements.
-pub fn time_passed() -> Duration {
+pub fn monotonic_time() -> Duration {
     static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
     ORIGIN.elapsed()
 }

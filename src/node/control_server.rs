@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::admin_metrics::AdminMetrics;
+use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
-use super::operator_desk::OperatorDesk;
-use super::order_metrics::OrderMetrics;
+use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use super::stop::Stop;
-use crate::chaos::Table;
-use crate::control::{NodeStatus, order_timeout, read_changes, write_outcome};
-use crate::replica::{Order, OrderResult};
+use crate::chaos::FaultTable;
+use crate::control::{NodeStatus, admin_timeout, read_changes, write_outcome};
+use crate::replica::{AdminRequest, AdminResult};
 use crate::schema::control_capnp::node as schema;
 use crate::types::NodeId;
 
@@ -19,10 +19,10 @@ use crate::types::NodeId;
 pub struct ControlServer {
     /// Returns the status of the node.
     pub status: Box<dyn Fn() -> NodeStatus>,
-    pub stop: Rc<Stop>,
-    pub operators: Rc<OperatorDesk>,
+    pub stop: Rc<Shutdown>,
+    pub operators: Rc<InFlightAdminRequests>,
     pub faults: Rc<Faults>,
-    pub metrics: OrderMetrics,
+    pub metrics: AdminMetrics,
     /// Directory of this node.
     pub directory: PathBuf,
 }
@@ -34,10 +34,10 @@ impl ControlServer {
         client.client
     }
 
-    async fn give(&self, order: Order, timeout: Duration) -> OrderResult {
-        let result = self.operators.ask(order.clone(), timeout).await;
-        self.metrics.ended(&order, &result);
-        tracing::info!("{order:?}: {result:?}");
+    async fn submit(&self, request: AdminRequest, timeout: Duration) -> AdminResult {
+        let result = self.operators.submit(request.clone(), timeout).await;
+        self.metrics.ended(&request, &result);
+        tracing::info!("{request:?}: {result:?}");
         result
     }
 }
@@ -69,8 +69,8 @@ impl schema::Server for ControlServer {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let to = Some(NodeId(params.get_to())).filter(|to| to.0 != 0);
-        let timeout = order_timeout(params.get_timeout_millis());
-        let result = self.give(Order::Transfer { to }, timeout).await;
+        let timeout = admin_timeout(params.get_timeout_millis());
+        let result = self.submit(AdminRequest::Transfer { to }, timeout).await;
         write_outcome(&result, results.get().init_outcome());
         Ok(())
     }
@@ -81,10 +81,10 @@ impl schema::Server for ControlServer {
         mut results: schema::ChangeMembershipResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let timeout = order_timeout(params.get_timeout_millis());
+        let timeout = admin_timeout(params.get_timeout_millis());
         let result = match read_changes(params.get_changes()?) {
-            Ok(changes) => self.give(Order::ChangeMembership { changes }, timeout).await,
-            Err(error) => OrderResult::Refused { leader: None, message: error.to_string() },
+            Ok(changes) => self.submit(AdminRequest::ChangeMembership { changes }, timeout).await,
+            Err(error) => AdminResult::Refused { leader: None, message: error.to_string() },
         };
         write_outcome(&result, results.get().init_outcome());
         Ok(())
@@ -95,8 +95,8 @@ impl schema::Server for ControlServer {
         params: schema::TakeSnapshotParams,
         mut results: schema::TakeSnapshotResults,
     ) -> Result<(), capnp::Error> {
-        let timeout = order_timeout(params.get()?.get_timeout_millis());
-        let result = self.give(Order::TakeSnapshot, timeout).await;
+        let timeout = admin_timeout(params.get()?.get_timeout_millis());
+        let result = self.submit(AdminRequest::TakeSnapshot, timeout).await;
         write_outcome(&result, results.get().init_outcome());
         Ok(())
     }
@@ -118,7 +118,7 @@ impl schema::Server for ControlServer {
         params: schema::SetFaultsParams,
         mut results: schema::SetFaultsResults,
     ) -> Result<(), capnp::Error> {
-        match Table::from_json(params.get()?.get_table()?.to_str()?) {
+        match FaultTable::from_json(params.get()?.get_table()?.to_str()?) {
             Ok(table) => self.faults.set(table),
             Err(why) => results.get().set_refused(&why),
         }

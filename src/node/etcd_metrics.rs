@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::metrics::{catch_up, metrics};
-use super::peer_server::Received;
+use super::metrics::{metrics, set_total};
+use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
-use crate::grpc::{CODES, ETCD_VERSION, Meter, Method};
-use crate::observe::{HistogramTable, MetricError, Registry, Table};
+use crate::grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
+use crate::observe::{MetricError, Registry, StaticCounters, StaticHistograms};
 use crate::replica::ReplicaStatus;
 use crate::types::NodeId;
 
@@ -29,7 +29,7 @@ const FSYNC_BUCKETS: [f64; 14] = [
 
 metrics! {
     /// Metrics with etcd's names.
-    Figures {
+    EtcdSeries {
         has_leader: IntGauge = gauge("etcd_server_has_leader", "1 if a leader is known.");
         is_leader: IntGauge = gauge("etcd_server_is_leader", "1 if this member leads.");
         is_learner: IntGauge = gauge("etcd_server_is_learner", "1 if this member has no vote.");
@@ -82,33 +82,34 @@ metrics! {
 /// All metrics with etcd's names, including those of gRPC calls.
 #[derive(Debug)]
 pub struct EtcdMetrics {
-    figures: Figures,
+    series: EtcdSeries,
     /// One row for each method of the meter.
-    started: Arc<Table>,
+    started: Arc<StaticCounters>,
     /// One row for each code of each method.
-    handled: Arc<Table>,
+    handled: Arc<StaticCounters>,
     /// One row for each unary method.
-    handling: Arc<HistogramTable>,
-    meter: Rc<Meter>,
+    handling: Arc<StaticHistograms>,
+    calls: Rc<CallMetrics>,
     /// Last known leader.
-    led: std::cell::Cell<Option<NodeId>>,
+    last_leader: std::cell::Cell<Option<NodeId>>,
 }
 
 impl EtcdMetrics {
-    /// Creates the metrics of `node`, whose gRPC calls `meter` counts.
+    /// Creates the metrics of `node`, whose gRPC calls `calls` counts.
     pub fn new(
         registry: &Registry,
         node: NodeId,
-        meter: Rc<Meter>,
+        calls: Rc<CallMetrics>,
     ) -> Result<EtcdMetrics, MetricError> {
-        let figures = Figures::new(registry)?;
+        let series = EtcdSeries::new(registry)?;
         let cluster: Vec<&str> = ETCD_VERSION.split('.').take(2).collect();
-        figures.id.with_label_values(&[etcd_id(node)]).set(1);
-        figures.version.with_label_values(&[ETCD_VERSION]).set(1);
-        figures.cluster_version.with_label_values(&[cluster.join(".")]).set(1);
+        series.id.with_label_values(&[etcd_id(node)]).set(1);
+        series.version.with_label_values(&[ETCD_VERSION]).set(1);
+        series.cluster_version.with_label_values(&[cluster.join(".")]).set(1);
         let methods = || {
-            let label = |it: &Method| [it.kind.to_owned(), it.service.clone(), it.name.clone()];
-            meter.methods().map(label)
+            let label =
+                |it: &MethodMetrics| [it.kind.to_owned(), it.service.clone(), it.name.clone()];
+            calls.methods().map(label)
         };
         let with_codes = methods().flat_map(|[kind, service, name]| {
             CODES.map(|code| [kind.clone(), service.clone(), name.clone(), code.to_owned()])
@@ -126,77 +127,77 @@ impl EtcdMetrics {
             [kind, service, name, "grpc_code"],
             with_codes,
         )?;
-        let unary = unary(&meter).map(|it| [it.kind.into(), it.service.clone(), it.name.clone()]);
+        let unary = unary(&calls).map(|it| [it.kind.into(), it.service.clone(), it.name.clone()]);
         let handling = registry.histogram_table(
             "grpc_server_handling_seconds",
             "Duration of unary calls.",
-            &Meter::HANDLING_BUCKETS,
+            &CallMetrics::HANDLING_BUCKETS,
             [kind, service, name],
             unary,
         )?;
         let led = std::cell::Cell::new(None);
-        Ok(EtcdMetrics { figures, started, handled, handling, meter, led })
+        Ok(EtcdMetrics { series, started, handled, handling, calls, last_leader: led })
     }
 
     /// Records the duration of a disk sync.
     pub fn synced(&self, took: Duration) {
-        self.figures.fsync.observe(took.as_secs_f64());
+        self.series.fsync.observe(took.as_secs_f64());
     }
 
     /// Records the time it took to write a group of writes and to make it durable.
     pub fn committed(&self, took: Duration) {
-        self.figures.commit.observe(took.as_secs_f64());
+        self.series.commit.observe(took.as_secs_f64());
     }
 
     /// Copies the values of the links to and from the other members.
-    pub fn refresh_peers(&self, peers: &Peers, received: &BTreeMap<NodeId, Received>) {
-        let figures = &self.figures;
+    pub fn refresh_peers(&self, peers: &Peers, received: &BTreeMap<NodeId, ReceivedTraffic>) {
+        let series = &self.series;
         for (id, link) in peers.links() {
             let member = &[etcd_id(id)];
             let received = received.get(&id).copied().unwrap_or_default();
             let failed = link.dropped() + link.failures.get();
-            catch_up(&figures.peers_received.with_label_values(member), received.bytes);
-            catch_up(&figures.peers_failed.with_label_values(member), failed);
+            set_total(&series.peers_received.with_label_values(member), received.bytes);
+            set_total(&series.peers_failed.with_label_values(member), failed);
         }
     }
 
     /// Counts a change of leader, if there is a leader other than the last known one.
     pub fn led_by(&self, leader: Option<NodeId>) {
-        if leader.is_some() && leader != self.led.get() {
-            self.led.set(leader);
-            self.figures.leader_changes.inc();
+        if leader.is_some() && leader != self.last_leader.get() {
+            self.last_leader.set(leader);
+            self.series.leader_changes.inc();
         }
     }
 
     /// Copies the values that are maintained elsewhere.
     pub fn refresh(&self, status: &ReplicaStatus, quota: Option<u64>, peers: &Peers) {
-        let (figures, core) = (&self.figures, &status.consensus);
-        let learns = core.configuration.learners.contains(&core.id);
+        let (series, core) = (&self.series, &status.consensus);
+        let is_learner = core.configuration.learners.contains(&core.id);
         let gauges = [
-            (&figures.has_leader, u64::from(core.leader.is_some())),
-            (&figures.is_leader, u64::from(core.leader == Some(core.id))),
-            (&figures.is_learner, u64::from(learns)),
-            (&figures.pending, status.pending_requests as u64),
-            (&figures.size, status.size),
-            (&figures.size_in_use, status.size),
-            (&figures.keys, status.keys),
-            (&figures.revision, status.revision.0),
-            (&figures.compacted, status.compacted_revision.0),
+            (&series.has_leader, u64::from(core.leader.is_some())),
+            (&series.is_leader, u64::from(core.leader == Some(core.id))),
+            (&series.is_learner, u64::from(is_learner)),
+            (&series.pending, status.pending_requests as u64),
+            (&series.size, status.size),
+            (&series.size_in_use, status.size),
+            (&series.keys, status.keys),
+            (&series.revision, status.revision.0),
+            (&series.compacted, status.compacted_revision.0),
         ];
         gauges.into_iter().for_each(|(gauge, value)| gauge.set(value as i64));
         // With 0, etcd's alerts would always fire, because they divide by the quota.
-        figures.quota.set(quota.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)));
+        series.quota.set(quota.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)));
         let totals = [
-            (&figures.committed, core.commit_index.0),
-            (&figures.applied, core.applied_index.0),
-            (&figures.failed, status.counters.proposals_refused),
-            (&figures.received, self.meter.received_bytes.get()),
-            (&figures.sent, self.meter.sent_bytes.get()),
+            (&series.committed, core.commit_index.0),
+            (&series.applied, core.applied_index.0),
+            (&series.failed, status.counters.proposals_refused),
+            (&series.received, self.calls.received_bytes.get()),
+            (&series.sent, self.calls.sent_bytes.get()),
         ];
-        totals.into_iter().for_each(|(counter, total)| catch_up(counter, total));
+        totals.into_iter().for_each(|(counter, total)| set_total(counter, total));
         for (id, link) in peers.links() {
-            let peer = figures.peers_sent.with_label_values(&[etcd_id(id)]);
-            catch_up(&peer, link.sent_bytes.get());
+            let peer = series.peers_sent.with_label_values(&[etcd_id(id)]);
+            set_total(&peer, link.sent_bytes.get());
         }
         self.count_calls();
     }
@@ -204,13 +205,13 @@ impl EtcdMetrics {
     /// Copies the counts of calls. The rows have the order in which [`EtcdMetrics::new`] created
     /// them.
     fn count_calls(&self) {
-        for (row, method) in self.meter.methods().enumerate() {
+        for (row, method) in self.calls.methods().enumerate() {
             self.started.set(row, method.started.get());
         }
-        for (row, count) in self.meter.methods().flat_map(|it| &it.handled).enumerate() {
+        for (row, count) in self.calls.methods().flat_map(|it| &it.handled).enumerate() {
             self.handled.set(row, count.get());
         }
-        for (row, Method { durations, .. }) in unary(&self.meter).enumerate() {
+        for (row, MethodMetrics { durations, .. }) in unary(&self.calls).enumerate() {
             let counts = durations.buckets.iter().map(std::cell::Cell::get);
             self.handling.set(row, counts, durations.sum_micros.get());
         }
@@ -218,8 +219,8 @@ impl EtcdMetrics {
 }
 
 /// Returns the unary methods. The duration of a stream says nothing about the server.
-fn unary(meter: &Meter) -> impl Iterator<Item = &Method> {
-    meter.methods().filter(|method| method.kind == "unary")
+fn unary(calls: &CallMetrics) -> impl Iterator<Item = &MethodMetrics> {
+    calls.methods().filter(|method| method.kind == "unary")
 }
 
 /// Returns a member's ID as it appears in the labels of etcd's metrics.
@@ -236,9 +237,9 @@ mod tests {
     #[test]
     fn a_call_is_counted_under_its_own_method_and_code() {
         let registry = Registry::new("kvtest").unwrap();
-        let meter = Rc::new(Meter::new());
-        let metrics = EtcdMetrics::new(&registry, NodeId(1), meter.clone()).unwrap();
-        meter.begins("/etcdserverpb.Lease/LeaseRevoke").ends(Code::NotFound);
+        let calls = Rc::new(CallMetrics::new());
+        let metrics = EtcdMetrics::new(&registry, NodeId(1), calls.clone()).unwrap();
+        calls.begins("/etcdserverpb.Lease/LeaseRevoke").finish(Code::NotFound);
         metrics.count_calls();
         let text = registry.render().unwrap();
         let counted = |line: &&str| {

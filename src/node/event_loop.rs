@@ -39,18 +39,18 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant as TokioInstant, Sleep};
 
-use super::chronicle::Chronicle;
+use super::admin_requests::InFlightAdminRequests;
 use super::clock::Clock;
-use super::desk::Desk;
+use super::in_flight::InFlightRequests;
 use super::inbox::Inbox;
 use super::metrics::NodeMetrics;
-use super::operator_desk::OperatorDesk;
 use super::peers::Peers;
-use super::stop::Stop;
+use super::shutdown::Shutdown;
+use super::state_change_log::StateChangeLog;
 use crate::consensus::raft::{Message, Raft};
 use crate::grpc::watch::Hub;
 use crate::replica::{Event, Fatal, Output, Replica};
-use crate::rpc::Seldom;
+use crate::rpc::LogThrottle;
 use crate::storage::Disk;
 use crate::types::NodeId;
 
@@ -59,10 +59,10 @@ const MAX_EVENTS: usize = 1024;
 
 /// Number of keys of deleted ranges whose bookkeeping is done after each turn. This takes a
 /// millisecond or two.
-const DELETED_KEYS: usize = 2048;
+const DELETIONS_PER_TURN: usize = 2048;
 
 /// Timer setting if there is no deadline.
-const FAR: Duration = Duration::from_secs(3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Time for answering the requests in flight after the node was asked to stop.
 const STOP_GRACE: Duration = Duration::from_secs(3);
@@ -72,29 +72,29 @@ const STOP_GRACE: Duration = Duration::from_secs(3);
 const LINGER: Duration = Duration::from_millis(20);
 
 /// Minimum interval between two log lines about the same kind of problem.
-const SELDOM: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Signal of the disk's thread that operations have completed.
 #[derive(Clone, Debug)]
-pub struct DiskBell {
-    rang: Arc<AtomicBool>,
-    bell: Arc<Notify>,
+pub struct DiskWaker {
+    woken: Arc<AtomicBool>,
+    notify: Arc<Notify>,
 }
 
-impl DiskBell {
-    /// Creates a signal that wakes the event loop behind `bell`.
-    pub fn new(bell: Arc<Notify>) -> DiskBell {
-        DiskBell { rang: Arc::default(), bell }
+impl DiskWaker {
+    /// Creates a signal that wakes the event loop behind `notify`.
+    pub fn new(notify: Arc<Notify>) -> DiskWaker {
+        DiskWaker { woken: Arc::default(), notify }
     }
 
     /// Signals that operations have completed.
     pub fn ring(&self) {
-        self.rang.store(true, Ordering::Release);
-        self.bell.notify_one();
+        self.woken.store(true, Ordering::Release);
+        self.notify.notify_one();
     }
 
-    fn answer(&self) -> bool {
-        self.rang.swap(false, Ordering::AcqRel)
+    fn take(&self) -> bool {
+        self.woken.swap(false, Ordering::AcqRel)
     }
 }
 
@@ -103,38 +103,38 @@ pub struct EventLoop<D: Disk> {
     pub replica: Rc<RefCell<Replica<Raft, D>>>,
     pub clock: Clock,
     pub inbox: Rc<Inbox>,
-    pub desk: Rc<Desk>,
-    pub operators: Rc<OperatorDesk>,
+    pub desk: Rc<InFlightRequests>,
+    pub operators: Rc<InFlightAdminRequests>,
     pub peers: Rc<RefCell<Peers>>,
-    pub disk: DiskBell,
-    pub stop: Rc<Stop>,
+    pub disk: DiskWaker,
+    pub stop: Rc<Shutdown>,
     pub metrics: Rc<NodeMetrics>,
     /// Informs watches about changes.
     pub hub: Rc<Hub>,
-    pub complaint: Seldom,
+    pub complaint: LogThrottle,
     /// Logs elections, conflicts and snapshots.
-    pub chronicle: RefCell<Chronicle>,
+    pub chronicle: RefCell<StateChangeLog>,
     /// Exports the traces of requests.
     #[cfg(feature = "otel")]
-    pub paths: RefCell<super::paths::Paths>,
+    pub paths: RefCell<super::request_tracing::RequestTracer>,
     /// Time at which the request to stop was noticed.
     pub stopping_since: Cell<Option<TokioInstant>>,
 }
 
 /// Returns a rate limiter for repeated log lines.
-pub fn complaints() -> Seldom {
-    Seldom::new(SELDOM)
+pub fn log_throttle() -> LogThrottle {
+    LogThrottle::new(LOG_INTERVAL)
 }
 
 impl<D: Disk> EventLoop<D> {
     /// Runs until the node is asked to stop or fails.
     pub async fn run(self) -> Result<(), Fatal> {
-        let ended = self.turns().await;
+        let result = self.run_turns().await;
         self.replica.borrow_mut().end_record(self.clock.now());
-        ended
+        result
     }
 
-    async fn turns(&self) -> Result<(), Fatal> {
+    async fn run_turns(&self) -> Result<(), Fatal> {
         let mut timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         loop {
             let timer_fired = self.wait(&mut timer).await;
@@ -161,13 +161,13 @@ impl<D: Disk> EventLoop<D> {
     }
 
     fn turn(&self) -> Result<(), Fatal> {
-        self.notice_stop();
+        self.poll_shutdown();
         let mut replica = self.replica.borrow_mut();
         let now = self.clock.now();
         #[cfg(feature = "otel")]
         let began = std::time::SystemTime::now();
         let mut events = 0;
-        if self.disk.answer() {
+        if self.disk.take() {
             replica.handle(now, Event::Disk);
             events += 1;
         }
@@ -184,25 +184,25 @@ impl<D: Disk> EventLoop<D> {
             replica.handle(now, Event::Elapsed);
         }
         let outputs = replica.finish_turn(now)?;
-        if !replica.finish_deletions(DELETED_KEYS) || replica.has_more_to_apply() {
+        if !replica.finish_deletions(DELETIONS_PER_TURN) || replica.has_more_to_apply() {
             // Another turn continues this work as soon as the sockets have been served.
             self.inbox.bell().notify_one();
         }
         let samples = replica.take_samples();
         if let Some(machine) = replica.state() {
-            self.hub.moved(machine.told_revision());
+            self.hub.moved(machine.watchable_revision());
         }
-        let (leader, place) = (replica.leader(), replica.place());
+        let (leader, position) = (replica.leader(), replica.position());
         #[cfg(feature = "otel")]
         self.paths.borrow_mut().turn(began, &replica);
         drop(replica);
-        self.chronicle.borrow_mut().turn(place);
+        self.chronicle.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
-        self.hand_out(outputs);
+        self.dispatch_outputs(outputs);
         Ok(())
     }
 
-    fn hand_out(&self, outputs: Vec<Output<Message>>) {
+    fn dispatch_outputs(&self, outputs: Vec<Output<Message>>) {
         let now = self.clock.true_now();
         let mut peers = self.peers.borrow_mut();
         peers.release(now);
@@ -221,7 +221,7 @@ impl<D: Disk> EventLoop<D> {
                     peers.reconcile(&configuration);
                 }
                 Output::PeerRejected { from, why } => {
-                    if let Some(held_back) = self.complaint.speak() {
+                    if let Some(held_back) = self.complaint.allow() {
                         tracing::warn!(peer = %from, held_back, "rejected a message: {why}");
                     }
                 }
@@ -234,7 +234,7 @@ impl<D: Disk> EventLoop<D> {
         let links = self.peers.borrow().next_deadline();
         let links = links.map(|deadline| self.clock.truly_at(deadline));
         let next = [own, links].into_iter().flatten().min();
-        let mut at = next.unwrap_or_else(|| TokioInstant::now() + FAR);
+        let mut at = next.unwrap_or_else(|| TokioInstant::now() + IDLE_TIMEOUT);
         if let Some(since) = self.stopping_since.get() {
             at = at.min(since + STOP_GRACE);
         }
@@ -245,7 +245,7 @@ impl<D: Disk> EventLoop<D> {
 
     /// Begins to stop the node if requested: new requests are refused, and those in flight are
     /// answered.
-    fn notice_stop(&self) {
+    fn poll_shutdown(&self) {
         if self.stop.is_asked() && self.stopping_since.get().is_none() {
             self.stopping_since.set(Some(TokioInstant::now()));
             self.desk.close();

@@ -1,6 +1,6 @@
 //! Injected faults that affect this node.
 //!
-//! The supervisor decides which faults apply. It writes this node's [`Table`] to `faults.json`
+//! The supervisor decides which faults apply. It writes this node's [`FaultTable`] to `faults.json`
 //! before it informs the node. So a restarted node comes up inside its partition, and a node that
 //! was paused meanwhile does not miss the faults. From then on the node acts on its own, and ends
 //! each fault when its time is over.
@@ -20,19 +20,19 @@ use tokio::sync::Notify;
 use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
-use crate::chaos::{FaultId, Table};
+use crate::chaos::{FaultId, FaultTable};
 use crate::control::unix_millis;
-use crate::storage::Ailment;
+use crate::storage::DiskFaultInjector;
 
 /// Name of the file in the node's directory.
 pub const FAULTS_FILE: &str = "faults.json";
 
 /// Maximum time until a change of the calendar clock is noticed.
-const LONGEST_NAP: Duration = Duration::from_millis(500);
+const MAX_SLEEP: Duration = Duration::from_millis(500);
 
 /// Injected faults of one node.
 pub struct Faults {
-    table: RefCell<Table>,
+    table: RefCell<FaultTable>,
     /// Version of the table, assigned by the supervisor.
     version: Cell<u64>,
     changed: Notify,
@@ -40,7 +40,7 @@ pub struct Faults {
     clock: Clock,
     /// Number of clock jumps that each fault has caused.
     jumps: RefCell<BTreeMap<FaultId, u64>>,
-    disk: Ailment,
+    disk: DiskFaultInjector,
     inbox: Rc<Inbox>,
 }
 
@@ -57,23 +57,23 @@ pub struct FaultsError {
 
 /// Reads the table that the last supervisor left in `directory`. Returns an empty table if there is
 /// no file.
-pub fn read_table(directory: &Path) -> Result<Table, FaultsError> {
+pub fn read_table(directory: &Path) -> Result<FaultTable, FaultsError> {
     let path = directory.join(FAULTS_FILE);
-    let wrong = |why: String| FaultsError { path: path.clone(), why };
+    let invalid = |why: String| FaultsError { path: path.clone(), why };
     match std::fs::read_to_string(&path) {
-        Ok(text) => Table::from_json(&text).map_err(wrong),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Table::default()),
-        Err(error) => Err(wrong(error.to_string())),
+        Ok(text) => FaultTable::from_json(&text).map_err(invalid),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(FaultTable::default()),
+        Err(error) => Err(invalid(error.to_string())),
     }
 }
 
 impl Faults {
     /// Creates the faults of a node and applies `table`.
     pub fn new(
-        table: Table,
+        table: FaultTable,
         peers: Rc<RefCell<Peers>>,
         clock: Clock,
-        disk: Ailment,
+        disk: DiskFaultInjector,
         inbox: Rc<Inbox>,
     ) -> Rc<Faults> {
         // The clock has just started without the earlier jumps, and need not repeat them.
@@ -89,23 +89,23 @@ impl Faults {
             clock,
             inbox,
         };
-        let in_force = faults.in_force();
-        if in_force > 0 {
-            tracing::warn!("{in_force} injected faults are active at startup");
+        let active = faults.active_count();
+        if active > 0 {
+            tracing::warn!("{active} injected faults are active at startup");
         }
         faults.apply();
         Rc::new(faults)
     }
 
     /// Replaces the current table and applies the new one. An older version has no effect.
-    pub fn set(&self, table: Table) {
+    pub fn set(&self, table: FaultTable) {
         if table.version < self.version.get() {
             return;
         }
         self.version.set(table.version);
         let before = self.table.replace(table);
         if before.faults != self.table.borrow().faults {
-            tracing::info!("{} injected faults are active", self.in_force());
+            tracing::info!("{} injected faults are active", self.active_count());
         }
         self.apply();
         self.changed.notify_one();
@@ -117,24 +117,24 @@ impl Faults {
     }
 
     /// Number of faults currently active.
-    pub fn in_force(&self) -> usize {
-        self.table.borrow().in_force(unix_millis())
+    pub fn active_count(&self) -> usize {
+        self.table.borrow().active_count(unix_millis())
     }
 
     /// Ends faults when their time is over, and switches flapping faults on and off.
-    pub async fn keep(self: Rc<Self>) {
+    pub async fn run(self: Rc<Self>) {
         loop {
             let now = unix_millis();
             let next = self.table.borrow().next_change(now);
-            let nap = next.map(|next| Duration::from_millis(next - now).min(LONGEST_NAP));
-            let nap = async {
-                match nap {
-                    Some(nap) => tokio::time::sleep(nap).await,
+            let delay = next.map(|next| Duration::from_millis(next - now).min(MAX_SLEEP));
+            let delay = async {
+                match delay {
+                    Some(delay) => tokio::time::sleep(delay).await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                () = nap => self.apply(),
+                () = delay => self.apply(),
                 () = self.changed.notified() => {}
             }
         }
@@ -142,10 +142,10 @@ impl Faults {
 
     fn apply(&self) {
         let (table, now) = (self.table.borrow(), unix_millis());
-        self.disk.set(table.trouble(now));
+        self.disk.set(table.disk_faults(now));
         let jumps = table.clock_jumps(now, &mut self.jumps.borrow_mut());
         self.clock.disturb(table.clock_rate(now), &jumps, table.sets_clock_back(now));
-        let to = table.concerned();
+        let to = table.affected_peers();
         let policies = to.into_iter().map(|to| (to, table.policy(to, now)));
         let policies = policies.filter(|(_, policy)| !policy.is_empty()).collect();
         self.peers.borrow_mut().set_policies(self.clock.true_now(), policies);

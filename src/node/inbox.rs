@@ -4,7 +4,7 @@
 //! The loop is woken once, however many events arrive.
 //!
 //! The queue is bounded but never loses an event. Clients' requests are limited where they arrive
-//! ([`Desk`](super::desk::Desk)). Messages from peers are counted in bytes. Above the limit,
+//! ([`InFlightRequests`](super::in_flight::InFlightRequests)). Messages from peers are counted in bytes. Above the limit,
 //! [`Inbox::room`] makes a `deliver` call wait, and its sender limits the number of calls in
 //! flight.
 
@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use crate::consensus::raft::Message;
 use crate::replica::{Event, PeerMessage};
-use crate::rpc::peer;
+use crate::rpc::peer_messages;
 use crate::types::NodeId;
 
 /// Maximum size in bytes of the waiting messages from peers.
@@ -29,28 +29,28 @@ pub struct Inbox {
     peer_bytes: Cell<usize>,
     emptied: Notify,
     /// Shared with other threads, including the disk's.
-    bell: Arc<Notify>,
+    notify: Arc<Notify>,
 }
 
 impl Inbox {
     /// Returns the signal that wakes the event loop.
     pub fn bell(&self) -> &Arc<Notify> {
-        &self.bell
+        &self.notify
     }
 
     /// Adds an event.
     pub fn push(&self, event: Event<Message>) {
         self.events.borrow_mut().push_back(event);
-        self.bell.notify_one();
+        self.notify.notify_one();
     }
 
     /// Adds the messages that a peer has delivered. Returns their approximate size in bytes.
     pub fn deliver(&self, from: NodeId, messages: Vec<PeerMessage<Message>>) -> usize {
-        let bytes: usize = messages.iter().map(peer::size).sum();
+        let bytes: usize = messages.iter().map(peer_messages::size).sum();
         self.peer_bytes.set(self.peer_bytes.get() + bytes);
         let messages = messages.into_iter().map(|message| Event::Peer { from, message });
         self.events.borrow_mut().extend(messages);
-        self.bell.notify_one();
+        self.notify.notify_one();
         bytes
     }
 
@@ -66,7 +66,7 @@ impl Inbox {
         let event = self.events.borrow_mut().pop_front()?;
         if let Event::Peer { message, .. } = &event {
             let before = self.peer_bytes.get();
-            let after = before - peer::size(message);
+            let after = before - peer_messages::size(message);
             self.peer_bytes.set(after);
             if before >= MAX_PEER_BYTES && after < MAX_PEER_BYTES {
                 self.emptied.notify_waiters();
@@ -89,7 +89,7 @@ mod tests {
 
     use super::*;
     use crate::replica::Response;
-    use crate::types::Ticket;
+    use crate::types::RequestId;
 
     #[test]
     fn a_flooding_peer_waits_until_the_inbox_has_room() {
@@ -97,7 +97,7 @@ mod tests {
         runtime.block_on(async {
             let inbox = Inbox::default();
             let response = Response::Written(Bytes::from(vec![0; 1 << 20]));
-            let flood = PeerMessage::RelayReply { ticket: Ticket(1), response, applied: None };
+            let flood = PeerMessage::RelayReply { ticket: RequestId(1), response, applied: None };
             inbox.deliver(NodeId(2), vec![flood; 16]);
             let brief = Duration::from_millis(20);
             assert!(tokio::time::timeout(brief, inbox.room()).await.is_err());

@@ -4,7 +4,7 @@
 
 use prometheus::{GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
-use super::metrics::{Seen, catch_up, metrics};
+use super::metrics::{MetricSources, metrics, set_total};
 use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
 
 metrics! {
@@ -70,12 +70,12 @@ impl LinkMetrics {
     }
 
     /// Copies the values that are maintained elsewhere.
-    pub fn refresh(&self, seen: &Seen<'_>) {
-        self.refresh_peers(seen);
-        catch_up(&self.rejected, seen.status.counters.peers_rejected);
-        catch_up(&self.refused_batches, seen.refused_batches);
-        catch_up(&self.unroutable, seen.peers.unroutable());
-        for (socket, counters) in seen.sockets {
+    pub fn refresh(&self, sources: &MetricSources<'_>) {
+        self.refresh_peers(sources);
+        set_total(&self.rejected, sources.status.counters.peers_rejected);
+        set_total(&self.refused_batches, sources.refused_batches);
+        set_total(&self.unroutable, sources.peers.unroutable());
+        for (socket, counters) in sources.sockets {
             self.open.with_label_values(&[socket]).set(counters.open.get() as i64);
             let totals = [
                 (&self.accepted, &counters.accepted),
@@ -83,14 +83,14 @@ impl LinkMetrics {
                 (&self.malformed, &counters.malformed),
             ];
             for (metric, total) in totals {
-                catch_up(&metric.with_label_values(&[socket]), total.get());
+                set_total(&metric.with_label_values(&[socket]), total.get());
             }
         }
     }
 
-    fn refresh_peers(&self, seen: &Seen<'_>) {
-        let core = &seen.status.consensus;
-        for (id, link) in seen.peers.links() {
+    fn refresh_peers(&self, sources: &MetricSources<'_>) {
+        let core = &sources.status.consensus;
+        for (id, link) in sources.peers.links() {
             let label: &[&str] = &[&id.to_string()];
             let progress = core.peers.get(&id);
             let matched = progress.map_or(0, |progress| progress.match_index.0);
@@ -98,14 +98,14 @@ impl LinkMetrics {
             self.match_index.with_label_values(label).set(matched as i64);
             self.lag.with_label_values(label).set(lag as i64);
             let since = progress.and_then(|progress| progress.behind_since);
-            let lag = since.map_or(0.0, |since| seen.now.since(since).as_secs_f64());
+            let lag = since.map_or(0.0, |since| sources.now.since(since).as_secs_f64());
             self.lag_seconds.with_label_values(label).set(lag);
             let (messages, bytes) = progress.map_or((0, 0), |progress| progress.in_flight);
             self.in_flight.with_label_values(label).set(messages as i64);
             self.in_flight_bytes.with_label_values(label).set(bytes as i64);
             self.connected.with_label_values(label).set(link.connected.get().into());
             self.queued.with_label_values(label).set(link.queued_bytes() as i64);
-            let received = seen.received.get(&id).copied().unwrap_or_default();
+            let received = sources.received.get(&id).copied().unwrap_or_default();
             let totals = [
                 (&self.sent, link.sent_messages.get()),
                 (&self.sent_bytes, link.sent_bytes.get()),
@@ -115,14 +115,14 @@ impl LinkMetrics {
                 (&self.failures, link.failures.get()),
             ];
             for (metric, total) in totals {
-                catch_up(&metric.with_label_values(label), total);
+                set_total(&metric.with_label_values(label), total);
             }
         }
-        for (id, policy, counters) in seen.peers.faults() {
+        for (id, policy, counters) in sources.peers.faults() {
             let peer = id.to_string();
             self.faults.with_label_values(&[&peer]).set((!policy.is_empty()).into());
             for (effect, total) in counters.by_effect() {
-                catch_up(&self.faulted.with_label_values(&[peer.as_str(), effect]), total);
+                set_total(&self.faulted.with_label_values(&[peer.as_str(), effect]), total);
             }
         }
     }

@@ -33,11 +33,11 @@ const FILES: usize = 3;
 /// Log file that is rotated. Clones write to the same file.
 #[derive(Clone, Debug)]
 pub struct LogFile {
-    inner: Arc<Mutex<Rotating>>,
+    inner: Arc<Mutex<RotatingFile>>,
 }
 
 #[derive(Debug)]
-struct Rotating {
+struct RotatingFile {
     path: PathBuf,
     file: File,
     size: u64,
@@ -55,7 +55,7 @@ impl LogFile {
     fn with_size(path: &Path, max: u64, format: LogFormat) -> io::Result<LogFile> {
         let file = append_to(path)?;
         let size = file.metadata()?.len();
-        let rotating = Rotating { path: path.to_owned(), file, size, max, format, lost: 0 };
+        let rotating = RotatingFile { path: path.to_owned(), file, size, max, format, lost: 0 };
         Ok(LogFile { inner: Arc::new(Mutex::new(rotating)) })
     }
 }
@@ -64,14 +64,14 @@ fn append_to(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)
 }
 
-impl Rotating {
-    fn line(&mut self, line: &[u8]) {
-        if self.try_line(line).is_err() {
+impl RotatingFile {
+    fn write_line(&mut self, line: &[u8]) {
+        if self.try_write_line(line).is_err() {
             self.lost += 1;
         }
     }
 
-    fn try_line(&mut self, line: &[u8]) -> io::Result<()> {
+    fn try_write_line(&mut self, line: &[u8]) -> io::Result<()> {
         if self.size > 0 && self.size + line.len() as u64 > self.max {
             self.rotate()?;
         }
@@ -112,11 +112,11 @@ fn numbered(path: &Path, number: usize) -> PathBuf {
 }
 
 /// Writer for one line. The subscriber passes a whole line at once.
-pub struct LineWriter<'a>(MutexGuard<'a, Rotating>);
+pub struct LineWriter<'a>(MutexGuard<'a, RotatingFile>);
 
 impl Write for LineWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.0.line(line);
+        self.0.write_line(line);
         Ok(line.len())
     }
 
@@ -138,7 +138,7 @@ impl<'a> MakeWriter<'a> for LogFile {
 mod tests {
     use super::*;
 
-    fn say(log: &LogFile, line: &str) {
+    fn log_line(log: &LogFile, line: &str) {
         log.make_writer().write_all(format!("{line}\n").as_bytes()).unwrap();
     }
 
@@ -148,7 +148,7 @@ mod tests {
         let path = directory.path().join("node.log");
         let log = LogFile::with_size(&path, 100, LogFormat::Text).unwrap();
         for number in 0..100 {
-            say(&log, &format!("line {number:04}"));
+            log_line(&log, &format!("line {number:04}"));
         }
         let mut files: Vec<_> = std::fs::read_dir(directory.path())
             .unwrap()
@@ -165,8 +165,8 @@ mod tests {
     fn a_restart_appends() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.log");
-        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "first run");
-        say(&LogFile::open(&path, LogFormat::Text).unwrap(), "second run");
+        log_line(&LogFile::open(&path, LogFormat::Text).unwrap(), "first run");
+        log_line(&LogFile::open(&path, LogFormat::Text).unwrap(), "second run");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "first run\nsecond run\n");
     }
 
@@ -181,10 +181,10 @@ mod tests {
             let log = LogFile::open(&path, format).unwrap();
             // The file is read-only, so every write fails.
             log.inner.lock().unwrap().file = File::open(&path).unwrap();
-            say(&log, "lost");
-            say(&log, "lost too");
+            log_line(&log, "lost");
+            log_line(&log, "lost too");
             log.inner.lock().unwrap().file = append_to(&path).unwrap();
-            say(&log, "kept");
+            log_line(&log, "kept");
             let text = std::fs::read_to_string(&path).unwrap();
             assert_eq!(text, format!("{note}\nkept\n"));
         }

@@ -14,15 +14,15 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, I
 
 use super::etcd_metrics::{EtcdMetrics, etcd_id};
 use super::link_metrics::LinkMetrics;
-use super::peer_server::Received;
+use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
 use crate::consensus::Role;
 use crate::consensus::raft::Message;
-use crate::grpc::Meter;
+use crate::grpc::CallMetrics;
 use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
 use crate::replica::{PeerMessage, ReplicaStatus, Samples};
 use crate::rpc::ServerCounters;
-use crate::storage::Times;
+use crate::storage::WriteTimings;
 use crate::types::{Instant, NodeId};
 
 /// Declares a struct of metrics, each of which is registered with its name and its help text.
@@ -45,7 +45,7 @@ pub(super) use metrics;
 
 metrics! {
     /// Metrics of the replica and its event loop.
-    NodeFigures {
+    ReplicaMetrics {
         role: IntGaugeVec = gauges("kvraft_role", "1 for the role this node is in.", &["role"]);
         term: IntGauge = gauge("kvraft_term", "The current term.");
         leader: IntGauge = gauge("kvraft_leader", "ID of the leader; 0 if it is unknown.");
@@ -119,7 +119,7 @@ metrics! {
 
 metrics! {
     /// Metrics of snapshots, and of the agreement between the replicas.
-    SnapshotFigures {
+    SnapshotMetrics {
         index: IntGauge = gauge("kvraft_snapshot_index",
             "Last entry that the newest snapshot here covers; 0 without one.");
         bytes: IntGauge = gauge("kvraft_snapshot_bytes", "Size of the snapshot files.");
@@ -148,7 +148,7 @@ metrics! {
 
 metrics! {
     /// Metrics of leases. If etcd has an equivalent, its name is used.
-    LeaseFigures {
+    LeaseMetrics {
         leases: IntGauge = gauge("kvraft_leases", "Leases in the state machine.");
         granted: IntCounter = counter("etcd_debugging_lease_granted_total",
             "Lease grants applied on this node.");
@@ -168,22 +168,22 @@ const ROLES: [Role; 5] =
     [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader, Role::Learner];
 
 /// Raises a counter to a total that is maintained elsewhere.
-pub(super) fn catch_up(counter: &IntCounter, total: u64) {
+pub(super) fn set_total(counter: &IntCounter, total: u64) {
     counter.inc_by(total.saturating_sub(counter.get()));
 }
 
 /// All metrics except those of clients' requests.
 #[derive(Debug)]
 pub struct NodeMetrics {
-    node: NodeFigures,
-    snapshot: SnapshotFigures,
-    lease: LeaseFigures,
+    node: ReplicaMetrics,
+    snapshot: SnapshotMetrics,
+    lease: LeaseMetrics,
     link: LinkMetrics,
     etcd: EtcdMetrics,
 }
 
 /// Current values for the metrics.
-pub struct Seen<'a> {
+pub struct MetricSources<'a> {
     /// Current time of the node.
     pub now: Instant,
     pub status: &'a ReplicaStatus,
@@ -191,7 +191,7 @@ pub struct Seen<'a> {
     /// Quota in bytes, if there is one.
     pub quota: Option<u64>,
     pub peers: &'a Peers,
-    pub received: &'a std::collections::BTreeMap<NodeId, Received>,
+    pub received: &'a std::collections::BTreeMap<NodeId, ReceivedTraffic>,
     pub refused_batches: u64,
     pub sockets: &'a [(&'static str, Rc<ServerCounters>)],
 }
@@ -201,13 +201,13 @@ impl NodeMetrics {
     pub fn new(
         registry: &Registry,
         id: NodeId,
-        meter: Rc<Meter>,
+        meter: Rc<CallMetrics>,
     ) -> Result<NodeMetrics, MetricError> {
         let metrics = NodeMetrics {
             etcd: EtcdMetrics::new(registry, id, meter)?,
-            node: NodeFigures::new(registry)?,
-            snapshot: SnapshotFigures::new(registry)?,
-            lease: LeaseFigures::new(registry)?,
+            node: ReplicaMetrics::new(registry)?,
+            snapshot: SnapshotMetrics::new(registry)?,
+            lease: LeaseMetrics::new(registry)?,
             link: LinkMetrics::new(registry)?,
         };
         registry.rename_histograms(
@@ -234,7 +234,7 @@ impl NodeMetrics {
         self.etcd.led_by(leader);
         samples.commits.iter().for_each(|took| node.commit.observe(took.as_secs_f64()));
         samples.applies.iter().for_each(|took| node.apply.observe(took.as_secs_f64()));
-        for Times { write, sync } in &samples.writes {
+        for WriteTimings { write, sync } in &samples.writes {
             write.iter().for_each(|took| node.append.observe(took.as_secs_f64()));
             if let Some(took) = sync {
                 node.fsync.observe(took.as_secs_f64());
@@ -278,16 +278,16 @@ impl NodeMetrics {
     }
 
     /// Copies the values that are maintained elsewhere.
-    pub fn refresh(&self, seen: &Seen<'_>) {
-        self.refresh_node(seen);
-        self.refresh_snapshots(seen.status);
-        self.refresh_leases(seen.status);
-        self.link.refresh(seen);
-        self.etcd.refresh(seen.status, seen.quota, seen.peers);
-        self.etcd.refresh_peers(seen.peers, seen.received);
+    pub fn refresh(&self, sources: &MetricSources<'_>) {
+        self.refresh_node(sources);
+        self.refresh_snapshots(sources.status);
+        self.refresh_leases(sources.status);
+        self.link.refresh(sources);
+        self.etcd.refresh(sources.status, sources.quota, sources.peers);
+        self.etcd.refresh_peers(sources.peers, sources.received);
     }
 
-    fn refresh_node(&self, Seen { status, ready, .. }: &Seen<'_>) {
+    fn refresh_node(&self, MetricSources { status, ready, .. }: &MetricSources<'_>) {
         let (node, core, log) = (&self.node, &status.consensus, &status.log);
         for role in ROLES {
             let is_in = i64::from(core.role == role);
@@ -318,43 +318,43 @@ impl NodeMetrics {
             (&node.sessions, status.sessions),
         ];
         gauges.into_iter().for_each(|(gauge, value)| gauge.set(value as i64));
-        let counted = &status.counters;
+        let counters = &status.counters;
         let proposals = |outcome| node.proposals.with_label_values(&[outcome]);
-        catch_up(&proposals("accepted"), counted.proposals_accepted);
-        catch_up(&proposals("refused"), counted.proposals_refused);
-        catch_up(&node.elections_started, core.elections_started);
+        set_total(&proposals("accepted"), counters.proposals_accepted);
+        set_total(&proposals("refused"), counters.proposals_refused);
+        set_total(&node.elections_started, core.elections_started);
         let running = u64::from(core.role == Role::Candidate);
         let lost = core.elections_started.saturating_sub(core.elections_won + running);
         for (outcome, total) in ELECTIONS.iter().zip([core.elections_won, lost]) {
-            catch_up(&node.elections.with_label_values(&[outcome]), total);
+            set_total(&node.elections.with_label_values(&[outcome]), total);
         }
-        catch_up(&node.appended, log.group_bytes);
-        catch_up(&node.groups, log.groups);
-        catch_up(&node.persists, log.persists);
+        set_total(&node.appended, log.group_bytes);
+        set_total(&node.groups, log.groups);
+        set_total(&node.persists, log.persists);
         node.missing.set(status.repair.as_ref().map_or(0, |repair| repair.missing as i64));
-        catch_up(&node.relayed, counted.relayed);
-        catch_up(&node.applied, counted.entries_applied);
-        catch_up(&node.dropped_for_space, counted.dropped_for_space);
+        set_total(&node.relayed, counters.relayed);
+        set_total(&node.applied, counters.entries_applied);
+        set_total(&node.dropped_for_space, counters.dropped_for_space);
     }
 
     fn refresh_snapshots(&self, status: &ReplicaStatus) {
-        let (figures, counted) = (&self.snapshot, &status.counters);
-        figures.index.set(status.snapshot_index.0 as i64);
-        figures.bytes.set(status.log.snapshot_bytes as i64);
-        figures.disagreed.set(i64::from(status.disagreed_at.is_some()));
-        figures.version.set(i64::from(status.machine_version));
-        catch_up(&figures.taken, counted.snapshots_taken);
-        catch_up(&figures.failed, counted.snapshots_failed);
-        catch_up(&figures.installed, counted.snapshots_installed);
-        catch_up(&figures.compacted_bytes, status.log.compacted_bytes);
+        let (series, counters) = (&self.snapshot, &status.counters);
+        series.index.set(status.snapshot_index.0 as i64);
+        series.bytes.set(status.log.snapshot_bytes as i64);
+        series.disagreed.set(i64::from(status.disagreed_at.is_some()));
+        series.version.set(i64::from(status.machine_version));
+        set_total(&series.taken, counters.snapshots_taken);
+        set_total(&series.failed, counters.snapshots_failed);
+        set_total(&series.installed, counters.snapshots_installed);
+        set_total(&series.compacted_bytes, status.log.compacted_bytes);
     }
 
     fn refresh_leases(&self, status: &ReplicaStatus) {
-        let (figures, counted) = (&self.lease, &status.counters);
-        figures.leases.set(status.leases as i64);
-        catch_up(&figures.granted, counted.leases_granted);
-        catch_up(&figures.revoked, counted.leases_revoked);
-        catch_up(&figures.renewed, counted.leases_renewed);
-        catch_up(&figures.expired, counted.leases_expired);
+        let (series, counters) = (&self.lease, &status.counters);
+        series.leases.set(status.leases as i64);
+        set_total(&series.granted, counters.leases_granted);
+        set_total(&series.revoked, counters.leases_revoked);
+        set_total(&series.renewed, counters.leases_renewed);
+        set_total(&series.expired, counters.leases_expired);
     }
 }

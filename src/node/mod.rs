@@ -20,7 +20,7 @@
 //! Cap'n Proto requires a single thread, and consensus has a single state. So both run on the same
 //! thread and exchange plain values instead of using locks. Only the disk has a thread of its own,
 //! because a sync blocks. Large answers are built on separate threads, from copies of the state.
-//! [`event_loop`] explains how work is batched. [`outgoing`] and [`desk`] describe the limits for
+//! [`event_loop`] explains how work is batched. [`send_queue`] and [`in_flight`] describe the limits for
 //! waiting data, and [`peer_server`] and [`client_server`] the input that is refused on arrival.
 //!
 //! # How a node exits
@@ -32,40 +32,40 @@
 //!   without it.
 //! - *With an unusable log*: exit code 78, and a supervisor does not restart the node.
 
-pub mod chronicle;
+pub mod admin_metrics;
+pub mod admin_requests;
 pub mod client_metrics;
 pub mod client_server;
 pub mod clock;
 pub mod control_server;
-pub mod desk;
 mod error;
 pub mod etcd_metrics;
 pub mod event_loop;
 pub mod faults;
 pub mod grpc_backend;
+pub mod in_flight;
 pub mod inbox;
 mod init;
+#[cfg(feature = "museum")]
+mod known_bug;
 pub mod link_metrics;
 mod lock;
 mod log_file;
 pub mod metrics;
-#[cfg(feature = "museum")]
-mod museum;
-pub mod operator_desk;
-pub mod order_metrics;
-pub mod outgoing;
-#[cfg(feature = "otel")]
-pub mod paths;
 pub mod peer_connector;
 pub mod peer_server;
 pub mod peers;
-pub mod reads;
+pub mod read_batcher;
 pub mod recorder;
+#[cfg(feature = "otel")]
+pub mod request_tracing;
 mod run;
+pub mod send_queue;
 pub mod sender;
+pub mod shutdown;
 pub mod snapshot_file;
+pub mod state_change_log;
 pub mod status;
-pub mod stop;
 pub mod watch_metrics;
 
 pub use error::{EXIT_CONFIGURATION, NodeError};

@@ -15,11 +15,11 @@ use std::{io, thread};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::config::{Address, PeerUrls, Place};
+use crate::config::{Address, PeerEndpoint, PeerUrls};
 use crate::rpc::{Stream, connect};
 
 /// Time limit for resolving a name, and for connecting to each address.
-const DEADLINE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connector for one peer.
 #[derive(Debug)]
@@ -33,29 +33,29 @@ pub struct PeerConnector {
 /// One URL of the peer.
 #[derive(Debug)]
 struct Route {
-    place: Place,
+    endpoint: PeerEndpoint,
     /// Pending answer of the resolver.
-    answer: Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>,
+    lookup: Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>,
 }
 
 impl PeerConnector {
     pub fn new(urls: &PeerUrls) -> PeerConnector {
-        let route = |place: &Place| Route { place: place.clone(), answer: None };
+        let route = |endpoint: &PeerEndpoint| Route { endpoint: endpoint.clone(), lookup: None };
         let routes = urls.iter().map(|url| route(&url.place)).collect();
         PeerConnector { routes, current: 0, failed: 0 }
     }
 
     /// Connects to the current URL, or returns the reason for the failure.
     pub async fn connect(&mut self) -> Result<Stream, String> {
-        let mut problem = String::new();
+        let mut last_error = String::new();
         for address in self.routes[self.current].addresses().await? {
-            match timeout(DEADLINE, connect(&address)).await {
+            match timeout(TIMEOUT, connect(&address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => problem = error.to_string(),
-                Err(_) => problem = format!("cannot connect to {address}: no answer"),
+                Ok(Err(error)) => last_error = error.to_string(),
+                Err(_) => last_error = format!("cannot connect to {address}: no answer"),
             }
         }
-        Err(problem)
+        Err(last_error)
     }
 
     /// Records that the peer answers at the current URL.
@@ -74,18 +74,18 @@ impl PeerConnector {
 
 impl Route {
     async fn addresses(&mut self) -> Result<Vec<Address>, String> {
-        let (name, port) = match &self.place {
-            Place::Address(address) => return Ok(vec![address.clone()]),
-            Place::Host { name, port } => (name.clone(), *port),
+        let (name, port) = match &self.endpoint {
+            PeerEndpoint::Address(address) => return Ok(vec![address.clone()]),
+            PeerEndpoint::Host { name, port } => (name.clone(), *port),
         };
         let failed = |why: &dyn std::fmt::Display| format!("cannot look up {name}: {why}");
-        let answer = match &mut self.answer {
+        let answer = match &mut self.lookup {
             // The last attempt timed out before the resolver answered.
             Some(answer) => answer,
-            none => none.insert(look_up(name.clone(), port).map_err(|error| failed(&error))?),
+            none => none.insert(resolve(name.clone(), port).map_err(|error| failed(&error))?),
         };
-        let found = timeout(DEADLINE, answer).await.map_err(|_| failed(&"no answer"))?;
-        self.answer = None;
+        let found = timeout(TIMEOUT, answer).await.map_err(|_| failed(&"no answer"))?;
+        self.lookup = None;
         match found {
             Ok(Ok(found)) if !found.is_empty() => Ok(found.into_iter().map(Address::Tcp).collect()),
             Ok(Err(error)) => Err(failed(&error)),
@@ -94,7 +94,7 @@ impl Route {
     }
 }
 
-fn look_up(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<Vec<SocketAddr>>>> {
+fn resolve(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<Vec<SocketAddr>>>> {
     let (answer, receiver) = oneshot::channel();
     thread::Builder::new().name("look-up".into()).spawn(move || {
         let found = (name.as_str(), port).to_socket_addrs();

@@ -14,19 +14,19 @@ use std::rc::Rc;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
-use crate::rpc::peer::{self, Batch};
+use crate::rpc::peer_messages::{self, Batch};
 use crate::schema::peer_capnp::peer as schema;
 use crate::types::{ClusterId, NodeId};
 
 /// Maximum number of senders that are remembered for logging and counting.
-const MAX_REMEMBERED: usize = 64;
+const MAX_TRACKED_SENDERS: usize = 64;
 
 /// Sender that is assumed for an unreadable batch.
-const UNNAMED: NodeId = NodeId(0);
+const UNKNOWN_SENDER: NodeId = NodeId(0);
 
 /// Traffic received from one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Received {
+pub struct ReceivedTraffic {
     pub messages: u64,
     /// Approximate number.
     pub bytes: u64,
@@ -41,7 +41,7 @@ pub struct PeerServer {
     peers: Rc<RefCell<Peers>>,
     refused: Cell<u64>,
     logged: RefCell<BTreeSet<NodeId>>,
-    received: RefCell<BTreeMap<NodeId, Received>>,
+    received: RefCell<BTreeMap<NodeId, ReceivedTraffic>>,
 }
 
 impl PeerServer {
@@ -74,7 +74,7 @@ impl PeerServer {
     }
 
     /// Returns the traffic received from each peer.
-    pub fn received(&self) -> BTreeMap<NodeId, Received> {
+    pub fn received(&self) -> BTreeMap<NodeId, ReceivedTraffic> {
         self.received.borrow().clone()
     }
 
@@ -96,16 +96,16 @@ impl PeerServer {
     }
 
     /// Returns the traffic counted for `peer`, or `None` if there are too many unknown senders.
-    fn count_of(&self, peer: NodeId) -> Option<Received> {
+    fn count_of(&self, peer: NodeId) -> Option<ReceivedTraffic> {
         let received = self.received.borrow();
         let known = received.get(&peer).copied();
-        known.or((received.len() < MAX_REMEMBERED).then(Received::default))
+        known.or((received.len() < MAX_TRACKED_SENDERS).then(ReceivedTraffic::default))
     }
 
     fn refuse(&self, from: NodeId, why: String) -> capnp::Error {
         self.refused.set(self.refused.get() + 1);
         let mut logged = self.logged.borrow_mut();
-        if logged.len() < MAX_REMEMBERED && logged.insert(from) {
+        if logged.len() < MAX_TRACKED_SENDERS && logged.insert(from) {
             tracing::warn!(peer = %from, "refused messages: {why}");
         }
         capnp::Error::failed(why)
@@ -118,16 +118,16 @@ impl schema::Server for PeerServer {
         params: schema::DeliverParams,
         _: schema::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        let batch = peer::read_batch(params.get()?.get_batch()?)
-            .map_err(|error| self.refuse(UNNAMED, format!("a malformed batch: {error}")))?;
+        let batch = peer_messages::read_batch(params.get()?.get_batch()?)
+            .map_err(|error| self.refuse(UNKNOWN_SENDER, format!("a malformed batch: {error}")))?;
         drop(params);
         self.check(&batch).map_err(|why| self.refuse(batch.from, why))?;
         self.peers.borrow().heard_of(batch.from);
         self.inbox.room().await;
         let (from, messages) = (batch.from, batch.messages.len() as u64);
         let bytes = self.inbox.deliver(from, batch.messages) as u64;
-        if let Some(Received { messages: before, bytes: of }) = self.count_of(from) {
-            let received = Received { messages: before + messages, bytes: of + bytes };
+        if let Some(ReceivedTraffic { messages: before, bytes: of }) = self.count_of(from) {
+            let received = ReceivedTraffic { messages: before + messages, bytes: of + bytes };
             self.received.borrow_mut().insert(from, received);
         }
         Ok(())

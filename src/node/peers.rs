@@ -20,7 +20,7 @@ use std::time::Duration;
 use prometheus::HistogramVec;
 use tokio::task::AbortHandle;
 
-use super::outgoing::Measured;
+use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, Sender};
 use crate::config::{Address, PeerUrls};
 use crate::consensus::Configuration;
@@ -34,19 +34,19 @@ use crate::types::{ClusterId, Instant, NodeId, Random};
 #[derive(Debug)]
 struct Peer {
     urls: PeerUrls,
-    faults: Link<Measured>,
+    faults: Link<QueuedMessage>,
     /// Delay in slow motion.
-    way: Option<Link<Measured>>,
+    delay_link: Option<Link<QueuedMessage>>,
     link: Rc<PeerLink>,
     task: AbortHandle,
 }
 
 impl Peer {
     /// Forwards a message that has passed the fault policy.
-    fn goes(&mut self, message: Measured, now: Instant) {
+    fn forward(&mut self, message: QueuedMessage, now: Instant) {
         let (class, size) = (message.class(), message.size);
-        let arrived = match &mut self.way {
-            Some(way) => way.admit(message, class, size, now),
+        let arrived = match &mut self.delay_link {
+            Some(delay) => delay.admit(message, class, size, now),
             None => Some(message),
         };
         if let Some(message) = arrived {
@@ -55,14 +55,14 @@ impl Peer {
     }
 
     /// Number of messages that are being held back.
-    fn under_way(&self) -> u64 {
-        let held = |link: &Link<Measured>| link.waiting().messages as u64;
-        held(&self.faults) + self.way.as_ref().map_or(0, held)
+    fn delayed_messages(&self) -> u64 {
+        let held = |link: &Link<QueuedMessage>| link.waiting().messages as u64;
+        held(&self.faults) + self.delay_link.as_ref().map_or(0, held)
     }
 
     fn next_deadline(&self) -> Option<Instant> {
-        let way = self.way.as_ref().and_then(Link::next_deadline);
-        [self.faults.next_deadline(), way].into_iter().flatten().min()
+        let delay = self.delay_link.as_ref().and_then(Link::next_deadline);
+        [self.faults.next_deadline(), delay].into_iter().flatten().min()
     }
 }
 
@@ -81,34 +81,44 @@ pub struct Peers {
     random: Random,
     peers: BTreeMap<NodeId, Peer>,
     /// Addresses of nodes that are missing from the configuration.
-    strangers: BTreeMap<NodeId, Address>,
+    join_addresses: BTreeMap<NodeId, Address>,
     /// Injected faults on the link to each node, including nodes that are not peers yet.
     policies: BTreeMap<NodeId, Policy>,
     /// Number of messages to nodes that are not members or have no address.
     unroutable: u64,
     delivery: HistogramVec,
     /// Additional delay of each message in slow motion.
-    way: Duration,
+    delay: Duration,
 }
 
 impl Peers {
-    /// Creates an empty set of peers. `random` drives the links' faults. `strangers` contains the
+    /// Creates an empty set of peers. `random` drives the links' faults. `join_addresses` contains the
     /// addresses of nodes that are missing from the configuration. `delivery` records the delivery
     /// times by peer.
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
         random: Random,
-        strangers: BTreeMap<NodeId, Address>,
+        join_addresses: BTreeMap<NodeId, Address>,
         delivery: HistogramVec,
     ) -> Peers {
-        let (peers, policies, way) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO);
-        Peers { cluster, own, random, peers, strangers, policies, unroutable: 0, delivery, way }
+        let (peers, policies, delay) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO);
+        Peers {
+            cluster,
+            own,
+            random,
+            peers,
+            join_addresses,
+            policies,
+            unroutable: 0,
+            delivery,
+            delay,
+        }
     }
 
-    /// Delays every message by `way` in addition to its normal delivery time, for slow motion.
-    pub fn with_way(self, way: Duration) -> Peers {
-        Peers { way, ..self }
+    /// Delays every message by `delay` in addition to its normal delivery time, for slow motion.
+    pub fn with_delay(self, delay: Duration) -> Peers {
+        Peers { delay, ..self }
     }
 
     /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
@@ -148,24 +158,24 @@ impl Peers {
         {
             tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
         }
-        let way = (!self.way.is_zero()).then(|| self.slow_way(to));
-        Peer { urls, faults, way, link, task }
+        let delay = (!self.delay.is_zero()).then(|| self.delay_link(to));
+        Peer { urls, faults, delay_link: delay, link, task }
     }
 
-    fn slow_way(&mut self, to: NodeId) -> Link<Measured> {
-        let mut way = Link::new(Random::from_seed(self.random.bits()));
-        let policy = Policy { delay: self.way, ..Policy::default() };
-        if let Err(error) = way.set_policy(policy, Instant::default()) {
+    fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage> {
+        let mut delay = Link::new(Random::from_seed(self.random.bits()));
+        let policy = Policy { delay: self.delay, ..Policy::default() };
+        if let Err(error) = delay.set_policy(policy, Instant::default()) {
             tracing::error!(peer = %to, "cannot enable slow motion: {error}");
         }
-        way
+        delay
     }
 
     /// Passes a message to the link to `to`.
     pub fn send(&mut self, now: Instant, to: NodeId, message: PeerMessage<Message>) {
         if !self.peers.contains_key(&to)
             && to != self.own
-            && let Some(address) = self.strangers.get(&to).cloned()
+            && let Some(address) = self.join_addresses.get(&to).cloned()
         {
             tracing::info!(peer = %to, "peer is not in the configuration; using node.toml");
             let peer = self.start(to, address.into());
@@ -175,10 +185,10 @@ impl Peers {
             self.unroutable += 1;
             return;
         };
-        let message = Measured::from(message);
+        let message = QueuedMessage::from(message);
         let (class, size) = (message.class(), message.size);
         if let Some(message) = peer.faults.admit(message, class, size, now) {
-            peer.goes(message, now);
+            peer.forward(message, now);
         }
     }
 
@@ -188,10 +198,10 @@ impl Peers {
             if peer.next_deadline().is_none_or(|deadline| deadline > now) {
                 continue;
             }
-            let through: Vec<Measured> = peer.faults.due(now).collect();
-            through.into_iter().for_each(|message| peer.goes(message, now));
-            if let Some(way) = &mut peer.way {
-                way.due(now).for_each(|message| peer.link.push(message));
+            let through: Vec<QueuedMessage> = peer.faults.due(now).collect();
+            through.into_iter().for_each(|message| peer.forward(message, now));
+            if let Some(delay) = &mut peer.delay_link {
+                delay.due(now).for_each(|message| peer.link.push(message));
             }
         }
     }
@@ -221,7 +231,7 @@ impl Peers {
     /// Reports that `peer` has sent a message, so it is running.
     pub fn heard_of(&self, peer: NodeId) {
         if let Some(peer) = self.peers.get(&peer) {
-            peer.link.is_there();
+            peer.link.reconnect_now();
         }
     }
 
@@ -243,7 +253,7 @@ impl Peers {
                 delivery_micros: (delivery.get_sample_sum() * 1e6) as u64,
                 dropped: link.dropped(),
                 faulted: peer.faults.counters().by_effect().iter().map(|(_, count)| count).sum(),
-                under_way: peer.under_way(),
+                under_way: peer.delayed_messages(),
             }
         };
         self.peers.iter().map(traffic).collect()

@@ -9,39 +9,41 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{AbortHandle, LocalSet};
 use tracing_subscriber::EnvFilter;
 
-use super::chronicle::Chronicle;
+use super::admin_metrics::AdminMetrics;
+use super::admin_requests::InFlightAdminRequests;
 use super::client_metrics::ClientMetrics;
 use super::client_server::{ClientServer, LongReads};
-use super::clock::{Clock, time_passed};
+use super::clock::{Clock, monotonic_time};
 use super::control_server::ControlServer;
-use super::desk::{Desk, DeskLimits};
-use super::event_loop::{DiskBell, EventLoop, complaints};
+use super::event_loop::{DiskWaker, EventLoop, log_throttle};
 use super::faults::{Faults, read_table};
-use super::grpc_backend::{Changes, GrpcBackend};
+use super::grpc_backend::{GrpcBackend, WatchSource};
+use super::in_flight::{InFlightLimits, InFlightRequests};
 use super::inbox::Inbox;
-use super::metrics::{NodeMetrics, Seen};
-use super::operator_desk::OperatorDesk;
-use super::order_metrics::OrderMetrics;
+use super::metrics::{MetricSources, NodeMetrics};
 use super::peer_server::PeerServer;
 use super::peers::Peers;
-use super::reads::Reads;
+use super::read_batcher::ReadBatcher;
 use super::recorder::{self, Recorder};
 use super::sender::PEER_LIMITS;
-use super::status::Window;
-use super::stop::Stop;
+use super::shutdown::Shutdown;
+use super::state_change_log::StateChangeLog;
+use super::status::NodeView;
 use super::watch_metrics::WatchMetrics;
 use super::{DirectoryLock, LogFile, NodeError};
 use crate::config::{Address, NodeConfig};
 use crate::consensus::raft::Raft;
 use crate::consensus::{Config, Lease};
-use crate::control::{Served, unix_millis};
+use crate::control::{ServedRequests, unix_millis};
 use crate::grpc::watch::{Hub, HubOptions};
-use crate::grpc::{self, Backends, GrpcLimits, Identity, Meter, MetricsPage};
-use crate::kv::{Announcement, Machine};
-use crate::observe::log::{self, Standing};
+use crate::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
+use crate::kv::{Announcement, StateMachine};
+use crate::observe::log::{self, LogContext};
 #[cfg(feature = "otel")]
 use crate::observe::trace;
-use crate::observe::{self, Guest, HttpError, HttpLimits, HttpServer, Observed, Registry, VERSION};
+use crate::observe::{
+    self, ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, VERSION,
+};
 use crate::quota::Quota;
 use crate::replica::{Options, Replica};
 use crate::rpc::{Limits, Server, ServerCounters, ServerOptions, listen_within};
@@ -49,17 +51,17 @@ use crate::storage::{Disk, FileDisk, LogOptions};
 use crate::types::Random;
 
 /// Time for which an occupied address is retried, because its previous owner may be exiting.
-const LISTEN_PATIENCE: Duration = Duration::from_secs(5);
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of requests in flight in the replica, from clients and from relaying nodes.
 const MAX_REQUESTS: usize = 32_768;
 
 /// Minimum number of messages of maximum size whose entries fit in one segment of the log.
-const MESSAGES_A_SEGMENT: usize = 4;
+const MESSAGES_PER_SEGMENT: usize = 4;
 
 /// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
 #[cfg(feature = "otel")]
-const COLLECTOR_PATIENCE: Duration = Duration::from_millis(500);
+const EXPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Maximum numbers of open connections, by socket.
 const MAX_CLIENTS: usize = 1024;
@@ -69,7 +71,7 @@ const MAX_OPERATORS: usize = 32;
 /// Runs the node that `config` describes until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
-    let standing = start_log(&config)?;
+    let context = start_log(&config)?;
     tracing::info!(
         cluster = %config.cluster_name,
         pid = std::process::id(),
@@ -80,29 +82,29 @@ pub fn run(config: NodeConfig) -> Result<(), NodeError> {
         tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
     }
     #[cfg(feature = "otel")]
-    if let Err(error) = trace::export::begin("kvnode", Some(config.node)) {
+    if let Err(error) = trace::export::init("kvnode", Some(config.node)) {
         tracing::error!("cannot export traces: {error}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = LocalSet::new().block_on(&runtime, live(config, standing));
-    match &ended {
+    let result = LocalSet::new().block_on(&runtime, run_node(config, context));
+    match &result {
         Ok(()) => tracing::info!("stopped"),
         Err(error) => tracing::error!("stopped: {error}"),
     }
     #[cfg(feature = "otel")]
-    trace::export::end(COLLECTOR_PATIENCE);
-    ended
+    trace::export::shutdown(EXPORT_TIMEOUT);
+    result
 }
 
 /// Directs the program's log and its panics to `node.log`. The returned value holds the node's
 /// position for the log lines, and the caller must keep it up to date.
-fn start_log(config: &NodeConfig) -> Result<Standing, NodeError> {
+fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
     let path = config.directory.join("node.log");
     let file = LogFile::open(&path, config.log_format)
         .map_err(|source| NodeError::LogFile { path, source })?;
     let filter = EnvFilter::try_from_env("KVRAFT_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    let standing = Standing::of(config.node);
-    let subscriber = log::subscriber(config.log_format, filter, standing.clone(), file, false);
+    let context = LogContext::of(config.node);
+    let subscriber = log::subscriber(config.log_format, filter, context.clone(), file, false);
     // A program that uses the library may have its own subscriber, which then receives the log.
     let _ = tracing::subscriber::set_global_default(subscriber);
     let to_standard_error = std::panic::take_hook();
@@ -110,56 +112,57 @@ fn start_log(config: &NodeConfig) -> Result<Standing, NodeError> {
         tracing::error!("{panic}");
         to_standard_error(panic);
     }));
-    Ok(standing)
+    Ok(context)
 }
 
 /// Components that the parts of a node share.
 struct Node<D: Disk> {
     config: NodeConfig,
-    window: Rc<Window<D>>,
+    view: Rc<NodeView<D>>,
     inbox: Rc<Inbox>,
-    desk: Rc<Desk>,
-    operators: Rc<OperatorDesk>,
+    in_flight: Rc<InFlightRequests>,
+    operators: Rc<InFlightAdminRequests>,
     peers: Rc<RefCell<Peers>>,
     peer_server: Rc<PeerServer>,
     faults: Rc<Faults>,
-    stop: Rc<Stop>,
+    stop: Rc<Shutdown>,
     registry: Rc<Registry>,
     metrics: Rc<NodeMetrics>,
-    meter: Rc<Meter>,
+    calls: Rc<CallMetrics>,
     hub: Rc<Hub>,
 }
 
-async fn live(config: NodeConfig, standing: Standing) -> Result<(), NodeError> {
+async fn run_node(config: NodeConfig, context: LogContext) -> Result<(), NodeError> {
     let inbox = Rc::new(Inbox::default());
-    let disk_bell = DiskBell::new(inbox.bell().clone());
-    let (node, complaint) = (open(config, inbox, &disk_bell)?, complaints());
+    let disk_waker = DiskWaker::new(inbox.bell().clone());
+    let (node, throttle) = (open(config, inbox, &disk_waker)?, log_throttle());
     let (_servers, http) = serve(&node).await?;
-    let _faults = spawn(node.faults.clone().keep());
+    let _faults = spawn(node.faults.clone().run());
     let _hub = spawn(node.hub.clone().run());
-    let _signals = Aborting(tokio::task::spawn_local(hear(node.stop.clone())?).abort_handle());
+    let _signals =
+        AbortOnDrop(tokio::task::spawn_local(handle_signals(node.stop.clone())?).abort_handle());
     let event_loop = EventLoop {
-        replica: node.window.replica.clone(),
-        clock: node.window.clock.clone(),
+        replica: node.view.replica.clone(),
+        clock: node.view.clock.clone(),
         inbox: node.inbox.clone(),
-        desk: node.desk.clone(),
+        desk: node.in_flight.clone(),
         operators: node.operators.clone(),
         peers: node.peers.clone(),
-        disk: disk_bell,
+        disk: disk_waker,
         stop: node.stop.clone(),
         metrics: node.metrics.clone(),
         hub: node.hub.clone(),
-        complaint,
-        chronicle: RefCell::new(Chronicle::new(standing)),
+        complaint: throttle,
+        chronicle: RefCell::new(StateChangeLog::new(context)),
         #[cfg(feature = "otel")]
-        paths: RefCell::new(super::paths::Paths::new(node.config.node)),
+        paths: RefCell::new(super::request_tracing::RequestTracer::new(node.config.node)),
         stopping_since: Cell::new(None),
     };
     // A separate task, so that a panic in it can be distinguished from all other errors.
-    let ended = tokio::task::spawn_local(event_loop.run()).await;
+    let result = tokio::task::spawn_local(event_loop.run()).await;
     http.stop().await;
-    match ended {
-        Ok(ended) => Ok(ended?),
+    match result {
+        Ok(result) => Ok(result?),
         Err(error) => Err(NodeError::Panicked(error.to_string())),
     }
 }
@@ -168,18 +171,19 @@ async fn live(config: NodeConfig, standing: Standing) -> Result<(), NodeError> {
 fn open(
     config: NodeConfig,
     inbox: Rc<Inbox>,
-    disk_bell: &DiskBell,
+    disk_waker: &DiskWaker,
 ) -> Result<Node<FileDisk>, NodeError> {
     let clock = Clock::start();
     let directory = config.directory.join("log");
-    let bell = disk_bell.clone();
-    let disk = FileDisk::open(&directory, config.durability, Box::new(move || bell.ring()))?;
+    let waker = disk_waker.clone();
+    let disk = FileDisk::open(&directory, config.durability, Box::new(move || waker.ring()))?;
     // Injected disk faults apply from the start.
-    let (table, ailment) = (read_table(&config.directory)?, disk.ailment());
-    ailment.set(table.trouble(unix_millis()));
+    let (table, injector) = (read_table(&config.directory)?, disk.fault_injector());
+    injector.set(table.disk_faults(unix_millis()));
     let options = options(&config);
     #[cfg(feature = "museum")]
-    let options = options.with_bugs(super::museum::bugs().map_err(NodeError::Museum)?);
+    let options =
+        options.with_bugs(super::known_bug::from_environment().map_err(NodeError::Museum)?);
     let (mut replica, report) = Replica::<Raft, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
     if let Some(tear) = &report.tear {
@@ -201,31 +205,32 @@ fn open(
         let options = recorder::Options::new(place, config.cluster, config.node);
         replica.record(Box::new(Recorder::start(&options)?));
     }
-    let (registry, meter) = (Registry::new("kvnode")?, Rc::new(Meter::new()));
+    let (registry, calls) = (Registry::new("kvnode")?, Rc::new(CallMetrics::new()));
     let random = Random::from_seed(rand::random());
-    let metrics = NodeMetrics::new(&registry, config.node, meter.clone())?;
+    let metrics = NodeMetrics::new(&registry, config.node, calls.clone())?;
     metrics.found_corrupt(report.damaged.len());
-    let (strangers, delivery) = (config.join_addresses(), metrics.delivery().clone());
-    let way = Duration::from_millis(config.link_delay_millis);
-    let peers = Peers::new(config.cluster, config.node, random, strangers, delivery).with_way(way);
+    let (addresses, delivery) = (config.join_addresses(), metrics.delivery().clone());
+    let delay = Duration::from_millis(config.link_delay_millis);
+    let peers =
+        Peers::new(config.cluster, config.node, random, addresses, delivery).with_delay(delay);
     let peers = Rc::new(RefCell::new(peers));
-    let faults = Faults::new(table, peers.clone(), clock.clone(), ailment, inbox.clone());
+    let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
-    let window = Rc::new(Window { replica, clock, config: config.clone(), faults: faults.clone() });
-    let changes = Rc::new(Changes { window: window.clone() });
+    let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
+    let changes = Rc::new(WatchSource { window: view.clone() });
     Ok(Node {
-        window,
+        view,
         hub: Rc::new(Hub::new(changes, HubOptions::default())),
         faults,
         config,
-        desk: Rc::new(Desk::new(inbox.clone(), DeskLimits::default())),
-        operators: Rc::new(OperatorDesk::new(inbox.clone())),
+        in_flight: Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default())),
+        operators: Rc::new(InFlightAdminRequests::new(inbox.clone())),
         peers,
         peer_server: Rc::new(peer_server),
-        stop: Rc::new(Stop::new(inbox.bell().clone())),
+        stop: Rc::new(Shutdown::new(inbox.bell().clone())),
         metrics: Rc::new(metrics),
-        meter,
+        calls,
         registry: Rc::new(registry),
         inbox,
     })
@@ -244,7 +249,7 @@ fn options(config: &NodeConfig) -> Options {
     // A follower's log must have room for the entries of any message. Otherwise it would drop them
     // forever.
     let max_message_bytes =
-        consensus.max_message_bytes.min(config.segment_bytes as usize / MESSAGES_A_SEGMENT);
+        consensus.max_message_bytes.min(config.segment_bytes as usize / MESSAGES_PER_SEGMENT);
     let consensus = Config { max_message_bytes, ..consensus };
     let log = LogOptions { segment_bytes: config.segment_bytes, ..LogOptions::default() };
     Options {
@@ -255,7 +260,7 @@ fn options(config: &NodeConfig) -> Options {
         retention: config.history,
         quota: config.quota,
         announcement: Some(announcement(config)),
-        stopwatch: Some(time_passed),
+        stopwatch: Some(monotonic_time),
         discard: |machine| drop(tokio::task::spawn_blocking(|| drop(machine))),
         ..Options::new(config.cluster, consensus)
     }
@@ -271,9 +276,9 @@ fn announcement(config: &NodeConfig) -> Announcement {
 }
 
 /// Task that is aborted when this value is dropped.
-struct Aborting(AbortHandle);
+struct AbortOnDrop(AbortHandle);
 
-impl Drop for Aborting {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -282,7 +287,7 @@ impl Drop for Aborting {
 /// Opens every socket.
 async fn serve<D: Disk + 'static>(
     node: &Node<D>,
-) -> Result<(Vec<Aborting>, HttpServer), NodeError> {
+) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
     let peer_server = node.peer_server.clone();
@@ -291,18 +296,18 @@ async fn serve<D: Disk + 'static>(
     servers.push(spawn(peer.run(move || peer_server.capability())));
 
     let metrics = Rc::new(ClientMetrics::new(&node.registry)?);
-    let (window, peers) = (node.window.clone(), node.peers.clone());
-    let (clients, figures) = (metrics.clone(), node.metrics.clone());
+    let (view, peers) = (node.view.clone(), node.peers.clone());
+    let (clients, node_metrics) = (metrics.clone(), node.metrics.clone());
     let control = Rc::new(ControlServer {
         status: Box::new(move || {
-            let (commits, commit_micros) = figures.commits();
-            let served = Served { commits, commit_micros, ..clients.served() };
-            window.node_status(peers.borrow().traffic(), served)
+            let (commits, commit_micros) = node_metrics.commits();
+            let served = ServedRequests { commits, commit_micros, ..clients.served() };
+            view.node_status(peers.borrow().traffic(), served)
         }),
         stop: node.stop.clone(),
         operators: node.operators.clone(),
         faults: node.faults.clone(),
-        metrics: OrderMetrics::new(&node.registry)?,
+        metrics: AdminMetrics::new(&node.registry)?,
         directory: node.config.directory.clone(),
     });
     let server = bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;
@@ -310,20 +315,20 @@ async fn serve<D: Disk + 'static>(
     servers.push(spawn(server.run(move || control.capability())));
 
     let requests = metrics.clone();
-    let (desk, window) = (node.desk.clone(), node.window.clone());
+    let (in_flight, view) = (node.in_flight.clone(), node.view.clone());
     let client = bind(&node.config.client, "clients", MAX_CLIENTS, Limits::default()).await?;
     sockets.push(("client", client.counters()));
-    let replica = window.replica.clone();
-    let state = Box::new(move || replica.borrow().look(Machine::clone));
-    let long_reads = Rc::new(LongReads::new(desk.clone(), state));
-    let greeting: super::client_server::Greeting = Rc::new(move || window.hello());
+    let replica = view.replica.clone();
+    let state = Box::new(move || replica.borrow().with_state(StateMachine::clone));
+    let long_reads = Rc::new(LongReads::new(in_flight.clone(), state));
+    let greeting: super::client_server::HelloSource = Rc::new(move || view.hello());
     servers.push(spawn(client.run(move || {
         let (long_reads, greeting) = (long_reads.clone(), greeting.clone());
-        ClientServer::capability(desk.clone(), long_reads, greeting, metrics.clone())
+        ClientServer::capability(in_flight.clone(), long_reads, greeting, metrics.clone())
     })));
 
-    let observed = Observer {
-        window: node.window.clone(),
+    let probe = NodeProbe {
+        view: node.view.clone(),
         metrics: node.metrics.clone(),
         peers: node.peers.clone(),
         peer_server: node.peer_server.clone(),
@@ -331,19 +336,19 @@ async fn serve<D: Disk + 'static>(
         watch_metrics: WatchMetrics::new(&node.registry)?,
         sockets,
     };
-    let observed: Rc<dyn Observed> = Rc::new(observed);
-    let mut guest: Option<Rc<dyn Guest>> = None;
+    let probe: Rc<dyn ProbeSource> = Rc::new(probe);
+    let mut routes: Option<Rc<dyn ExtraRoutes>> = None;
     if let Some(address) = node.config.grpc {
-        let (server, tasks) = serve_grpc(node, address, requests, observed.clone()).await?;
+        let (server, tasks) = serve_grpc(node, address, requests, probe.clone()).await?;
         servers.extend(tasks);
-        guest = Some(server);
+        routes = Some(server);
     }
-    let http = serve_http(node, observed, guest).await?;
+    let http = serve_http(node, probe, routes).await?;
     Ok((servers, http))
 }
 
-fn spawn(server: impl Future<Output = ()> + 'static) -> Aborting {
-    Aborting(tokio::task::spawn_local(server).abort_handle())
+fn spawn(server: impl Future<Output = ()> + 'static) -> AbortOnDrop {
+    AbortOnDrop(tokio::task::spawn_local(server).abort_handle())
 }
 
 async fn bind(
@@ -352,7 +357,7 @@ async fn bind(
     max_connections: usize,
     limits: Limits,
 ) -> Result<Server, NodeError> {
-    let listener = listen_within(address, LISTEN_PATIENCE).await?;
+    let listener = listen_within(address, LISTEN_TIMEOUT).await?;
     Ok(Server::new(listener, ServerOptions { whom, max_connections, limits }))
 }
 
@@ -361,9 +366,9 @@ async fn serve_grpc<D: Disk + 'static>(
     node: &Node<D>,
     address: SocketAddr,
     metrics: Rc<ClientMetrics>,
-    observed: Rc<dyn Observed>,
-) -> Result<(Rc<grpc::Server>, [Aborting; 2]), NodeError> {
-    let listener = listen_within(&Address::Tcp(address), LISTEN_PATIENCE).await?;
+    probe: Rc<dyn ProbeSource>,
+) -> Result<(Rc<grpc::Server>, [AbortOnDrop; 2]), NodeError> {
+    let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
     let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
     let listener = listener.into_tcp().ok_or_else(no_tcp)?;
     let identity = Rc::new(Identity {
@@ -371,43 +376,43 @@ async fn serve_grpc<D: Disk + 'static>(
         node: node.config.node,
         url: format!("http://{address}"),
     });
-    let (desk, window, hub) = (node.desk.clone(), node.window.clone(), node.hub.clone());
+    let (in_flight, view, hub) = (node.in_flight.clone(), node.view.clone(), node.hub.clone());
     let operators = node.operators.clone();
-    let reads = Rc::new(Reads::new(desk.clone()));
-    let asking = spawn(reads.clone().run());
-    let complaint = Rc::new(complaints());
+    let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
+    let batcher = spawn(reads.clone().run());
+    let throttle = Rc::new(log_throttle());
     let backends: Backends = Rc::new(move || {
         Rc::new(GrpcBackend {
-            desk: desk.clone(),
+            desk: in_flight.clone(),
             share: Rc::default(),
             reads: reads.clone(),
-            window: window.clone(),
+            window: view.clone(),
             operators: operators.clone(),
             metrics: metrics.clone(),
             identity: identity.clone(),
             hub: hub.clone(),
-            complaint: complaint.clone(),
+            complaint: throttle.clone(),
         })
     });
     let registry = node.registry.clone();
-    let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*observed));
+    let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server =
-        Rc::new(grpc::Server::new(GrpcLimits::default(), backends, page, node.meter.clone()));
-    Ok((server.clone(), [asking, spawn(server.serve(listener))]))
+        Rc::new(grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone()));
+    Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
 }
 
 /// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.
 async fn serve_http<D: Disk>(
     node: &Node<D>,
-    observed: Rc<dyn Observed>,
-    guest: Option<Rc<dyn Guest>>,
+    probe: Rc<dyn ProbeSource>,
+    routes: Option<Rc<dyn ExtraRoutes>>,
 ) -> Result<HttpServer, NodeError> {
     const RETRY: Duration = Duration::from_millis(100);
-    let end = tokio::time::Instant::now() + LISTEN_PATIENCE;
+    let end = tokio::time::Instant::now() + LISTEN_TIMEOUT;
     loop {
-        let (registry, observed) = (node.registry.clone(), observed.clone());
+        let (registry, probe) = (node.registry.clone(), probe.clone());
         let (address, limits) = (node.config.http, HttpLimits::default());
-        match HttpServer::start(address, limits, registry, observed, guest.clone()) {
+        match HttpServer::start(address, limits, registry, probe, routes.clone()) {
             Err(HttpError::Listen { source, .. })
                 if source.kind() == std::io::ErrorKind::AddrInUse
                     && tokio::time::Instant::now() + RETRY < end =>
@@ -420,7 +425,7 @@ async fn serve_http<D: Disk>(
 }
 
 /// Asks the node to stop at the first SIGTERM or SIGINT.
-fn hear(stop: Rc<Stop>) -> std::io::Result<impl Future<Output = ()>> {
+fn handle_signals(stop: Rc<Shutdown>) -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
@@ -432,8 +437,8 @@ fn hear(stop: Rc<Stop>) -> std::io::Result<impl Future<Output = ()>> {
 }
 
 /// Data sources of `/metrics` and `/ready`.
-struct Observer<D: Disk> {
-    window: Rc<Window<D>>,
+struct NodeProbe<D: Disk> {
+    view: Rc<NodeView<D>>,
     metrics: Rc<NodeMetrics>,
     peers: Rc<RefCell<Peers>>,
     peer_server: Rc<PeerServer>,
@@ -442,14 +447,14 @@ struct Observer<D: Disk> {
     sockets: Vec<(&'static str, Rc<ServerCounters>)>,
 }
 
-impl<D: Disk> Observed for Observer<D> {
+impl<D: Disk> ProbeSource for NodeProbe<D> {
     fn refresh(&self) {
-        let status = self.window.status();
-        self.metrics.refresh(&Seen {
-            now: self.window.clock.now(),
-            ready: self.window.readiness(&status).is_ok(),
+        let status = self.view.status();
+        self.metrics.refresh(&MetricSources {
+            now: self.view.clock.now(),
+            ready: self.view.readiness(&status).is_ok(),
             status: &status,
-            quota: match self.window.config.quota {
+            quota: match self.view.config.quota {
                 Quota::Bytes(bytes) => Some(bytes),
                 Quota::Off => None,
             },
@@ -462,7 +467,7 @@ impl<D: Disk> Observed for Observer<D> {
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.window.readiness(&self.window.status())
+        self.view.readiness(&self.view.status())
     }
 }
 

@@ -33,10 +33,10 @@ use futures::stream::FuturesUnordered;
 use prometheus::Histogram;
 use tokio::sync::Notify;
 
-use super::outgoing::{Measured, Outgoing, Take, Taken};
 use super::peer_connector::PeerConnector;
+use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
 use crate::config::PeerUrls;
-use crate::rpc::{Connection, Limits, Seldom, peer};
+use crate::rpc::{Connection, Limits, LogThrottle, peer_messages};
 use crate::schema::peer_capnp::peer as schema;
 use crate::types::{ClusterId, NodeId};
 
@@ -50,13 +50,13 @@ const WINDOW: usize = 16;
 const WINDOW_BYTES: usize = 4 << 20;
 
 /// Time after which an unreturned `deliver` call ends the connection.
-const DELIVER_DEADLINE: Duration = Duration::from_secs(5);
+const DELIVER_TIMEOUT: Duration = Duration::from_secs(5);
 
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Minimum interval between two log lines about the same peer.
-const SELDOM: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Limits of a connection between peers. A message may be as large as a batch, and a single entry
 /// may be larger.
@@ -65,11 +65,11 @@ pub const PEER_LIMITS: Limits = Limits { max_message_bytes: 16 << 20, max_outbox
 /// State of the link to one peer, shared by the event loop and the sender's task.
 #[derive(Debug, Default)]
 pub struct PeerLink {
-    queue: RefCell<Outgoing>,
+    queue: RefCell<SendQueue>,
     /// Signals that the queue has a new message.
     filled: Notify,
     /// Signals that the peer is running, so that the sender connects without further delay.
-    hurry: Notify,
+    reconnect: Notify,
     pub connected: Cell<bool>,
     pub sent_messages: Cell<u64>,
     pub sent_bytes: Cell<u64>,
@@ -80,7 +80,7 @@ pub struct PeerLink {
 
 impl PeerLink {
     /// Creates a link with the given queue.
-    pub fn with_queue(queue: Outgoing) -> PeerLink {
+    pub fn with_queue(queue: SendQueue) -> PeerLink {
         PeerLink { queue: RefCell::new(queue), ..PeerLink::default() }
     }
 
@@ -90,15 +90,15 @@ impl PeerLink {
     }
 
     /// Adds a message to the queue.
-    pub fn push(&self, message: Measured) {
+    pub fn push(&self, message: QueuedMessage) {
         self.queue.borrow_mut().push(message);
         self.filled.notify_one();
     }
 
     /// Ends the delay before the next connection attempt, because the peer has sent a message.
-    pub fn is_there(&self) {
+    pub fn reconnect_now(&self) {
         if !self.connected.get() {
-            self.hurry.notify_waiters();
+            self.reconnect.notify_waiters();
         }
     }
 
@@ -126,65 +126,65 @@ impl Sender {
     /// Connects, sends messages, and connects again when the connection ends. Must run in a
     /// `LocalSet`.
     pub async fn run(self) {
-        let complaint = Seldom::new(SELDOM);
+        let throttle = LogThrottle::new(LOG_INTERVAL);
         let mut connector = PeerConnector::new(&self.urls);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = MIN_BACKOFF;
         loop {
             let ended = match connector.connect().await {
                 Ok(stream) => {
                     let (client, mut connection) = Connection::open(stream, PEER_LIMITS);
-                    Conversation::new(&self, client).run(&mut connection).await
+                    PeerConnection::new(&self, client).run(&mut connection).await
                 }
                 Err(error) => error,
             };
-            let rests = if self.link.connected.replace(false) {
+            let should_wait = if self.link.connected.replace(false) {
                 connector.works();
-                pause = FIRST_PAUSE;
+                backoff = MIN_BACKOFF;
                 true
             } else {
                 connector.fails()
             };
             self.link.failures.set(self.link.failures.get() + 1);
             self.link.queue.borrow_mut().drop_bulk();
-            if let Some(held_back) = complaint.speak() {
+            if let Some(held_back) = throttle.allow() {
                 tracing::info!(peer = %self.to, held_back, "not connected: {ended}");
             }
-            if !rests {
+            if !should_wait {
                 continue;
             }
             // The peer may be running before the delay is over.
-            let _ = tokio::time::timeout(pause, self.link.hurry.notified()).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            let _ = tokio::time::timeout(backoff, self.link.reconnect.notified()).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 }
 
 /// State of one connection.
-struct Conversation<'s> {
+struct PeerConnection<'s> {
     sender: &'s Sender,
     client: schema::Client,
     window: usize,
-    bytes_under_way: usize,
+    bytes_in_flight: usize,
 }
 
-impl<'s> Conversation<'s> {
-    fn new(sender: &'s Sender, client: schema::Client) -> Conversation<'s> {
-        Conversation { sender, client, window: 1, bytes_under_way: 0 }
+impl<'s> PeerConnection<'s> {
+    fn new(sender: &'s Sender, client: schema::Client) -> PeerConnection<'s> {
+        PeerConnection { sender, client, window: 1, bytes_in_flight: 0 }
     }
 
     /// Sends messages until the connection ends. Returns the reason for the end.
     async fn run(mut self, connection: &mut Connection) -> String {
         let link = &self.sender.link;
-        let mut under_way = FuturesUnordered::from_iter([self.deliver(Taken::default())]);
+        let mut in_flight = FuturesUnordered::from_iter([self.deliver(OutgoingBatch::default())]);
         loop {
-            while let Some(batch) = self.next_batch(under_way.len()) {
-                self.bytes_under_way += batch.bytes;
-                under_way.push(self.deliver(batch));
+            while let Some(batch) = self.next_batch(in_flight.len()) {
+                self.bytes_in_flight += batch.bytes;
+                in_flight.push(self.deliver(batch));
             }
             tokio::select! {
-                Some(returned) = under_way.next() => match returned {
+                Some(returned) = in_flight.next() => match returned {
                     Ok((bytes, since)) => {
-                        self.bytes_under_way -= bytes;
+                        self.bytes_in_flight -= bytes;
                         if let (Some(since), Some(delivery)) = (since, &link.delivery) {
                             delivery.observe(since.elapsed().as_secs_f64());
                         }
@@ -202,12 +202,16 @@ impl<'s> Conversation<'s> {
     }
 
     /// Returns the next batch if messages wait and the window allows it.
-    fn next_batch(&self, under_way: usize) -> Option<Taken> {
-        if under_way > self.window {
+    fn next_batch(&self, in_flight: usize) -> Option<OutgoingBatch> {
+        if in_flight > self.window {
             return None;
         }
-        let urgent_only = under_way == self.window || self.bytes_under_way >= WINDOW_BYTES;
-        let limit = Take { messages: peer::MAX_MESSAGES, bytes: MAX_BATCH_BYTES, urgent_only };
+        let urgent_only = in_flight == self.window || self.bytes_in_flight >= WINDOW_BYTES;
+        let limit = BatchLimits {
+            messages: peer_messages::MAX_MESSAGES,
+            bytes: MAX_BATCH_BYTES,
+            urgent_only,
+        };
         let batch = self.sender.link.queue.borrow_mut().take(limit);
         (!batch.messages.is_empty()).then_some(batch)
     }
@@ -215,20 +219,20 @@ impl<'s> Conversation<'s> {
     /// Sends a batch at once. The returned future resolves when the peer returns the call.
     fn deliver(
         &self,
-        Taken { bytes, since, messages }: Taken,
+        OutgoingBatch { bytes, since, messages }: OutgoingBatch,
     ) -> impl Future<Output = Result<(usize, Option<Instant>), String>> + use<> {
         let Sender { link, cluster, from, to, .. } = self.sender;
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
-        peer::write_batch(route, messages.iter(), request.get().init_batch());
+        peer_messages::write_batch(route, messages.iter(), request.get().init_batch());
         link.sent_messages.set(link.sent_messages.get() + messages.len() as u64);
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
-        let returned = tokio::time::timeout(DELIVER_DEADLINE, request.send().promise);
+        let returned = tokio::time::timeout(DELIVER_TIMEOUT, request.send().promise);
         async move {
             match returned.await {
                 Ok(Ok(_)) => Ok((bytes, since)),
                 Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err(format!("a message was not accepted within {DELIVER_DEADLINE:?}")),
+                Err(_) => Err(format!("a message was not accepted within {DELIVER_TIMEOUT:?}")),
             }
         }
     }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::control::{MAX_CHUNK, SnapshotFacts};
+use crate::control::{MAX_CHUNK, SnapshotDescription};
 use crate::grpc::SnapshotBytes;
 use crate::schema::control_capnp::snapshot as schema;
 use crate::storage::snapshot_format::parse_snapshot_name;
@@ -21,7 +21,7 @@ use crate::types::{LogIndex, Term};
 #[derive(Debug)]
 pub struct SnapshotFile {
     file: Arc<File>,
-    facts: SnapshotFacts,
+    facts: SnapshotDescription,
 }
 
 impl SnapshotFile {
@@ -33,14 +33,14 @@ impl SnapshotFile {
     /// Opens the newest snapshot in a node's directory, or returns the reason why there is none.
     pub fn newest(directory: &Path) -> Result<SnapshotFile, String> {
         // A newer snapshot may replace the file between the search and the opening.
-        for _ in 0..TRIES {
-            let Some((path, index, term)) = look(&directory.join("log"))? else {
+        for _ in 0..MAX_ATTEMPTS {
+            let Some((path, index, term)) = find_newest(&directory.join("log"))? else {
                 return Err("this node has no snapshot yet".into());
             };
             let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
             match opened {
                 Ok((bytes, file)) => {
-                    let facts = SnapshotFacts { index, term, bytes };
+                    let facts = SnapshotDescription { index, term, bytes };
                     return Ok(SnapshotFile { file: Arc::new(file), facts });
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -52,10 +52,10 @@ impl SnapshotFile {
 }
 
 /// Number of attempts, because newer snapshots may replace the one that was found.
-const TRIES: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 
 /// Returns the snapshot with the highest index.
-fn look(log: &Path) -> Result<Option<(PathBuf, LogIndex, Term)>, String> {
+fn find_newest(log: &Path) -> Result<Option<(PathBuf, LogIndex, Term)>, String> {
     let failed = |error: io::Error| format!("cannot list {}: {error}", log.display());
     let mut newest = None;
     for entry in fs::read_dir(log).map_err(failed)? {
@@ -127,7 +127,7 @@ mod tests {
             fs::write(log.join(name), bytes).unwrap();
         }
         let found = SnapshotFile::newest(node.path()).unwrap();
-        let expected = SnapshotFacts { index: LogIndex(10), term: Term(2), bytes: 3 };
+        let expected = SnapshotDescription { index: LogIndex(10), term: Term(2), bytes: 3 };
         assert_eq!(found.facts, expected);
     }
 }

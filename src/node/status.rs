@@ -9,23 +9,23 @@ use super::faults::Faults;
 use crate::config::NodeConfig;
 use crate::consensus::GroupCommit;
 use crate::consensus::raft::Raft;
-use crate::control::{LinkTraffic, NodeStatus, PeerStatus, Served};
+use crate::control::{LinkTraffic, NodeStatus, PeerStatus, ServedRequests};
 use crate::kv::{Answer, Query};
 use crate::observe::VERSION;
 use crate::replica::{Replica, ReplicaStatus};
-use crate::rpc::client::Hello;
+use crate::rpc::client_messages::Hello;
 use crate::storage::Disk;
 use crate::types::Instant;
 
 /// Maximum number of committed entries that a ready node may lack.
-const MAX_BEHIND: u64 = 1000;
+const MAX_LAG: u64 = 1000;
 
 /// Number of heartbeats without a message from the leader after which a node does not know the
 /// cluster's progress.
 const MAX_SILENT_HEARTBEATS: u32 = 10;
 
 /// Access to the replica between its turns.
-pub struct Window<D: Disk> {
+pub struct NodeView<D: Disk> {
     pub replica: Rc<RefCell<Replica<Raft, D>>>,
     pub clock: Clock,
     pub config: NodeConfig,
@@ -58,7 +58,7 @@ fn readiness(
         return Err(format!("node {leader}, the leader, has been silent for {silence:?}"));
     }
     let behind = status.machine_applied.distance_to(commit.index);
-    if behind > MAX_BEHIND {
+    if behind > MAX_LAG {
         return Err(format!("{behind} committed entries are still to be applied"));
     }
     if !commit.is_of_this_term {
@@ -68,7 +68,7 @@ fn readiness(
     Ok(())
 }
 
-impl<D: Disk> Window<D> {
+impl<D: Disk> NodeView<D> {
     /// Returns the status of the replica.
     pub fn status(&self) -> ReplicaStatus {
         self.replica.borrow().status()
@@ -82,10 +82,10 @@ impl<D: Disk> Window<D> {
     }
 
     /// Answers a valid query from the local state. Returns `None` if there is no state, and
-    /// `Some(None)` if the answer is [more work](crate::kv::Machine::query_small) than this thread
+    /// `Some(None)` if the answer is [more work](crate::kv::StateMachine::query_small) than this thread
     /// has time for.
     pub fn look(&self, query: &Query) -> Option<Option<Answer>> {
-        self.replica.borrow().look(|machine| machine.query_small(query))
+        self.replica.borrow().with_state(|machine| machine.query_small(query))
     }
 
     /// Returns the greeting for clients.
@@ -104,7 +104,7 @@ impl<D: Disk> Window<D> {
 
     /// Returns the status for operators, including the traffic to peers and the requests of
     /// clients.
-    pub fn node_status(&self, links: Vec<LinkTraffic>, served: Served) -> NodeStatus {
+    pub fn node_status(&self, links: Vec<LinkTraffic>, served: ServedRequests) -> NodeStatus {
         let status = self.status();
         let now = self.clock.now();
         let core = &status.consensus;
@@ -145,7 +145,7 @@ impl<D: Disk> Window<D> {
             transfer_target: core.transfer_to,
             durability: self.config.durability,
             build: VERSION.to_owned(),
-            faults: self.faults.in_force().try_into().unwrap_or(u32::MAX),
+            faults: self.faults.active_count().try_into().unwrap_or(u32::MAX),
             faults_version: self.faults.version(),
             last_member: status.last_member,
             snapshots_installed: status.counters.snapshots_installed,

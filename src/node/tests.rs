@@ -8,8 +8,8 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 
 use super::link_metrics::LinkMetrics;
-use super::outgoing::{Measured, Outgoing, OutgoingLimits};
 use super::peers::Peers;
+use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
 use super::sender::{PeerLink, Sender};
 use crate::config::Address;
 use crate::consensus::raft::Message;
@@ -17,11 +17,11 @@ use crate::consensus::{Configuration, Entry, Payload};
 use crate::link::Policy;
 use crate::observe::Registry;
 use crate::replica::PeerMessage;
-use crate::rpc::{Listener, Stream, listen, peer};
+use crate::rpc::{Listener, Stream, listen, peer_messages};
 use crate::schema::peer_capnp;
 use crate::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId(7);
 const US: NodeId = NodeId(1);
 const THEM: NodeId = NodeId(2);
@@ -29,7 +29,7 @@ const THEM: NodeId = NodeId(2);
 fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new()
-        .block_on(&runtime, async { tokio::time::timeout(PATIENCE, test).await.expect("timeout") })
+        .block_on(&runtime, async { tokio::time::timeout(TIMEOUT, test).await.expect("timeout") })
 }
 
 fn entries(bytes: usize) -> PeerMessage<Message> {
@@ -73,7 +73,7 @@ impl peer_capnp::peer::Server for Peer {
         params: peer_capnp::peer::DeliverParams,
         _: peer_capnp::peer::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        let batch = peer::read_batch(params.get()?.get_batch()?).unwrap();
+        let batch = peer_messages::read_batch(params.get()?.get_batch()?).unwrap();
         assert_eq!((batch.cluster, batch.from, batch.to), (CLUSTER, US, THEM));
         self.batches.set(self.batches.get() + 1);
         self.messages.borrow_mut().extend(batch.messages);
@@ -97,8 +97,8 @@ async fn until(mut condition: impl FnMut() -> bool) {
 fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
     local(async {
         let fixture = fixture();
-        let limits = OutgoingLimits { messages: 1000, bytes: 1 << 20 };
-        let link = Rc::new(PeerLink::with_queue(Outgoing::with_limits(limits)));
+        let limits = SendQueueLimits { messages: 1000, bytes: 1 << 20 };
+        let link = Rc::new(PeerLink::with_queue(SendQueue::with_limits(limits)));
         let sender = Sender {
             link: link.clone(),
             cluster: CLUSTER,
@@ -109,7 +109,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
         tokio::task::spawn_local(sender.run());
         let deaf = fixture.listener.accept().await.unwrap();
         for _ in 0..2000 {
-            link.push(Measured::from(entries(100_000)));
+            link.push(QueuedMessage::from(entries(100_000)));
             tokio::task::yield_now().await;
             assert!(link.queued_bytes() <= 1 << 20);
         }
@@ -125,7 +125,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
         // The peer returns: the link works again and delivers the newest message.
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);
-        link.push(Measured::from(vote(9)));
+        link.push(QueuedMessage::from(vote(9)));
         until(|| peer.messages.borrow().contains(&vote(9))).await;
         until(|| link.connected.get()).await;
     });
@@ -136,7 +136,7 @@ fn queued_messages_are_delivered_in_order() {
     local(async {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
-        (1..=500).for_each(|term| link.push(Measured::from(vote(term))));
+        (1..=500).for_each(|term| link.push(QueuedMessage::from(vote(term))));
         let sender = Sender {
             link: link.clone(),
             cluster: CLUSTER,
@@ -198,10 +198,10 @@ fn a_peer_is_reached_at_the_first_url_that_works() {
     });
 }
 
-fn peers(strangers: BTreeMap<NodeId, Address>) -> Peers {
+fn peers(join_addresses: BTreeMap<NodeId, Address>) -> Peers {
     let registry = Registry::new("kvtest").unwrap();
     let delivery = LinkMetrics::new(&registry).unwrap().delivery().clone();
-    Peers::new(CLUSTER, US, Random::from_seed(1), strangers, delivery)
+    Peers::new(CLUSTER, US, Random::from_seed(1), join_addresses, delivery)
 }
 
 #[test]
@@ -259,8 +259,8 @@ fn a_removed_member_receives_no_messages() {
 fn a_join_address_is_used_until_the_configuration_has_one() {
     local(async {
         let (before, after) = (fixture(), fixture());
-        let strangers = BTreeMap::from([(THEM, before.address.clone())]);
-        let mut peers = peers(strangers);
+        let join_addresses = BTreeMap::from([(THEM, before.address.clone())]);
+        let mut peers = peers(join_addresses);
         // A node that joins has an empty log.
         peers.reconcile(&Configuration::default());
         assert_eq!(peers.links().count(), 0, "no link exists before the first message");

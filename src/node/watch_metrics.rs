@@ -2,7 +2,7 @@
 
 use prometheus::{IntCounter, IntGauge};
 
-use crate::grpc::watch::HubFigures;
+use crate::grpc::watch::HubStats;
 use crate::observe::{MetricError, Registry};
 
 /// Metrics of watches.
@@ -44,14 +44,17 @@ impl WatchMetrics {
     }
 
     /// Copies the values of the hub.
-    pub fn refresh(&self, seen: &HubFigures) {
-        let figures =
-            [(&self.watches, seen.watches), (&self.feeds, seen.feeds), (&self.behind, seen.behind)];
-        for (gauges, value) in figures {
+    pub fn refresh(&self, stats: &HubStats) {
+        let values = [
+            (&self.watches, stats.watches),
+            (&self.feeds, stats.feeds),
+            (&self.behind, stats.behind),
+        ];
+        for (gauges, value) in values {
             gauges.iter().for_each(|gauge| gauge.set(value as i64));
         }
         for counter in &self.events {
-            counter.inc_by(seen.events.saturating_sub(counter.get()));
+            counter.inc_by(stats.events.saturating_sub(counter.get()));
         }
     }
 }
@@ -64,8 +67,8 @@ mod tests {
     fn both_metric_names_have_the_same_value() {
         let registry = Registry::new("kvtest").unwrap();
         let metrics = WatchMetrics::new(&registry).unwrap();
-        metrics.refresh(&HubFigures { watches: 3, feeds: 2, behind: 1, events: 4 });
-        metrics.refresh(&HubFigures { watches: 5, feeds: 2, behind: 0, events: 7 });
+        metrics.refresh(&HubStats { watches: 3, feeds: 2, behind: 1, events: 4 });
+        metrics.refresh(&HubStats { watches: 5, feeds: 2, behind: 0, events: 7 });
         let text = registry.render().unwrap();
         for line in [
             "kvraft_watch_watches 5",

@@ -10,7 +10,7 @@
 //! Each connection serves one request. Monitoring tools connect only every few seconds, so
 //! keep-alive would save little, and a few idle connections could lock out other clients.
 //!
-//! A program may use [`Guest`] to serve its own paths here. Such a response may last as long as
+//! A program may use [`ExtraRoutes`] to serve its own paths here. Such a response may last as long as
 //! the client keeps reading it. So extra routes have a separate limit and cannot use up the
 //! connections for monitoring.
 
@@ -40,13 +40,13 @@ use super::Registry;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
 
 /// Time for a refused client to read the reason.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Interface to the program that is being monitored. The server calls it on its own thread, so the
 /// methods must not block.
-pub trait Observed {
+pub trait ProbeSource {
     /// Copies values that are kept elsewhere into their gauges. Called before each scrape.
     fn refresh(&self);
 
@@ -55,14 +55,14 @@ pub trait Observed {
 }
 
 /// Body of an extra route's response. It may be streamed, and may end early with an error.
-pub type GuestBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
+pub type RouteBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Additional API on this server, with its own paths.
-pub trait Guest {
+pub trait ExtraRoutes {
     /// True if this API serves `path`.
     fn has(&self, path: &str) -> bool;
 
-    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<GuestBody>>;
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>>;
 }
 
 /// Limits of the server.
@@ -119,8 +119,8 @@ impl HttpServer {
         address: SocketAddr,
         limits: HttpLimits,
         registry: Rc<Registry>,
-        observed: Rc<dyn Observed>,
-        guest: Option<Rc<dyn Guest>>,
+        probe: Rc<dyn ProbeSource>,
+        routes: Option<Rc<dyn ExtraRoutes>>,
     ) -> Result<HttpServer, HttpError> {
         if !address.ip().is_loopback() {
             return Err(HttpError::NotLoopback(address));
@@ -132,7 +132,7 @@ impl HttpServer {
         let task = tokio::task::spawn_local(serve(
             listener,
             limits,
-            Rc::new(Answers { registry, observed, guest }),
+            Rc::new(Handlers { registry, probe, routes }),
             stopped,
         ));
         Ok(HttpServer { address, stop: Some(stop), task })
@@ -173,12 +173,12 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 async fn serve(
     listener: TcpListener,
     limits: HttpLimits,
-    answers: Rc<Answers>,
+    handlers: Rc<Handlers>,
     mut stopped: oneshot::Receiver<()>,
 ) {
     let (mut open, mut refused) = (JoinSet::new(), JoinSet::new());
-    let most = limits.connections + limits.guests;
-    let room = Arc::new(Semaphore::new(limits.guests));
+    let max_open = limits.connections + limits.guests;
+    let permits = Arc::new(Semaphore::new(limits.guests));
     loop {
         tokio::select! {
             _ = &mut stopped => break,
@@ -187,14 +187,14 @@ async fn serve(
                 Ok((stream, _)) => {
                     while open.try_join_next().is_some() {}
                     while refused.try_join_next().is_some() {}
-                    if open.len() >= most {
-                        if refused.len() < most {
+                    if open.len() >= max_open {
+                        if refused.len() < max_open {
                             refused.spawn_local(refuse(stream));
                         }
                         continue;
                     }
-                    let (answers, room) = (Rc::clone(&answers), Arc::clone(&room));
-                    open.spawn_local(converse(stream, limits, answers, room));
+                    let (handlers, permits) = (Rc::clone(&handlers), Arc::clone(&permits));
+                    open.spawn_local(handle_connection(stream, limits, handlers, permits));
                 }
                 Err(error) => {
                     // The usual cause is a lack of file descriptors. Give open connections time to
@@ -217,36 +217,36 @@ async fn refuse(mut stream: TcpStream) {
         Content-Type: text/plain; charset=utf-8\r\n\
         Connection: close\r\n\r\n\
         too many connections are open; try again\n";
-    let tell = async {
+    let respond = async {
         stream.write_all(ANSWER).await?;
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
-    let _ = tokio::time::timeout(FAREWELL, tell).await;
+    let _ = tokio::time::timeout(REFUSAL_TIMEOUT, respond).await;
 }
 
 /// Serves one request. Errors are ignored, because they mean that the client left or was too slow.
-async fn converse(
+async fn handle_connection(
     stream: TcpStream,
     limits: HttpLimits,
-    answers: Rc<Answers>,
-    room: Arc<Semaphore>,
+    handlers: Rc<Handlers>,
+    permits: Arc<Semaphore>,
 ) {
     // Permit of an extra route's request, held until the connection ends.
-    let place: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
+    let held_permit: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
     let service = hyper::service::service_fn(|request: Request<Incoming>| {
-        let (answers, room, place) = (&answers, &room, &place);
+        let (handlers, permits, held_permit) = (&handlers, &permits, &held_permit);
         async move {
-            let guest = answers.guest.as_ref().filter(|guest| guest.has(request.uri().path()));
-            let Some(guest) = guest else {
-                return Ok::<_, Infallible>(answers.to(&request).map(whole));
+            let routes = handlers.routes.as_ref().filter(|routes| routes.has(request.uri().path()));
+            let Some(routes) = routes else {
+                return Ok::<_, Infallible>(handlers.respond(&request).map(boxed_body));
             };
-            let Ok(permit) = Arc::clone(room).try_acquire_owned() else {
+            let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
                 let why = "too many requests are in flight\n";
-                return Ok(reply(StatusCode::TOO_MANY_REQUESTS, TEXT, why).map(whole));
+                return Ok(reply(StatusCode::TOO_MANY_REQUESTS, TEXT, why).map(boxed_body));
             };
-            place.replace(Some(permit));
-            Ok(guest.answer(request).await)
+            held_permit.replace(Some(permit));
+            Ok(routes.answer(request).await)
         }
     });
     let (reader, writer) = stream.into_split();
@@ -260,7 +260,7 @@ async fn converse(
         .serve_connection(TokioIo::new(tokio::io::join(reader, Box::pin(writer))), service);
     let is_over = async {
         tokio::time::sleep(limits.conversation).await;
-        if place.borrow().is_some() {
+        if held_permit.borrow().is_some() {
             std::future::pending::<()>().await;
         }
     };
@@ -270,13 +270,13 @@ async fn converse(
     }
 }
 
-fn whole(body: Full<Bytes>) -> GuestBody {
+fn boxed_body(body: Full<Bytes>) -> RouteBody {
     body.map_err(|never| match never {}).boxed_unsync()
 }
 
 /// Returns the response for `/metrics`, with current values.
-pub fn metrics(registry: &Registry, observed: &dyn Observed) -> Response<Full<Bytes>> {
-    observed.refresh();
+pub fn metrics(registry: &Registry, probe: &dyn ProbeSource) -> Response<Full<Bytes>> {
+    probe.refresh();
     match registry.render() {
         Ok(text) => reply(StatusCode::OK, METRICS_TYPE, text),
         Err(error) => {
@@ -286,18 +286,18 @@ pub fn metrics(registry: &Registry, observed: &dyn Observed) -> Response<Full<By
     }
 }
 
-struct Answers {
+struct Handlers {
     registry: Rc<Registry>,
-    observed: Rc<dyn Observed>,
-    guest: Option<Rc<dyn Guest>>,
+    probe: Rc<dyn ProbeSource>,
+    routes: Option<Rc<dyn ExtraRoutes>>,
 }
 
-impl Answers {
-    fn to(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+impl Handlers {
+    fn respond(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let answer = match request.uri().path() {
-            "/metrics" => Answers::metrics,
-            "/health" => |_: &Answers| reply(StatusCode::OK, TEXT, "live\n"),
-            "/ready" => Answers::ready,
+            "/metrics" => Handlers::metrics,
+            "/health" => |_: &Handlers| reply(StatusCode::OK, TEXT, "live\n"),
+            "/ready" => Handlers::ready,
             _ => {
                 let paths = "not found; try /metrics, /health or /ready\n";
                 return reply(StatusCode::NOT_FOUND, TEXT, paths);
@@ -312,11 +312,11 @@ impl Answers {
     }
 
     fn metrics(&self) -> Response<Full<Bytes>> {
-        metrics(&self.registry, &*self.observed)
+        metrics(&self.registry, &*self.probe)
     }
 
     fn ready(&self) -> Response<Full<Bytes>> {
-        match self.observed.ready() {
+        match self.probe.ready() {
             Ok(()) => reply(StatusCode::OK, TEXT, "ready\n"),
             Err(why) => reply(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("not ready: {why}\n")),
         }

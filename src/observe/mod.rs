@@ -11,25 +11,25 @@
 //! - A client that sends nothing, reads slowly or opens thousands of connections must not exhaust
 //!   memory, file descriptors or the event loop. So the number and duration of connections are
 //!   limited, and each connection serves one request.
-//! - A program may serve its own API on the same port through [`Guest`]. These have separate limits
+//! - A program may serve its own API on the same port through [`ExtraRoutes`]. These have separate limits
 //!   and cannot displace the requests above.
 //! - The server listens on loopback only, so only users of the machine can read the metrics.
 //!
 //! Values that are already kept elsewhere, such as a replica's status, are not updated on every
-//! change. They are copied into gauges before each scrape: see [`Observed::refresh`].
+//! change. They are copied into gauges before each scrape: see [`ProbeSource::refresh`].
 
 mod http;
 pub mod log;
 mod process;
 mod registry;
 mod renamed;
-mod table;
+mod static_counters;
 pub mod trace;
 
-pub use http::{Guest, GuestBody, HttpError, HttpLimits, HttpServer, Observed, metrics};
-pub use process::{Figures, FiguresError};
+pub use http::{ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, RouteBody, metrics};
+pub use process::{ProcessStats, ProcessStatsError};
 pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
-pub use table::{HistogramTable, Table};
+pub use static_counters::{StaticCounters, StaticHistograms};
 
 /// Version of this build, from the package.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -12,7 +12,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Statistics of a process at one moment.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Figures {
+pub struct ProcessStats {
     /// User and system time of all threads, in steps of 10 ms.
     pub cpu_seconds: f64,
     /// Memory in RAM (`VmRSS`).
@@ -29,39 +29,39 @@ pub struct Figures {
 
 /// Error for a file under `/proc` that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
-pub enum FiguresError {
+pub enum ProcessStatsError {
     #[error("cannot read {path}: {source} (is the process gone?)", path = path.display())]
     Read { path: PathBuf, source: std::io::Error },
     #[error("{path} lacks {what}; is this Linux?", path = path.display())]
     Malformed { path: PathBuf, what: &'static str },
 }
 
-impl Figures {
+impl ProcessStats {
     /// Returns the statistics of this process.
-    pub fn of_self() -> Result<Figures, FiguresError> {
-        Figures::read(PathBuf::from("/proc/self"))
+    pub fn of_self() -> Result<ProcessStats, ProcessStatsError> {
+        ProcessStats::read(PathBuf::from("/proc/self"))
     }
 
     /// Returns the statistics of process `pid`, which must belong to the current user.
-    pub fn of_process(pid: u32) -> Result<Figures, FiguresError> {
-        Figures::read(PathBuf::from(format!("/proc/{pid}")))
+    pub fn of_process(pid: u32) -> Result<ProcessStats, ProcessStatsError> {
+        ProcessStats::read(PathBuf::from(format!("/proc/{pid}")))
     }
 
-    fn read(directory: PathBuf) -> Result<Figures, FiguresError> {
-        let stat = Page::read(directory.join("stat"))?;
-        let status = Page::read(directory.join("status"))?;
-        let limits = Page::read(directory.join("limits"))?;
-        let system = Page::read(PathBuf::from("/proc/stat"))?;
+    fn read(directory: PathBuf) -> Result<ProcessStats, ProcessStatsError> {
+        let stat = ProcFile::read(directory.join("stat"))?;
+        let status = ProcFile::read(directory.join("status"))?;
+        let limits = ProcFile::read(directory.join("limits"))?;
+        let system = ProcFile::read(PathBuf::from("/proc/stat"))?;
         let fds = directory.join("fd");
         let own = directory.as_os_str() == "/proc/self";
         let open_fds = fs::read_dir(&fds)
-            .map_err(|source| FiguresError::Read { path: fds, source })?
+            .map_err(|source| ProcessStatsError::Read { path: fds, source })?
             .count() as u64;
 
         // Positions as in proc(5), which counts from 1.
         let cpu_ticks = stat.field(14, "utime")? + stat.field(15, "stime")?;
         let started = stat.field(22, "starttime")? / TICKS_PER_SECOND;
-        Ok(Figures {
+        Ok(ProcessStats {
             cpu_seconds: cpu_ticks / TICKS_PER_SECOND,
             resident_bytes: status.line("VmRSS:")? * 1024,
             virtual_bytes: status.line("VmSize:")? * 1024,
@@ -75,24 +75,24 @@ impl Figures {
 }
 
 /// Text file of the kernel, with its path for errors.
-struct Page {
+struct ProcFile {
     path: PathBuf,
     text: String,
 }
 
-impl Page {
-    fn read(path: PathBuf) -> Result<Page, FiguresError> {
+impl ProcFile {
+    fn read(path: PathBuf) -> Result<ProcFile, ProcessStatsError> {
         match fs::read(&path) {
             // A program's name may contain any bytes.
-            Ok(bytes) => Ok(Page { path, text: String::from_utf8_lossy(&bytes).into_owned() }),
-            Err(source) => Err(FiguresError::Read { path, source }),
+            Ok(bytes) => Ok(ProcFile { path, text: String::from_utf8_lossy(&bytes).into_owned() }),
+            Err(source) => Err(ProcessStatsError::Read { path, source }),
         }
     }
 
     /// Returns the number at `position` of `/proc/<pid>/stat`. The second field is the program's
     /// name in parentheses. It may itself contain spaces and parentheses, so fields are counted
     /// from the last closing parenthesis.
-    fn field(&self, position: usize, what: &'static str) -> Result<f64, FiguresError> {
+    fn field(&self, position: usize, what: &'static str) -> Result<f64, ProcessStatsError> {
         self.text
             .rfind(')')
             .and_then(|end| self.text[end + 1..].split_ascii_whitespace().nth(position - 3))
@@ -101,7 +101,7 @@ impl Page {
     }
 
     /// Returns the first number on the line that begins with `name`.
-    fn line(&self, name: &'static str) -> Result<u64, FiguresError> {
+    fn line(&self, name: &'static str) -> Result<u64, ProcessStatsError> {
         self.text
             .lines()
             .find_map(|line| line.strip_prefix(name))
@@ -110,8 +110,8 @@ impl Page {
             .ok_or_else(|| self.malformed(name))
     }
 
-    fn malformed(&self, what: &'static str) -> FiguresError {
-        FiguresError::Malformed { path: self.path.clone(), what }
+    fn malformed(&self, what: &'static str) -> ProcessStatsError {
+        ProcessStatsError::Malformed { path: self.path.clone(), what }
     }
 }
 
@@ -119,13 +119,14 @@ impl Page {
 mod tests {
     use super::*;
 
-    fn page(text: &str) -> Page {
-        Page { path: PathBuf::from("/proc/1/stat"), text: text.to_owned() }
+    fn proc_file(text: &str) -> ProcFile {
+        ProcFile { path: PathBuf::from("/proc/1/stat"), text: text.to_owned() }
     }
 
     #[test]
     fn a_name_with_parentheses_and_spaces_does_not_shift_the_fields() {
-        let stat = page("7 (a ) b) c) S 1 7 7 0 -1 4194304 99 0 0 0 250 50 0 0 20 0 3 0 1234 4096");
+        let stat =
+            proc_file("7 (a ) b) c) S 1 7 7 0 -1 4194304 99 0 0 0 250 50 0 0 20 0 3 0 1234 4096");
         assert_eq!(stat.field(14, "utime").unwrap(), 250.0);
         assert_eq!(stat.field(15, "stime").unwrap(), 50.0);
         assert_eq!(stat.field(22, "starttime").unwrap(), 1234.0);
@@ -133,20 +134,20 @@ mod tests {
 
     #[test]
     fn errors_name_the_missing_field_and_its_file() {
-        let message = page("7 (x) S 1").field(14, "utime").unwrap_err().to_string();
+        let message = proc_file("7 (x) S 1").field(14, "utime").unwrap_err().to_string();
         assert!(message.contains("/proc/1/stat") && message.contains("utime"), "{message}");
-        assert!(page("Threads:\tmany").line("Threads:").is_err());
-        let gone = Figures::of_process(u32::MAX).unwrap_err().to_string();
+        assert!(proc_file("Threads:\tmany").line("Threads:").is_err());
+        let gone = ProcessStats::of_process(u32::MAX).unwrap_err().to_string();
         assert!(gone.contains("gone"), "{gone}");
     }
 
     #[test]
     fn open_files_and_used_memory_are_counted() {
-        let before = Figures::of_self().unwrap();
+        let before = ProcessStats::of_self().unwrap();
         let files: Vec<_> =
             (0..64).map(|_| fs::File::open("/proc/self/stat").expect("it was just read")).collect();
         let memory = vec![1u8; 64 << 20];
-        let after = Figures::of_self().unwrap();
+        let after = ProcessStats::of_self().unwrap();
         // Other tests in this process may open and close a few files meanwhile, but not dozens.
         assert!(after.open_fds >= before.open_fds + 16, "{before:?} {after:?}");
         assert!(after.resident_bytes >= before.resident_bytes + (32 << 20), "{after:?}");
@@ -156,7 +157,7 @@ mod tests {
 
     #[test]
     fn the_start_time_is_in_the_past_and_cpu_time_grows() {
-        let first = Figures::of_self().unwrap();
+        let first = ProcessStats::of_self().unwrap();
         let now = std::time::SystemTime::now()
             .duration_since(std::time::UNIX_EPOCH)
             .expect("after 1970")
@@ -165,7 +166,7 @@ mod tests {
         // The boot time is in whole seconds, so the start time may be off by a second.
         assert!((-1.5..86_400.0).contains(&age), "started {age} s ago");
         let mut sum = 0u64;
-        while Figures::of_self().unwrap().cpu_seconds < first.cpu_seconds + 0.02 {
+        while ProcessStats::of_self().unwrap().cpu_seconds < first.cpu_seconds + 0.02 {
             sum = sum.wrapping_add((0..100_000u64).sum());
         }
         assert!(sum > 0);

@@ -15,9 +15,9 @@ use prometheus::{
     IntCounterVec, IntGauge, IntGaugeVec, Opts, TextEncoder,
 };
 
-use super::process::Figures;
-use super::renamed::Renamed;
-use super::{COMMIT, HistogramTable, Table, VERSION};
+use super::process::ProcessStats;
+use super::renamed::RenamedHistogram;
+use super::{COMMIT, StaticCounters, StaticHistograms, VERSION};
 
 /// Bucket bounds for durations, in seconds: from 50 µs (the fsync of a fast disk) to 13 s, each
 /// twice the previous one.
@@ -37,11 +37,11 @@ const PREFIXES: [&str; 9] = [
     "etcd_mvcc_",
     "etcd_cluster_",
     "grpc_server_",
-    ETCDS_OWN_RULES,
+    ETCD_DEBUGGING_PREFIX,
 ];
 
 /// Prefix under which etcd has gauges that end in `_total`.
-const ETCDS_OWN_RULES: &str = "etcd_debugging_";
+const ETCD_DEBUGGING_PREFIX: &str = "etcd_debugging_";
 
 /// Error for an invalid metric, which is a bug in the program.
 #[derive(Debug, thiserror::Error)]
@@ -66,8 +66,8 @@ pub struct Registry {
 /// Tables, which the `prometheus` crate does not know about.
 #[derive(Default)]
 struct Tables {
-    counters: Vec<Arc<Table>>,
-    histograms: Vec<Arc<HistogramTable>>,
+    counters: Vec<Arc<StaticCounters>>,
+    histograms: Vec<Arc<StaticHistograms>>,
 }
 
 impl Tables {
@@ -97,7 +97,7 @@ impl Registry {
 
     /// Registers a counter. Its name must end in `_total`.
     pub fn counter(&self, name: &str, help: &str) -> Result<IntCounter, MetricError> {
-        add(&self.inner, name, Kind::Counter, IntCounter::with_opts(Opts::new(name, help)))
+        add(&self.inner, name, MetricKind::Counter, IntCounter::with_opts(Opts::new(name, help)))
     }
 
     /// Registers a family of counters with the given labels.
@@ -108,7 +108,7 @@ impl Registry {
         labels: &[&str],
     ) -> Result<IntCounterVec, MetricError> {
         let counters = IntCounterVec::new(Opts::new(name, help), labels);
-        add(&self.inner, name, Kind::Counter, counters)
+        add(&self.inner, name, MetricKind::Counter, counters)
     }
 
     /// Registers a family of counters with fractional values, such as seconds.
@@ -118,12 +118,12 @@ impl Registry {
         help: &str,
         labels: &[&str],
     ) -> Result<CounterVec, MetricError> {
-        add(&self.inner, name, Kind::Counter, CounterVec::new(Opts::new(name, help), labels))
+        add(&self.inner, name, MetricKind::Counter, CounterVec::new(Opts::new(name, help), labels))
     }
 
     /// Registers a gauge.
     pub fn gauge(&self, name: &str, help: &str) -> Result<IntGauge, MetricError> {
-        add(&self.inner, name, Kind::Gauge, IntGauge::with_opts(Opts::new(name, help)))
+        add(&self.inner, name, MetricKind::Gauge, IntGauge::with_opts(Opts::new(name, help)))
     }
 
     /// Registers a family of gauges with the given labels.
@@ -133,7 +133,7 @@ impl Registry {
         help: &str,
         labels: &[&str],
     ) -> Result<IntGaugeVec, MetricError> {
-        add(&self.inner, name, Kind::Gauge, IntGaugeVec::new(Opts::new(name, help), labels))
+        add(&self.inner, name, MetricKind::Gauge, IntGaugeVec::new(Opts::new(name, help), labels))
     }
 
     /// Registers a family of gauges with fractional values.
@@ -143,7 +143,7 @@ impl Registry {
         help: &str,
         labels: &[&str],
     ) -> Result<GaugeVec, MetricError> {
-        add(&self.inner, name, Kind::Gauge, GaugeVec::new(Opts::new(name, help), labels))
+        add(&self.inner, name, MetricKind::Gauge, GaugeVec::new(Opts::new(name, help), labels))
     }
 
     /// Registers a histogram with the given bucket bounds. For durations, use [`LATENCY_BUCKETS`]
@@ -155,7 +155,7 @@ impl Registry {
         buckets: &[f64],
     ) -> Result<Histogram, MetricError> {
         let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
-        add(&self.inner, name, Kind::Histogram, Histogram::with_opts(options))
+        add(&self.inner, name, MetricKind::Histogram, Histogram::with_opts(options))
     }
 
     /// Registers a family of histograms with the given labels.
@@ -167,7 +167,7 @@ impl Registry {
         buckets: &[f64],
     ) -> Result<HistogramVec, MetricError> {
         let options = HistogramOpts::new(name, help).buckets(buckets.to_vec());
-        add(&self.inner, name, Kind::Histogram, HistogramVec::new(options, labels))
+        add(&self.inner, name, MetricKind::Histogram, HistogramVec::new(options, labels))
     }
 
     /// Registers a family of counters whose label values (`rows`) are all known in advance.
@@ -177,9 +177,9 @@ impl Registry {
         help: &str,
         labels: [&str; L],
         rows: impl IntoIterator<Item = [String; L]>,
-    ) -> Result<Arc<Table>, MetricError> {
-        let mut tables = self.room_for(name, Kind::Counter)?;
-        let table = Arc::new(Table::new(name, help, labels, rows));
+    ) -> Result<Arc<StaticCounters>, MetricError> {
+        let mut tables = self.check_name(name, MetricKind::Counter)?;
+        let table = Arc::new(StaticCounters::new(name, help, labels, rows));
         tables.counters.push(table.clone());
         Ok(table)
     }
@@ -193,16 +193,20 @@ impl Registry {
         bounds: &[f64],
         labels: [&str; L],
         rows: impl IntoIterator<Item = [String; L]>,
-    ) -> Result<Arc<HistogramTable>, MetricError> {
-        let mut tables = self.room_for(name, Kind::Histogram)?;
-        let table = Arc::new(HistogramTable::new(name, help, bounds, labels, rows));
+    ) -> Result<Arc<StaticHistograms>, MetricError> {
+        let mut tables = self.check_name(name, MetricKind::Histogram)?;
+        let table = Arc::new(StaticHistograms::new(name, help, bounds, labels, rows));
         tables.histograms.push(table.clone());
         Ok(table)
     }
 
     /// Locks and returns the tables if `name` is valid and not yet registered.
-    fn room_for(&self, name: &str, kind: Kind) -> Result<MutexGuard<'_, Tables>, MetricError> {
-        if let Some(why) = objection(name, kind) {
+    fn check_name(
+        &self,
+        name: &str,
+        kind: MetricKind,
+    ) -> Result<MutexGuard<'_, Tables>, MetricError> {
+        if let Some(why) = naming_violation(name, kind) {
             return Err(MetricError::BadName { name: name.to_owned(), why });
         }
         let tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
@@ -224,10 +228,10 @@ impl Registry {
         label: &str,
         value: fn(&str) -> String,
     ) -> Result<(), MetricError> {
-        if let Some(why) = objection(name, Kind::Histogram) {
+        if let Some(why) = naming_violation(name, MetricKind::Histogram) {
             return Err(MetricError::BadName { name: name.to_owned(), why });
         }
-        Renamed::new((name, help), source.clone(), (label, value))
+        RenamedHistogram::new((name, help), source.clone(), (label, value))
             .and_then(|renamed| self.inner.register(Box::new(renamed)))
             .map_err(|source| MetricError::Refused { name: name.to_owned(), source })
     }
@@ -258,7 +262,7 @@ impl Registry {
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 #[derive(Clone, Copy, PartialEq)]
-enum Kind {
+enum MetricKind {
     Counter,
     Gauge,
     Histogram,
@@ -268,10 +272,10 @@ enum Kind {
 fn add<C: Collector + Clone + 'static>(
     registry: &prometheus::Registry,
     name: &str,
-    kind: Kind,
+    kind: MetricKind,
     made: Result<C, prometheus::Error>,
 ) -> Result<C, MetricError> {
-    if let Some(why) = objection(name, kind) {
+    if let Some(why) = naming_violation(name, kind) {
         return Err(MetricError::BadName { name: name.to_owned(), why });
     }
     made.and_then(|metric| registry.register(Box::new(metric.clone())).map(|()| metric))
@@ -279,14 +283,14 @@ fn add<C: Collector + Clone + 'static>(
 }
 
 /// Returns the rule that a name breaks, if any. The rules are those of Prometheus and the project.
-fn objection(name: &str, kind: Kind) -> Option<&'static str> {
+fn naming_violation(name: &str, kind: MetricKind) -> Option<&'static str> {
     const NOT_BASE_UNITS: [&str; 8] =
         ["_ms", "_millis", "_micros", "_milliseconds", "_kb", "_mb", "_minutes", "_percent"];
     let bare = name.strip_suffix("_total").unwrap_or(name);
     if !PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
         Some("a name must begin with kvraft_ (or be one of etcd's)")
-    } else if (kind == Kind::Counter) != name.ends_with("_total")
-        && !name.starts_with(ETCDS_OWN_RULES)
+    } else if (kind == MetricKind::Counter) != name.ends_with("_total")
+        && !name.starts_with(ETCD_DEBUGGING_PREFIX)
     {
         Some("counters, and only counters, end in _total")
     } else if NOT_BASE_UNITS.iter().any(|unit| bare.ends_with(unit)) {
@@ -310,16 +314,17 @@ struct ProcessMetrics {
 impl ProcessMetrics {
     fn new(registry: &prometheus::Registry) -> Result<ProcessMetrics, MetricError> {
         let gauge = |name, help| {
-            add(registry, name, Kind::Gauge, IntGauge::with_opts(Opts::new(name, help)))
+            add(registry, name, MetricKind::Gauge, IntGauge::with_opts(Opts::new(name, help)))
         };
-        let float =
-            |name, help| add(registry, name, Kind::Gauge, Gauge::with_opts(Opts::new(name, help)));
+        let float = |name, help| {
+            add(registry, name, MetricKind::Gauge, Gauge::with_opts(Opts::new(name, help)))
+        };
         let cpu = Opts::new("process_cpu_seconds_total", "User and system time used, in seconds.");
         Ok(ProcessMetrics {
             cpu: add(
                 registry,
                 "process_cpu_seconds_total",
-                Kind::Counter,
+                MetricKind::Counter,
                 Counter::with_opts(cpu),
             )?,
             resident: gauge("process_resident_memory_bytes", "Memory in RAM.")?,
@@ -335,20 +340,20 @@ impl ProcessMetrics {
     /// because no file descriptor is free, the old values stay: a partly stale scrape is better
     /// than none.
     fn refresh(&self) {
-        let figures = match Figures::of_self() {
-            Ok(figures) => figures,
+        let stats = match ProcessStats::of_self() {
+            Ok(stats) => stats,
             Err(error) => {
                 tracing::warn!(%error, "cannot refresh the process metrics");
                 return;
             }
         };
-        self.cpu.inc_by((figures.cpu_seconds - self.cpu.get()).max(0.0));
-        self.resident.set(as_gauge(figures.resident_bytes));
-        self.virtual_memory.set(as_gauge(figures.virtual_bytes));
-        self.threads.set(as_gauge(figures.threads));
-        self.open_fds.set(as_gauge(figures.open_fds));
-        self.max_fds.set(figures.max_fds.map_or(f64::INFINITY, |limit| limit as f64));
-        self.start_time.set(figures.start_time_seconds);
+        self.cpu.inc_by((stats.cpu_seconds - self.cpu.get()).max(0.0));
+        self.resident.set(as_gauge(stats.resident_bytes));
+        self.virtual_memory.set(as_gauge(stats.virtual_bytes));
+        self.threads.set(as_gauge(stats.threads));
+        self.open_fds.set(as_gauge(stats.open_fds));
+        self.max_fds.set(stats.max_fds.map_or(f64::INFINITY, |limit| limit as f64));
+        self.start_time.set(stats.start_time_seconds);
     }
 }
 

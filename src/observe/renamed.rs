@@ -9,7 +9,7 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 
 /// Copy of a histogram under another name.
-pub(super) struct Renamed {
+pub(super) struct RenamedHistogram {
     desc: Desc,
     /// Original histograms, with exactly one label.
     source: HistogramVec,
@@ -18,19 +18,19 @@ pub(super) struct Renamed {
     value: fn(&str) -> String,
 }
 
-impl Renamed {
+impl RenamedHistogram {
     pub fn new(
         (name, help): (&str, &str),
         source: HistogramVec,
         (label, value): (&str, fn(&str) -> String),
-    ) -> Result<Renamed, prometheus::Error> {
+    ) -> Result<RenamedHistogram, prometheus::Error> {
         let label = label.to_owned();
         let desc = Desc::new(name.into(), help.into(), vec![label.clone()], HashMap::new())?;
-        Ok(Renamed { desc, source, label, value })
+        Ok(RenamedHistogram { desc, source, label, value })
     }
 }
 
-impl Collector for Renamed {
+impl Collector for RenamedHistogram {
     fn desc(&self) -> Vec<&Desc> {
         vec![&self.desc]
     }

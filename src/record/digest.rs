@@ -14,14 +14,14 @@ use crate::types::Random;
 
 /// Returns the digest of `value`.
 pub fn of(value: &(impl Hash + ?Sized)) -> u64 {
-    let mut hasher = Portable(0);
+    let mut hasher = PortableHasher(0);
     value.hash(&mut hasher);
     hasher.finish()
 }
 
-struct Portable(u64);
+struct PortableHasher(u64);
 
-impl Hasher for Portable {
+impl Hasher for PortableHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.write_u64(xxh3_64(bytes));
     }

@@ -62,8 +62,8 @@ impl<'f, C: Consensus> Reader<'f, C> {
         let next = MAGIC.len() + version.len();
         let core = PhantomData;
         let mut reader = Reader { file, block: next, next, records: &[], failed: false, core };
-        reader.turn_over().map_err(|_| Unreadable::Header)?;
-        let header: Header = reader.one().map_err(|_| Unreadable::Header)?;
+        reader.next_block().map_err(|_| Unreadable::Header)?;
+        let header: Header = reader.decode_next().map_err(|_| Unreadable::Header)?;
         if header.core != CORE {
             return Err(Unreadable::Core { build: header.build, core: header.core });
         }
@@ -71,7 +71,7 @@ impl<'f, C: Consensus> Reader<'f, C> {
     }
 
     /// Reads the next block.
-    fn turn_over(&mut self) -> Result<(), Damage> {
+    fn next_block(&mut self) -> Result<(), Damage> {
         let offset = self.next;
         let torn = Damage::Torn { offset };
         let Some((head, rest)) = self.file[offset..].split_first_chunk::<BLOCK_HEAD>() else {
@@ -89,7 +89,7 @@ impl<'f, C: Consensus> Reader<'f, C> {
         Ok(())
     }
 
-    fn one<T: DeserializeOwned>(&mut self) -> Result<T, Damage> {
+    fn decode_next<T: DeserializeOwned>(&mut self) -> Result<T, Damage> {
         let damage = Damage::NoRecord { offset: self.block };
         let (value, rest) = postcard::take_from_bytes(self.records).map_err(|_| damage)?;
         self.records = rest;
@@ -101,9 +101,9 @@ impl<'f, C: Consensus> Reader<'f, C> {
             if self.next == self.file.len() {
                 return Ok(None);
             }
-            self.turn_over()?;
+            self.next_block()?;
         }
-        self.one().map(Some)
+        self.decode_next().map(Some)
     }
 }
 

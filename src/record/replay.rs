@@ -57,7 +57,7 @@ pub enum Divergence {
 
 /// Replayed step.
 #[derive(Debug)]
-pub struct Seen<'a, C: Consensus> {
+pub struct ReplayedStep<'a, C: Consensus> {
     /// Time in nanoseconds of Unix time.
     pub unix: u64,
     pub before: &'a Checkpoint,
@@ -67,52 +67,55 @@ pub struct Seen<'a, C: Consensus> {
     pub core: &'a C,
 }
 
-/// Replays `records`, and passes each step to `see`: all steps with the recorded effects, and the
+/// Replays `records`, and passes each step to `on_step`: all steps with the recorded effects, and the
 /// first one that differs, if there is one.
 pub fn replay<C: Consensus>(
     mut records: Reader<'_, C>,
-    see: &mut dyn FnMut(&Seen<'_, C>),
+    on_step: &mut dyn FnMut(&ReplayedStep<'_, C>),
 ) -> Replayed {
     let none = Replayed { steps: 0, states: 0, reached: None, span: None, ending: Ending::Open };
-    let mut life = match records.next() {
+    let mut replayer = match records.next() {
         None => return none,
         Some(Err(damage)) => return Replayed { ending: Ending::Damaged(damage), ..none },
         Some(Ok(Record::Checkpoint { state, core })) => {
-            Life { core, asked: None, noted: state, replayed: none }
+            Replayer { core, pending_input: None, last_state: state, replayed: none }
         }
         Some(Ok(_)) => {
             return Replayed { ending: Ending::Diverged(Divergence::Nonsense), ..none };
         }
     };
-    let ending = life.compare(life.noted).and_then(|()| {
-        records.try_for_each(|record| life.go_on(record.map_err(Ending::Damaged)?, see))?;
-        life.last_words(see)
+    let ending = replayer.compare(replayer.last_state).and_then(|()| {
+        records
+            .try_for_each(|record| replayer.process(record.map_err(Ending::Damaged)?, on_step))?;
+        replayer.replay_final_step(on_step)
     });
-    Replayed { ending: ending.err().unwrap_or(Ending::Open), ..life.replayed }
+    Replayed { ending: ending.err().unwrap_or(Ending::Open), ..replayer.replayed }
 }
 
 /// Core during a replay.
-struct Life<C: Consensus> {
+struct Replayer<C: Consensus> {
     core: C,
     /// Next input, until its recorded effects are known.
-    asked: Option<(Instant, Input<C>)>,
+    pending_input: Option<(Instant, Input<C>)>,
     /// Last recorded state.
-    noted: State,
+    last_state: State,
     replayed: Replayed,
 }
 
-impl<C: Consensus> Life<C> {
-    fn go_on(
+impl<C: Consensus> Replayer<C> {
+    fn process(
         &mut self,
         record: Record<Input<C>, C>,
-        see: &mut dyn FnMut(&Seen<'_, C>),
+        on_step: &mut dyn FnMut(&ReplayedStep<'_, C>),
     ) -> Result<(), Ending> {
-        match (record, self.asked.take()) {
+        match (record, self.pending_input.take()) {
             (Record::Step { now, input }, None) => {
-                self.asked = Some((now, input));
+                self.pending_input = Some((now, input));
                 Ok(())
             }
-            (Record::Effects { digest }, Some((now, input))) => self.step(now, input, digest, see),
+            (Record::Effects { digest }, Some((now, input))) => {
+                self.step(now, input, digest, on_step)
+            }
             (Record::State(state), None) => self.compare(state),
             (Record::End(state), None) => {
                 self.compare(state)?;
@@ -124,7 +127,7 @@ impl<C: Consensus> Life<C> {
 
     /// Compares the core with its recorded state.
     fn compare(&mut self, state: State) -> Result<(), Ending> {
-        self.noted = state;
+        self.last_state = state;
         let (recorded, replayed) = (state.digest, digest::of(&self.core));
         if recorded != replayed {
             return Err(Ending::Diverged(Divergence::State { recorded, replayed }));
@@ -139,14 +142,14 @@ impl<C: Consensus> Life<C> {
         now: Instant,
         input: Input<C>,
         recorded: u64,
-        see: &mut dyn FnMut(&Seen<'_, C>),
+        on_step: &mut dyn FnMut(&ReplayedStep<'_, C>),
     ) -> Result<(), Ending> {
         let panicked = |why| Ending::Diverged(Divergence::Panicked { why });
-        let replayed = self.live(now, input, see).map_err(panicked)?;
+        let replayed = self.step_core(now, input, on_step).map_err(panicked)?;
         if recorded != replayed {
             return Err(Ending::Diverged(Divergence::Effects { recorded, replayed }));
         }
-        let unix = self.noted.unix_at(now);
+        let unix = self.last_state.unix_at(now);
         let from = self.replayed.span.map_or(unix, |(from, _)| from);
         self.replayed.span = Some((from, unix));
         self.replayed.steps += 1;
@@ -154,41 +157,44 @@ impl<C: Consensus> Life<C> {
     }
 
     /// Replays a last step without recorded effects, which must have stopped the node.
-    fn last_words(&mut self, see: &mut dyn FnMut(&Seen<'_, C>)) -> Result<(), Ending> {
-        let Some((now, input)) = self.asked.take() else { return Ok(()) };
-        Err(match self.live(now, input, see) {
+    fn replay_final_step(
+        &mut self,
+        on_step: &mut dyn FnMut(&ReplayedStep<'_, C>),
+    ) -> Result<(), Ending> {
+        let Some((now, input)) = self.pending_input.take() else { return Ok(()) };
+        Err(match self.step_core(now, input, on_step) {
             Err(why) => Ending::Died { why },
             Ok(_) => Ending::Diverged(Divergence::Survived),
         })
     }
 
     /// Passes an input to the core. Returns the digest of its effects, or the message of its panic.
-    fn live(
+    fn step_core(
         &mut self,
         now: Instant,
         input: Input<C>,
-        see: &mut dyn FnMut(&Seen<'_, C>),
+        on_step: &mut dyn FnMut(&ReplayedStep<'_, C>),
     ) -> Result<u64, String> {
         let before = self.core.checkpoint();
         let core = &mut self.core;
-        let told = input.clone();
+        let core_input = input.clone();
         // A replica does the same. A core that has panicked is not used again.
         let stepped = catch_unwind(AssertUnwindSafe(|| {
-            let effects = core.step(now, told);
+            let effects = core.step(now, core_input);
             core.assert_invariants(&before);
             effects
         }));
-        let effects = stepped.map_err(|panic| words(panic.as_ref()))?;
-        let (unix, core) = (self.noted.unix_at(now), &self.core);
-        see(&Seen { unix, before: &before, input: &input, effects: &effects, core });
+        let effects = stepped.map_err(|panic| panic_message(panic.as_ref()))?;
+        let (unix, core) = (self.last_state.unix_at(now), &self.core);
+        on_step(&ReplayedStep { unix, before: &before, input: &input, effects: &effects, core });
         Ok(digest::of(&effects))
     }
 }
 
-fn words(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     match (panic.downcast_ref::<&str>(), panic.downcast_ref::<String>()) {
-        (Some(words), _) => (*words).to_owned(),
-        (_, Some(words)) => words.clone(),
+        (Some(message), _) => (*message).to_owned(),
+        (_, Some(message)) => message.clone(),
         _ => "no panic message".to_owned(),
     }
 }

@@ -6,14 +6,15 @@ use proptest::prelude::*;
 use super::*;
 use crate::consensus::raft::{Message, Raft};
 use crate::consensus::{
-    Config, Configuration, Consensus, Effect, Entry, Input, Payload, Proposal, Saved, SnapshotMark,
+    Config, Configuration, Consensus, Effect, Entry, Input, Payload, PersistedState, Proposal,
+    SnapshotMetadata,
 };
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term, Ticket};
+use crate::types::{ClusterId, Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 type Recorded = Record<Input<Raft>, Raft>;
 
 /// Core that receives inputs, and the recording of them.
-struct Told {
+struct RecordedCore {
     core: Raft,
     now: Instant,
     records: Vec<Recorded>,
@@ -23,14 +24,14 @@ fn state(core: &Raft, now: Instant) -> State {
     State { digest: digest::of(core), now, unix: 1_000 + now.0.as_nanos() as u64 }
 }
 
-impl Told {
+impl RecordedCore {
     /// Returns one of `voters` members, which has received nothing from the others.
-    fn new(voters: u64) -> Told {
+    fn new(voters: u64) -> RecordedCore {
         let configuration =
             Configuration { voters: (1..=voters).map(NodeId).collect(), ..Default::default() };
-        let saved = Saved {
+        let saved = PersistedState {
             hard_state: Default::default(),
-            snapshot: SnapshotMark { configuration, ..Default::default() },
+            snapshot: SnapshotMetadata { configuration, ..Default::default() },
             log_start: (LogIndex(0), Term(0)),
             configurations: Vec::new(),
             term_runs: Vec::new(),
@@ -39,11 +40,11 @@ impl Told {
         let now = Instant::from_millis(1_000);
         let core = Raft::recover(now, Config::new(NodeId(1), 7), saved);
         let begin = Record::Checkpoint { state: state(&core, now), core: core.clone() };
-        Told { core, now, records: vec![begin] }
+        RecordedCore { core, now, records: vec![begin] }
     }
 
     /// Passes an input to the core, and answers those of its effects that need an answer.
-    fn tell(&mut self, input: Input<Raft>) {
+    fn feed(&mut self, input: Input<Raft>) {
         let mut inputs = std::collections::VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.now = self.now + std::time::Duration::from_micros(100);
@@ -67,12 +68,12 @@ impl Told {
 
     fn wait(&mut self) {
         self.now = self.core.next_deadline().unwrap().max(self.now);
-        self.tell(Input::Elapsed);
+        self.feed(Input::Elapsed);
     }
 
     fn put(&mut self, value: &str) {
         let command = Bytes::copy_from_slice(value.as_bytes());
-        self.tell(Input::Propose(vec![Proposal { ticket: Ticket(1), command }]));
+        self.feed(Input::Propose(vec![Proposal { ticket: RequestId(1), command }]));
     }
 
     fn end(mut self) -> Vec<Recorded> {
@@ -81,15 +82,15 @@ impl Told {
     }
 
     /// Returns the only member of a cluster, as leader with committed entries.
-    fn leader() -> Told {
-        let mut told = Told::new(1);
-        told.wait();
-        assert_eq!(told.core.leader(), Some(NodeId(1)));
-        told.put("first");
-        told.records.push(Record::State(state(&told.core, told.now)));
-        told.put("second");
-        told.wait();
-        told
+    fn leader() -> RecordedCore {
+        let mut recorded = RecordedCore::new(1);
+        recorded.wait();
+        assert_eq!(recorded.core.leader(), Some(NodeId(1)));
+        recorded.put("first");
+        recorded.records.push(Record::State(state(&recorded.core, recorded.now)));
+        recorded.put("second");
+        recorded.wait();
+        recorded
     }
 }
 
@@ -120,10 +121,10 @@ fn replayed(file: &[u8]) -> Replayed {
 
 #[test]
 fn a_replay_reproduces_the_recorded_run() {
-    let told = Told::leader();
-    let steps = told.records.iter().filter(|it| matches!(it, Record::Step { .. })).count();
-    let end = state(&told.core, told.now);
-    let file = file(&told.end());
+    let recorded = RecordedCore::leader();
+    let steps = recorded.records.iter().filter(|it| matches!(it, Record::Step { .. })).count();
+    let end = state(&recorded.core, recorded.now);
+    let file = file(&recorded.end());
     let mut seen = Vec::new();
     let replayed = replay(Reader::<Raft>::open(&file).unwrap().1, &mut |step| {
         seen.push((step.unix, step.core.checkpoint().commit_index));
@@ -138,7 +139,7 @@ fn a_replay_reproduces_the_recorded_run() {
 
 #[test]
 fn a_changed_input_is_detected_at_its_step() {
-    let mut records = Told::leader().end();
+    let mut records = RecordedCore::leader().end();
     let forged = Bytes::from_static(b"forged");
     let mut steps = 0;
     for record in &mut records {
@@ -161,9 +162,9 @@ fn a_changed_input_is_detected_at_its_step() {
 
 #[test]
 fn a_state_that_was_changed_is_found_before_any_step() {
-    let mut records = Told::leader().end();
+    let mut records = RecordedCore::leader().end();
     let Record::Checkpoint { core, .. } = &mut records[0] else { panic!() };
-    *core = Told::new(3).core;
+    *core = RecordedCore::new(3).core;
     let replayed = replayed(&file(&records));
     assert!(matches!(replayed.ending, Ending::Diverged(Divergence::State { .. })), "{replayed:?}");
     assert_eq!((replayed.steps, replayed.reached), (0, None));
@@ -171,26 +172,26 @@ fn a_state_that_was_changed_is_found_before_any_step() {
 
 #[test]
 fn the_step_that_ended_the_node_ends_the_replay() {
-    let nobody_asked = Input::Persisted { seq: Seq(999) };
-    let mut told = Told::leader();
-    let step = Record::Step { now: told.now, input: nobody_asked };
-    told.records.push(step);
-    let Ending::Died { why } = replayed(&file(&told.records)).ending else { panic!() };
+    let unrequested = Input::Persisted { seq: WriteId(999) };
+    let mut recorded = RecordedCore::leader();
+    let step = Record::Step { now: recorded.now, input: unrequested };
+    recorded.records.push(step);
+    let Ending::Died { why } = replayed(&file(&recorded.records)).ending else { panic!() };
     assert!(why.contains("a write that was never requested"), "{why}");
     // It is an error if the recording claims that the node continued, or that a harmless step
     // stopped it.
-    told.records.push(Record::Effects { digest: 0 });
-    let ending = replayed(&file(&told.records)).ending;
+    recorded.records.push(Record::Effects { digest: 0 });
+    let ending = replayed(&file(&recorded.records)).ending;
     assert!(matches!(ending, Ending::Diverged(Divergence::Panicked { .. })), "{ending:?}");
-    let mut told = Told::leader();
-    told.records.pop();
-    let ending = replayed(&file(&told.records)).ending;
+    let mut recorded = RecordedCore::leader();
+    recorded.records.pop();
+    let ending = replayed(&file(&recorded.records)).ending;
     assert_eq!(ending, Ending::Diverged(Divergence::Survived));
 }
 
 #[test]
 fn records_in_an_invalid_order_are_reported() {
-    let records = Told::leader().end();
+    let records = RecordedCore::leader().end();
     let [begin, step, effects, ..] = &records[..] else { panic!() };
     for wrong in [
         vec![step],
@@ -207,7 +208,7 @@ fn records_in_an_invalid_order_are_reported() {
 
 #[test]
 fn a_truncated_file_is_replayed_up_to_its_end() {
-    let file = file(&Told::leader().end());
+    let file = file(&RecordedCore::leader().end());
     let whole = replayed(&file);
     let (mut steps, begins) = (0, begin_file(&header()).len());
     for length in 0..file.len() {
@@ -233,7 +234,7 @@ fn a_truncated_file_is_replayed_up_to_its_end() {
 
 #[test]
 fn a_flipped_bit_is_detected() {
-    let file = file(&Told::leader().end());
+    let file = file(&RecordedCore::leader().end());
     for byte in 0..file.len() {
         let mut flipped = file.clone();
         flipped[byte] ^= 1 << (byte % 8);
@@ -290,10 +291,10 @@ fn input() -> impl Strategy<Value = Input<Raft>> {
         Just(Input::Campaign),
         (node, message).prop_map(|(from, message)| Input::Receive { from, message }),
         any::<u8>().prop_map(|byte| Input::Propose(vec![Proposal {
-            ticket: Ticket(u64::from(byte)),
+            ticket: RequestId(u64::from(byte)),
             command: Bytes::from(vec![byte; 9]),
         }])),
-        any::<u64>().prop_map(|ticket| Input::Read { ticket: Ticket(ticket) }),
+        any::<u64>().prop_map(|ticket| Input::Read { ticket: RequestId(ticket) }),
     ]
 }
 
@@ -302,14 +303,14 @@ proptest! {
     fn recordings_round_trip_and_replay(
         inputs in prop::collection::vec(input(), 1..40),
     ) {
-        let mut told = Told::new(3);
+        let mut recorded = RecordedCore::new(3);
         for input in inputs {
             match input {
-                Input::Elapsed => told.wait(),
-                input => told.tell(input),
+                Input::Elapsed => recorded.wait(),
+                input => recorded.feed(input),
             }
         }
-        let records = told.end();
+        let records = recorded.end();
         let file = file(&records);
         let read: Result<Vec<_>, _> = read(&file).into_iter().collect();
         prop_assert_eq!(read, Ok(records));

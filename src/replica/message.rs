@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Request, Response};
-use crate::consensus::{Change, Chunk, Configuration, Entry};
-use crate::types::{LogIndex, NodeId, Term, Ticket, TraceContext};
+use crate::consensus::{Configuration, Entry, MembershipChange, SnapshotChunk};
+use crate::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 
 /// Event that a replica must handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,11 +17,11 @@ pub enum Event<M> {
     Peer { from: NodeId, message: PeerMessage<M> },
     /// Request of a client. [`Output::Reply`] answers it exactly once, within about `timeout`.
     /// `trace` is the parent context of a traced request.
-    Client { ticket: Ticket, request: Request, timeout: Duration, trace: Option<TraceContext> },
+    Client { ticket: RequestId, request: Request, timeout: Duration, trace: Option<TraceContext> },
     /// The client has disconnected, and `ticket` needs no response.
-    Forget { ticket: Ticket },
+    Forget { ticket: RequestId },
     /// Admin request. [`Output::OrderDone`] answers it exactly once, within about `timeout`.
-    Order { ticket: Ticket, order: Order, timeout: Duration },
+    Order { ticket: RequestId, order: AdminRequest, timeout: Duration },
     /// Request to start an election now.
     Campaign,
     /// Request to stop. The replica refuses new requests, answers those in flight, and hands over
@@ -35,9 +35,9 @@ pub enum Output<M> {
     /// Message for the link to `to`. It may be lost.
     Send { to: NodeId, message: PeerMessage<M> },
     /// Response to a client.
-    Reply { ticket: Ticket, response: Response },
+    Reply { ticket: RequestId, response: Response },
     /// Result for an operator.
-    OrderDone { ticket: Ticket, result: OrderResult },
+    OrderDone { ticket: RequestId, result: AdminResult },
     /// The members or their addresses have changed.
     Configuration(Configuration),
     /// `from` has sent a message that no correct member sends.
@@ -47,18 +47,18 @@ pub enum Output<M> {
 /// Admin request to one replica. Replicas do not forward these, so one that only the
 /// leader can carry out must be sent to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum AdminRequest {
     /// Transfer of the leadership to `to`, or to the most up-to-date follower. Leader only.
     Transfer { to: Option<NodeId> },
     /// Change of the members. Leader only.
-    ChangeMembership { changes: Vec<Change> },
+    ChangeMembership { changes: Vec<MembershipChange> },
     /// Snapshot of the current state, which allows the log to be compacted.
     TakeSnapshot,
 }
 
-/// Result of an [`Order`].
+/// Result of an [`AdminRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OrderResult {
+pub enum AdminResult {
     /// The request is complete. The text describes the new state to the operator.
     Done(String),
     /// The request certainly had no effect. If it needs the leader, `leader` names the leader, if
@@ -77,7 +77,7 @@ pub enum PeerMessage<M> {
     /// `term` is the term in which the receiver leads, as known to the sender. `trace` is the
     /// sender's trace context of a traced request.
     Relay {
-        ticket: Ticket,
+        ticket: RequestId,
         term: Term,
         request: Request,
         timeout: Duration,
@@ -86,8 +86,8 @@ pub enum PeerMessage<M> {
     /// Response to a relay. `applied` holds the sender's term and the last index that the sender
     /// had applied. The receiver passes on the success of a write only after it has applied that
     /// index as well. `applied` is `None` from older programs and from nodes that repair their log.
-    RelayReply { ticket: Ticket, response: Response, applied: Option<(Term, LogIndex)> },
-    /// State hash of the sender at `index`: see [`agreement`](super::agreement).
+    RelayReply { ticket: RequestId, response: Response, applied: Option<(Term, LogIndex)> },
+    /// State hash of the sender at `index`: see [`divergence`](super::divergence).
     StateHash { index: LogIndex, hash: u128 },
     /// Newest version of the state machine that the sender's program supports: see
     /// [`upgrade`](super::upgrade).
@@ -102,7 +102,7 @@ pub enum PeerMessage<M> {
     /// `snapshot`, the sender wants the newest one from its beginning.
     SnapshotRequest { covers: LogIndex, snapshot: Option<LogIndex>, offset: u64 },
     /// Part of the snapshot whose last entry has this index and term.
-    SnapshotReply { index: LogIndex, term: Term, offset: u64, chunk: Chunk },
+    SnapshotReply { index: LogIndex, term: Term, offset: u64, chunk: SnapshotChunk },
 }
 
 /// Answer of a replica about an entry that is damaged in a peer's log.

@@ -23,37 +23,37 @@
 //! A follower forwards its clients' requests to the leader over the same links as all other
 //! messages. [`pending`] defines the response to a client if that fails.
 
-pub mod agreement;
-pub mod announcing;
-pub mod applying;
-pub mod deadlines;
-pub mod fetch;
-pub mod forgetting;
-pub mod install;
-pub mod keep_alive;
-pub mod leases;
-pub mod members;
+mod active;
+pub mod admin;
+pub mod apply;
+pub mod auto_compaction;
+pub mod divergence;
+mod effects;
+pub mod lease_deadlines;
+pub mod lease_keep_alive;
+pub mod lessor;
+pub mod member_requests;
 mod message;
 mod observe;
-pub mod orders;
 pub mod pending;
+pub mod publish;
 pub mod quota;
 mod recorder;
 pub mod relay;
 pub mod repair;
+pub mod repair_responder;
 mod request;
-mod running;
 mod samples;
 mod serve;
+pub mod snapshot_fetch;
+pub mod snapshot_install;
 pub mod snapshots;
 mod status;
-mod step;
-pub mod supply;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;
 
-pub use members::{MemberOrder, MemberRefusal, MemberResult};
+pub use member_requests::{MemberRefusal, MemberRequest, MemberResult};
 pub use message::*;
 pub use observe::Observation;
 pub use pending::Stage;
@@ -63,14 +63,14 @@ pub use samples::{Samples, Stopwatch};
 pub use status::*;
 
 use crate::consensus::{Config, Consensus, GroupCommit};
-use crate::kv::{Announcement, Machine, MachineOptions};
-use crate::museum::Bugs;
+use crate::known_bugs::EnabledBug;
+use crate::kv::{Announcement, StateMachine, StateMachineOptions};
 use crate::quota::Quota;
 use crate::retention::Retention;
-use crate::storage::{Damaged, Disk, Identity, LogError, LogOptions, SegmentLog, Tear};
+use crate::storage::{DamagedEntry, Disk, Identity, LogError, LogOptions, SegmentLog, TornTail};
 use crate::types::{ClusterId, Instant, LeaseId, LogIndex, NodeId, Revision, Term};
-use repair::Repairing;
-use running::Running;
+use active::ActiveReplica;
+use repair::RepairingReplica;
 
 /// Settings that a replica gets at its start.
 #[derive(Clone, Debug)]
@@ -91,26 +91,26 @@ pub struct Options {
     /// [`snapshots`].
     pub keep_log_bytes: u64,
     /// Maximum size in bytes of the committed entries that one turn applies, unless the first entry
-    /// is larger: see [`applying`].
+    /// is larger: see [`apply`].
     pub apply_bytes: usize,
     /// Number of entries between two comparisons of the replicas' states; zero disables them. All
-    /// members must use the same value: see [`agreement`].
+    /// members must use the same value: see [`divergence`].
     pub hash_every: u64,
-    /// Amount of history that is kept: see [`forgetting`].
+    /// Amount of history that is kept: see [`auto_compaction`].
     pub retention: Retention,
     /// Limit for the stored data: see [`quota`].
     pub quota: Quota,
-    /// Name and client URLs that this replica publishes: see [`announcing`]. `None` publishes
+    /// Name and client URLs that this replica publishes: see [`publish`]. `None` publishes
     /// nothing.
     pub announcement: Option<Announcement>,
     /// Settings of the state machine.
-    pub machine: MachineOptions,
+    pub machine: StateMachineOptions,
     /// Clock that measures work and limits the time a turn spends applying entries. Simulations
     /// have none.
     pub stopwatch: Option<Stopwatch>,
     /// Drops a state that is no longer needed. Dropping millions of keys takes longer than a turn
     /// may last.
-    pub discard: fn(Machine),
+    pub discard: fn(StateMachine),
 }
 
 impl Options {
@@ -129,14 +129,14 @@ impl Options {
             retention: Retention::default(),
             quota: Quota::default(),
             announcement: None,
-            machine: MachineOptions::default(),
+            machine: StateMachineOptions::default(),
             stopwatch: None,
             discard: drop,
         }
     }
 
     /// Returns the same options with `bugs` enabled in all components, for the simulator.
-    pub fn with_bugs(mut self, bugs: Bugs) -> Options {
+    pub fn with_bugs(mut self, bugs: EnabledBug) -> Options {
         self.consensus.bugs = bugs;
         self.log.bugs = bugs;
         self.machine.bugs = bugs;
@@ -149,9 +149,9 @@ impl Options {
 pub struct OpenReport {
     pub last_index: LogIndex,
     /// Write that the last stop interrupted. It was removed, and had never been acknowledged.
-    pub tear: Option<Tear>,
+    pub tear: Option<TornTail>,
     /// Entries that cannot be read. The replica [repairs](repair) them before it takes part.
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<DamagedEntry>,
 }
 
 /// Reason to stop the node at once, because going on could break a guarantee.
@@ -179,7 +179,7 @@ pub enum Fatal {
 
 /// One replica of one Raft group.
 pub struct Replica<C: Consensus, D: Disk> {
-    life: Life<C, D>,
+    phase: ReplicaPhase<C, D>,
     /// The replica failed, and its state must not be read.
     has_failed: bool,
     /// A checker observes the replica's changes.
@@ -189,12 +189,12 @@ pub struct Replica<C: Consensus, D: Disk> {
 }
 
 /// Lifecycle phase of a replica.
-enum Life<C: Consensus, D: Disk> {
+enum ReplicaPhase<C: Consensus, D: Disk> {
     /// The log is damaged, and the replica takes no part in the cluster.
-    Repairing(Box<Repairing<C, D>>),
-    Running(Box<Running<C, D>>),
+    Repairing(Box<RepairingReplica<C, D>>),
+    Running(Box<ActiveReplica<C, D>>),
     /// The replica failed while it switched from repairing to running.
-    Over,
+    Failed,
 }
 
 impl<C: Consensus, D: Disk> Replica<C, D> {
@@ -213,20 +213,24 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
             (log, recovered) = log.heal()?;
         }
         let (last_index, tear) = (recovered.last_index, recovered.tear.clone());
-        let life = match damaged.is_empty() {
-            true => Life::Running(Box::new(Running::start(now, options, log, recovered)?)),
-            false => Life::Repairing(Box::new(Repairing::begin(now, options, log, recovered)?)),
+        let phase = match damaged.is_empty() {
+            true => {
+                ReplicaPhase::Running(Box::new(ActiveReplica::start(now, options, log, recovered)?))
+            }
+            false => ReplicaPhase::Repairing(Box::new(RepairingReplica::begin(
+                now, options, log, recovered,
+            )?)),
         };
-        let replica = Replica { life, has_failed: false, is_observed: false, recorder: None };
+        let replica = Replica { phase, has_failed: false, is_observed: false, recorder: None };
         Ok((replica, OpenReport { last_index, tear, damaged }))
     }
 
     /// Handles an event. [`Replica::finish_turn`] returns the resulting outputs.
     pub fn handle(&mut self, now: Instant, event: Event<C::Message>) {
-        match &mut self.life {
-            Life::Running(running) => running.handle(now, event),
-            Life::Repairing(repairing) => repairing.handle(now, event),
-            Life::Over => {}
+        match &mut self.phase {
+            ReplicaPhase::Running(running) => running.handle(now, event),
+            ReplicaPhase::Repairing(repairing) => repairing.handle(now, event),
+            ReplicaPhase::Failed => {}
         }
     }
 
@@ -235,44 +239,44 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// # Errors
     /// After an error the replica must not be used again, and its node must stop.
     pub fn finish_turn(&mut self, now: Instant) -> Result<Vec<Output<C::Message>>, Fatal> {
-        let mut outputs = match &mut self.life {
-            Life::Running(running) => {
+        let mut outputs = match &mut self.phase {
+            ReplicaPhase::Running(running) => {
                 let outputs = running.finish_turn(now);
                 self.has_failed |= outputs.is_err();
                 return outputs;
             }
-            Life::Repairing(repairing) => repairing.finish_turn(now)?,
-            Life::Over => return Ok(Vec::new()),
+            ReplicaPhase::Repairing(repairing) => repairing.finish_turn(now)?,
+            ReplicaPhase::Failed => return Ok(Vec::new()),
         };
-        self.life = match std::mem::replace(&mut self.life, Life::Over) {
-            Life::Repairing(repairing) if repairing.is_whole() => {
+        self.phase = match std::mem::replace(&mut self.phase, ReplicaPhase::Failed) {
+            ReplicaPhase::Repairing(repairing) if repairing.is_whole() => {
                 let mut running = repairing.take_part(now)?;
                 if self.is_observed {
                     running.observe();
                 }
                 running.recorder = self.recorder.take();
                 outputs.extend(running.finish_turn(now)?);
-                Life::Running(Box::new(running))
+                ReplicaPhase::Running(Box::new(running))
             }
-            life => life,
+            phase => phase,
         };
         Ok(outputs)
     }
 
     /// Time at which the replica needs [`Event::Elapsed`] if no other event comes first.
     pub fn next_deadline(&self) -> Option<Instant> {
-        match &self.life {
-            Life::Running(running) => running.next_deadline(),
-            Life::Repairing(repairing) => repairing.next_deadline(),
-            Life::Over => None,
+        match &self.phase {
+            ReplicaPhase::Running(running) => running.next_deadline(),
+            ReplicaPhase::Repairing(repairing) => repairing.next_deadline(),
+            ReplicaPhase::Failed => None,
         }
     }
 
     pub fn status(&self) -> ReplicaStatus {
-        match &self.life {
-            Life::Running(running) => running.status(),
-            Life::Repairing(repairing) => repairing.status(),
-            Life::Over => ReplicaStatus::nothing(),
+        match &self.phase {
+            ReplicaPhase::Running(running) => running.status(),
+            ReplicaPhase::Repairing(repairing) => repairing.status(),
+            ReplicaPhase::Failed => ReplicaStatus::nothing(),
         }
     }
 
@@ -283,24 +287,24 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     }
 
     /// Returns the traced requests that are in flight here.
-    pub fn traced(&self) -> Vec<Traced> {
-        self.running().map(Running::traced).unwrap_or_default()
+    pub fn traced(&self) -> Vec<TracedRequest> {
+        self.running().map(ActiveReplica::traced).unwrap_or_default()
     }
 
     /// Current role, term and log position; `None` while the replica
     /// [repairs](Replica::is_repairing) its log, or if the repair has failed.
-    pub fn place(&self) -> Option<Place> {
-        self.running().map(Running::place)
+    pub fn position(&self) -> Option<RaftPosition> {
+        self.running().map(ActiveReplica::position)
     }
 
     /// True if this replica is a learner and is to remain one.
     pub fn is_learner(&self) -> bool {
-        self.running().is_some_and(Running::is_learner)
+        self.running().is_some_and(ActiveReplica::is_learner)
     }
 
     /// Runs `look` on the local state, which may be stale. Returns `None` if there is no reliable
     /// state.
-    pub fn look<T>(&self, look: impl FnOnce(&Machine) -> T) -> Option<T> {
+    pub fn with_state<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Option<T> {
         let running = self.running().filter(|_| !self.has_failed)?;
         Some(look(&running.machine))
     }
@@ -317,35 +321,35 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// Returns the revision of the state and the IDs of all leases. The leader sorts them by time
     /// of expiry, other replicas by ID.
     pub fn leases(&self) -> (Revision, Vec<LeaseId>) {
-        self.running().map(Running::leases).unwrap_or_default()
+        self.running().map(ActiveReplica::leases).unwrap_or_default()
     }
 
-    fn running(&self) -> Option<&Running<C, D>> {
-        if let Life::Running(running) = &self.life { Some(running) } else { None }
+    fn running(&self) -> Option<&ActiveReplica<C, D>> {
+        if let ReplicaPhase::Running(running) = &self.phase { Some(running) } else { None }
     }
 
-    fn running_mut(&mut self) -> Option<&mut Running<C, D>> {
-        if let Life::Running(running) = &mut self.life { Some(running) } else { None }
+    fn running_mut(&mut self) -> Option<&mut ActiveReplica<C, D>> {
+        if let ReplicaPhase::Running(running) = &mut self.phase { Some(running) } else { None }
     }
 
     /// True if the log is damaged. The replica takes no part until the log is repaired.
     pub fn is_repairing(&self) -> bool {
-        matches!(self.life, Life::Repairing(_))
+        matches!(self.phase, ReplicaPhase::Repairing(_))
     }
 
     /// Number of log bytes that are guaranteed to fit on the disk.
     pub fn room(&self) -> u64 {
-        self.running().map_or(0, Running::room)
+        self.running().map_or(0, ActiveReplica::room)
     }
 
     /// True if this replica is still handing over its leadership before it stops.
     pub fn is_handing_over(&self) -> bool {
-        self.running().is_some_and(Running::is_handing_over)
+        self.running().is_some_and(ActiveReplica::is_handing_over)
     }
 
     /// Returns the samples collected since the last call.
     pub fn take_samples(&mut self) -> Samples {
-        self.running_mut().map(Running::take_samples).unwrap_or_default()
+        self.running_mut().map(ActiveReplica::take_samples).unwrap_or_default()
     }
 
     /// Starts to record changes for a checker.
@@ -358,14 +362,14 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
 
     /// Returns the changes recorded since the last call.
     pub fn take_observations(&mut self) -> Vec<Observation<C>> {
-        self.running_mut().map(Running::take_observations).unwrap_or_default()
+        self.running_mut().map(ActiveReplica::take_observations).unwrap_or_default()
     }
 
     /// Starts to record the inputs of the core.
     pub fn record(&mut self, recorder: Box<dyn Recorder<C>>) {
-        match &mut self.life {
-            Life::Running(running) => running.recorder = Some(recorder),
-            Life::Repairing(_) | Life::Over => self.recorder = Some(recorder),
+        match &mut self.phase {
+            ReplicaPhase::Running(running) => running.recorder = Some(recorder),
+            ReplicaPhase::Repairing(_) | ReplicaPhase::Failed => self.recorder = Some(recorder),
         }
     }
 
@@ -382,20 +386,20 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// Panics while the replica [repairs](Replica::is_repairing) its log, because it has no core
     /// then.
     pub fn core(&self) -> &C {
-        self.running().map(Running::core).expect("a replica that repairs its log has no core")
+        self.running().map(ActiveReplica::core).expect("a replica that repairs its log has no core")
     }
 
     /// Returns the state machine; `None` while the replica [repairs](Replica::is_repairing) its
     /// log, or if the repair has failed.
-    pub fn state(&self) -> Option<&Machine> {
-        self.running().map(Running::machine)
+    pub fn state(&self) -> Option<&StateMachine> {
+        self.running().map(ActiveReplica::machine)
     }
 
     /// Returns the state machine, for a checker.
     ///
     /// # Panics
     /// Panics under the same condition as [`Replica::core`].
-    pub fn machine(&self) -> &Machine {
+    pub fn machine(&self) -> &StateMachine {
         self.state().expect("a replica that repairs its log has no state")
     }
 }

@@ -7,11 +7,11 @@
 //! observe their replicas, which then record nothing.
 
 use crate::consensus::{Consensus, Payload, Persist};
-use crate::kv::{Machine, Outcome};
+use crate::kv::{Outcome, StateMachine};
 use crate::storage::Disk;
-use crate::types::{LogIndex, Seq, Term};
+use crate::types::{LogIndex, Term, WriteId};
 
-use super::Running;
+use super::ActiveReplica;
 
 /// One change, in the order in which they happened.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub enum Observation<C: Consensus> {
     /// The core requested this write; it is not durable yet.
     Asked(Persist<C::HardState>),
     /// The write with this number and all writes before it are durable.
-    Durable(Seq),
+    Durable(WriteId),
     /// The core requested entries that it does not hold in memory.
     ReadLog { from: LogIndex },
     /// A snapshot taken by this replica is durable.
@@ -32,7 +32,7 @@ pub enum Observation<C: Consensus> {
     Applied { index: LogIndex, term: Term, payload: Payload, outcome: Option<Outcome> },
 }
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Starts to record changes.
     pub fn observe(&mut self) {
         self.observations.get_or_insert_default();
@@ -43,7 +43,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         self.observations.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    pub(super) fn note(&mut self, observation: impl FnOnce() -> Observation<C>) {
+    pub(super) fn record_observation(&mut self, observation: impl FnOnce() -> Observation<C>) {
         if let Some(observations) = &mut self.observations {
             observations.push(observation());
         }
@@ -55,7 +55,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 
     /// Returns the state machine.
-    pub fn machine(&self) -> &Machine {
+    pub fn machine(&self) -> &StateMachine {
         &self.machine
     }
 }

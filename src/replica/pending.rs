@@ -22,13 +22,13 @@ mod unapplied;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{LeaseAsk, Request, Response};
-use crate::types::{Instant, LeaseId, LogIndex, NodeId, Random, Term, Ticket, TraceContext};
+use super::{LeaseRequest, Request, Response};
+use crate::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext};
 use unapplied::Unapplied;
 
 /// Request in flight.
 #[derive(Clone, Debug)]
-pub struct Pending {
+pub struct PendingRequest {
     pub origin: Origin,
     pub request: Request,
     pub arrived: Instant,
@@ -44,9 +44,9 @@ pub struct Pending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// Client of this node, which identifies the request by `ticket`.
-    Client { ticket: Ticket },
+    Client { ticket: RequestId },
     /// Node that relayed the request, which identifies it by `ticket`.
-    Peer { node: NodeId, ticket: Ticket },
+    Peer { node: NodeId, ticket: RequestId },
     /// This replica itself. It needs no response, because it sees the result in its own state.
     Itself,
 }
@@ -74,15 +74,15 @@ pub enum Stage {
 /// All requests in flight, by request ID and by deadline.
 #[derive(Debug, Default)]
 pub struct PendingRequests {
-    requests: BTreeMap<Ticket, Pending>,
-    deadlines: BTreeSet<(Instant, Ticket)>,
-    waiting: BTreeSet<Ticket>,
+    requests: BTreeMap<RequestId, PendingRequest>,
+    deadlines: BTreeSet<(Instant, RequestId)>,
+    waiting: BTreeSet<RequestId>,
     /// Several requests may wait for the same entry: see [`unapplied`].
-    proposed: BTreeSet<(LogIndex, Term, Ticket)>,
-    applying: BTreeSet<(LogIndex, Ticket)>,
-    clients: BTreeMap<Ticket, Ticket>,
-    traced: BTreeSet<Ticket>,
-    last: Ticket,
+    proposed: BTreeSet<(LogIndex, Term, RequestId)>,
+    applying: BTreeSet<(LogIndex, RequestId)>,
+    clients: BTreeMap<RequestId, RequestId>,
+    traced: BTreeSet<RequestId>,
+    last: RequestId,
     /// Commands in the log for which retries may wait.
     pub unapplied: Unapplied,
 }
@@ -92,7 +92,7 @@ impl PendingRequests {
     /// of this node uses different request IDs. Otherwise a leader's late response to a request of
     /// an earlier run could be taken for the response to a new one.
     pub fn starting_from(seed: u64) -> PendingRequests {
-        let last = Ticket(Random::from_seed(!seed).bits() >> 1);
+        let last = RequestId(Random::from_seed(!seed).bits() >> 1);
         PendingRequests { last, ..PendingRequests::default() }
     }
 
@@ -101,32 +101,32 @@ impl PendingRequests {
     }
 
     /// Returns an unused request ID.
-    pub fn draw(&mut self) -> Ticket {
-        self.last = Ticket(self.last.0 + 1);
+    pub fn next_id(&mut self) -> RequestId {
+        self.last = RequestId(self.last.0 + 1);
         self.last
     }
 
     /// Adds a request and returns the ID that identifies it on this replica.
-    pub fn insert(&mut self, pending: Pending) -> Ticket {
-        let ticket = self.draw();
+    pub fn insert(&mut self, pending: PendingRequest) -> RequestId {
+        let ticket = self.next_id();
         self.deadlines.insert((pending.deadline, ticket));
         self.index(ticket, pending.stage);
-        if let Origin::Client { ticket: theirs } = pending.origin {
-            self.clients.insert(theirs, ticket);
+        if let Origin::Client { ticket: caller_id } = pending.origin {
+            self.clients.insert(caller_id, ticket);
         }
-        if pending.is_followed() {
+        if pending.is_traced() {
             self.traced.insert(ticket);
         }
         self.requests.insert(ticket, pending);
         ticket
     }
 
-    pub fn get(&self, ticket: Ticket) -> Option<&Pending> {
+    pub fn get(&self, ticket: RequestId) -> Option<&PendingRequest> {
         self.requests.get(&ticket)
     }
 
     /// Moves a request to `stage`.
-    pub fn advance(&mut self, ticket: Ticket, stage: Stage) {
+    pub fn advance(&mut self, ticket: RequestId, stage: Stage) {
         let Some(pending) = self.requests.get_mut(&ticket) else { return };
         let before = std::mem::replace(&mut pending.stage, stage);
         self.unindex(ticket, before);
@@ -134,20 +134,20 @@ impl PendingRequests {
     }
 
     /// Removes a request, so that it can be answered.
-    pub fn remove(&mut self, ticket: Ticket) -> Option<Pending> {
+    pub fn remove(&mut self, ticket: RequestId) -> Option<PendingRequest> {
         let pending = self.requests.remove(&ticket)?;
         self.deadlines.remove(&(pending.deadline, ticket));
         self.unindex(ticket, pending.stage);
-        if let Origin::Client { ticket: theirs } = pending.origin {
-            self.clients.remove(&theirs);
+        if let Origin::Client { ticket: caller_id } = pending.origin {
+            self.clients.remove(&caller_id);
         }
-        if pending.is_followed() {
+        if pending.is_traced() {
             self.traced.remove(&ticket);
         }
         Some(pending)
     }
 
-    fn index(&mut self, ticket: Ticket, stage: Stage) {
+    fn index(&mut self, ticket: RequestId, stage: Stage) {
         match stage {
             Stage::Waiting => drop(self.waiting.insert(ticket)),
             Stage::Proposed { index, term } => drop(self.proposed.insert((index, term, ticket))),
@@ -156,7 +156,7 @@ impl PendingRequests {
         }
     }
 
-    fn unindex(&mut self, ticket: Ticket, stage: Stage) {
+    fn unindex(&mut self, ticket: RequestId, stage: Stage) {
         match stage {
             Stage::Waiting => drop(self.waiting.remove(&ticket)),
             Stage::Proposed { index, term } => drop(self.proposed.remove(&(index, term, ticket))),
@@ -166,24 +166,24 @@ impl PendingRequests {
     }
 
     /// Returns this replica's request ID for a client's request.
-    pub fn of_client(&self, theirs: Ticket) -> Option<Ticket> {
-        self.clients.get(&theirs).copied()
+    pub fn of_client(&self, caller_id: RequestId) -> Option<RequestId> {
+        self.clients.get(&caller_id).copied()
     }
 
     /// Returns the traced requests.
-    pub fn traced(&self) -> impl Iterator<Item = (Ticket, &Pending)> {
+    pub fn traced(&self) -> impl Iterator<Item = (RequestId, &PendingRequest)> {
         self.traced.iter().filter_map(|ticket| Some((*ticket, self.requests.get(ticket)?)))
     }
 
     /// Returns the requests that wait for a leader.
-    pub fn waiting(&self) -> Vec<Ticket> {
+    pub fn waiting(&self) -> Vec<RequestId> {
         self.waiting.iter().copied().collect()
     }
 
     /// Returns the requests that were relayed to another node than `leader` or in another term than
     /// `term`, with their recipients.
-    pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(Ticket, NodeId)> {
-        let elsewhere = |(ticket, pending): (&Ticket, &Pending)| match pending.stage {
+    pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
+        let elsewhere = |(ticket, pending): (&RequestId, &PendingRequest)| match pending.stage {
             Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
                 Some((*ticket, to))
             }
@@ -195,7 +195,7 @@ impl PendingRequests {
     /// Returns the terms before `term` in which writes were relayed to `leader` that are still
     /// unanswered.
     pub fn writes_relayed_before(&self, leader: NodeId, term: Term) -> BTreeSet<Term> {
-        let relayed_in = |pending: &Pending| match pending.stage {
+        let relayed_in = |pending: &PendingRequest| match pending.stage {
             Stage::Relayed { to, term: then }
                 if to == leader && then < term && pending.request.is_write() =>
             {
@@ -208,20 +208,20 @@ impl PendingRequests {
 
     /// Returns the requests proposed at `index` in any term. Their result is known once the entry
     /// there is applied.
-    pub fn proposed_at(&self, index: LogIndex) -> Vec<(Term, Ticket)> {
-        let range = (index, Term(0), Ticket(0))..=(index, Term(u64::MAX), Ticket(u64::MAX));
+    pub fn proposed_at(&self, index: LogIndex) -> Vec<(Term, RequestId)> {
+        let range = (index, Term(0), RequestId(0))..=(index, Term(u64::MAX), RequestId(u64::MAX));
         self.proposed.range(range).map(|(_, term, ticket)| (*term, *ticket)).collect()
     }
 
     /// Returns the requests proposed at or below `index`.
-    pub fn proposed_up_to(&self, index: LogIndex) -> Vec<Ticket> {
-        let range = ..=(index, Term(u64::MAX), Ticket(u64::MAX));
+    pub fn proposed_up_to(&self, index: LogIndex) -> Vec<RequestId> {
+        let range = ..=(index, Term(u64::MAX), RequestId(u64::MAX));
         self.proposed.range(range).map(|(_, _, ticket)| *ticket).collect()
     }
 
     /// Returns the reads that can be answered once `applied` is applied.
-    pub fn answerable(&self, applied: LogIndex) -> Vec<Ticket> {
-        let range = ..=(applied, Ticket(u64::MAX));
+    pub fn answerable(&self, applied: LogIndex) -> Vec<RequestId> {
+        let range = ..=(applied, RequestId(u64::MAX));
         self.applying.range(range).map(|(_, ticket)| *ticket).collect()
     }
 
@@ -230,8 +230,8 @@ impl PendingRequests {
     }
 
     /// Returns the requests whose deadline has passed.
-    pub fn expired(&self, now: Instant) -> Vec<Ticket> {
-        let range = ..=(now, Ticket(u64::MAX));
+    pub fn expired(&self, now: Instant) -> Vec<RequestId> {
+        let range = ..=(now, RequestId(u64::MAX));
         self.deadlines.range(range).map(|(_, ticket)| *ticket).collect()
     }
 }
@@ -239,42 +239,43 @@ impl PendingRequests {
 /// Request IDs that one node has recently relayed. The network may deliver a relay twice, and a
 /// write without a session would then be applied twice.
 #[derive(Debug, Default)]
-pub struct Seen {
-    lately: VecDeque<Ticket>,
-    tickets: BTreeSet<Ticket>,
+pub struct RelayFilter {
+    recent: VecDeque<RequestId>,
+    ids: BTreeSet<RequestId>,
 }
 
 /// Number of recent relays whose request IDs are remembered.
-const SEEN: usize = 4096;
+const MAX_RECENT_RELAYS: usize = 4096;
 
-impl Seen {
+impl RelayFilter {
     /// Records `ticket`. Returns true if it was not seen recently.
-    pub fn is_new(&mut self, ticket: Ticket) -> bool {
-        if !self.tickets.insert(ticket) {
+    pub fn is_new(&mut self, ticket: RequestId) -> bool {
+        if !self.ids.insert(ticket) {
             return false;
         }
-        self.lately.push_back(ticket);
-        if self.lately.len() > SEEN
-            && let Some(oldest) = self.lately.pop_front()
+        self.recent.push_back(ticket);
+        if self.recent.len() > MAX_RECENT_RELAYS
+            && let Some(oldest) = self.recent.pop_front()
         {
-            self.tickets.remove(&oldest);
+            self.ids.remove(&oldest);
         }
         true
     }
 }
 
-impl Pending {
+impl PendingRequest {
     /// True if the request is traced.
-    fn is_followed(&self) -> bool {
+    fn is_traced(&self) -> bool {
         self.trace.is_some_and(|trace| trace.sampled)
     }
 
     /// Returns the correct response to a request whose deadline has passed.
     pub fn timed_out(&self) -> Response {
-        use super::Refused::{NoLeader, TimedOut};
+        use super::RefusalReason::{NoLeader, TimedOut};
         let refused = |why, message: &str| Response::Refused { why, message: message.into() };
         let write = self.request.is_write();
-        let keeps_alive = matches!(self.request, Request::Lease { ask: LeaseAsk::KeepAlive, .. });
+        let keeps_alive =
+            matches!(self.request, Request::Lease { ask: LeaseRequest::KeepAlive, .. });
         match self.stage {
             // Only writes are proposed. A leader that is handing over the leadership holds them.
             Stage::Proposing => Response::Unknown(
@@ -322,13 +323,13 @@ mod tests {
 
     #[test]
     fn duplicate_relays_are_filtered_with_bounded_memory() {
-        let mut seen = Seen::default();
-        assert!(seen.is_new(Ticket(7)));
-        assert!(!seen.is_new(Ticket(7)), "duplicated by the network");
-        for ticket in 100..100 + SEEN as u64 {
-            assert!(seen.is_new(Ticket(ticket)));
+        let mut seen = RelayFilter::default();
+        assert!(seen.is_new(RequestId(7)));
+        assert!(!seen.is_new(RequestId(7)), "duplicated by the network");
+        for ticket in 100..100 + MAX_RECENT_RELAYS as u64 {
+            assert!(seen.is_new(RequestId(ticket)));
         }
-        assert_eq!((seen.tickets.len(), seen.lately.len()), (SEEN, SEEN));
-        assert!(seen.is_new(Ticket(7)), "too long ago");
+        assert_eq!((seen.ids.len(), seen.recent.len()), (MAX_RECENT_RELAYS, MAX_RECENT_RELAYS));
+        assert!(seen.is_new(RequestId(7)), "too long ago");
     }
 }

@@ -9,16 +9,16 @@
 //! As in etcd, there are two steps:
 //!
 //! 1. Before the leader proposes a client's command, it adds the command's [cost](Operation::cost)
-//!    to the [stored size](crate::kv::Machine::size). If the sum exceeds the quota, the leader
+//!    to the [stored size](crate::kv::StateMachine::size). If the sum exceeds the quota, the leader
 //!    refuses the command and proposes an alarm.
 //! 2. From the entry that raises the alarm on, every replica refuses operations that need space
-//!    ([`Roster::refuses`](crate::kv::roster::Roster::refuses)). Deletions, compactions and lease
+//!    ([`ClusterInfo::refuses`](crate::kv::cluster_info::ClusterInfo::refuses)). Deletions, compactions and lease
 //!    expiries continue. This lasts until a client clears the alarm.
 //!
 //! A leader also raises the alarm if the stored size alone exceeds the quota, for example after a
 //! restart with a smaller quota.
 //!
-//! Compacted versions count until they are [swept](super::forgetting). A history that is too large
+//! Compacted versions count until they are [swept](super::auto_compaction). A history that is too large
 //! and will be compacted also counts. Meanwhile the leader refuses writes as "busy" and raises no
 //! alarm. Otherwise an operator who compacts and clears the alarm at once would get it back.
 //!
@@ -29,10 +29,10 @@
 
 use std::time::Duration;
 
-use super::{Refused, Response, Running};
+use super::{ActiveReplica, RefusalReason, Response};
 use crate::consensus::Consensus;
-use crate::kv::version::MEMBERS_ARE_KNOWN;
-use crate::kv::{Alarm, AlarmKind, AlarmOrder, Operation, Refusal};
+use crate::kv::version::CLUSTER_INFO_VERSION;
+use crate::kv::{Alarm, AlarmKind, AlarmUpdate, Operation, Refusal};
 use crate::quota::Quota;
 use crate::storage::Disk;
 use crate::types::Instant;
@@ -41,11 +41,11 @@ use crate::types::Instant;
 const RETRY_AFTER_MILLIS: u32 = 25;
 
 /// Time after which a proposed alarm that has not been applied counts as lost.
-const PATIENCE: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// State of the quota on one replica.
 #[derive(Clone, Debug)]
-pub struct Limit {
+pub struct QuotaGuard {
     bytes: Option<u64>,
     /// A write was refused since the last turn.
     is_reached: bool,
@@ -55,9 +55,14 @@ pub struct Limit {
     proposed: Option<Instant>,
 }
 
-impl Limit {
-    pub fn of(quota: Quota) -> Limit {
-        Limit { bytes: quota.bytes(), is_reached: false, waits_for_sweep: false, proposed: None }
+impl QuotaGuard {
+    pub fn of(quota: Quota) -> QuotaGuard {
+        QuotaGuard {
+            bytes: quota.bytes(),
+            is_reached: false,
+            waits_for_sweep: false,
+            proposed: None,
+        }
     }
 
     /// Maximum number of stored bytes, if there is a limit.
@@ -66,54 +71,55 @@ impl Limit {
     }
 }
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Refuses a client's operation that would exceed the quota. Only the leader checks this.
-    pub(super) fn has_room_for(&mut self, operation: &Operation) -> Result<(), Response> {
+    pub(super) fn check_quota(&mut self, operation: &Operation) -> Result<(), Response> {
         let (cost, size) = (operation.cost(), self.machine.size());
-        let Some(quota) = self.limit.bytes.filter(|_| cost > 0 && self.minds_the_quota()) else {
+        let Some(quota) = self.quota.bytes.filter(|_| cost > 0 && self.enforces_quota()) else {
             return Ok(());
         };
         if size + cost <= quota {
             return Ok(());
         }
         if self.will_free_room() {
-            self.limit.waits_for_sweep = true;
-            let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+            self.quota.waits_for_sweep = true;
+            let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
             let message = "compaction has not freed enough space yet".into();
             return Err(Response::Refused { why, message });
         }
-        self.limit.is_reached = true;
+        self.quota.is_reached = true;
         let message =
             format!("{}: {size} bytes are stored, and the quota is {quota}", Refusal::NoSpace);
-        Err(Response::Refused { why: Refused::NoSpace, message })
+        Err(Response::Refused { why: RefusalReason::NoSpace, message })
     }
 
-    fn minds_the_quota(&self) -> bool {
-        self.machine.version() >= MEMBERS_ARE_KNOWN && self.core.leader() == Some(self.id)
+    fn enforces_quota(&self) -> bool {
+        self.machine.version() >= CLUSTER_INFO_VERSION && self.core.leader() == Some(self.id)
     }
 
     /// True if writes wait for space that compaction frees.
     pub(super) fn is_room_needed(&mut self) -> bool {
-        std::mem::take(&mut self.limit.waits_for_sweep)
-            || self.machine.roster().is_raised(AlarmKind::NoSpace)
+        std::mem::take(&mut self.quota.waits_for_sweep)
+            || self.machine.cluster_info().is_raised(AlarmKind::NoSpace)
     }
 
     /// Proposes the alarm if the quota is exceeded and no alarm is raised or proposed.
-    pub(super) fn look_after_the_quota(&mut self, now: Instant) {
-        let is_reached = std::mem::take(&mut self.limit.is_reached);
-        let Some(quota) = self.limit.bytes.filter(|_| self.minds_the_quota()) else { return };
+    pub(super) fn maintain_quota_alarm(&mut self, now: Instant) {
+        let is_reached = std::mem::take(&mut self.quota.is_reached);
+        let Some(quota) = self.quota.bytes.filter(|_| self.enforces_quota()) else { return };
         let is_exceeded = self.machine.size() > quota && !self.will_free_room();
         if !is_reached && !is_exceeded {
             return;
         }
-        let is_proposed = self.limit.proposed.is_some_and(|when| now.since(when) < PATIENCE);
-        if self.machine.roster().is_raised(AlarmKind::NoSpace) {
-            self.limit.proposed = None;
+        let is_proposed =
+            self.quota.proposed.is_some_and(|when| now.since(when) < PROPOSAL_TIMEOUT);
+        if self.machine.cluster_info().is_raised(AlarmKind::NoSpace) {
+            self.quota.proposed = None;
         } else if !is_proposed {
             let alarm = Alarm { member: self.id, kind: AlarmKind::NoSpace };
-            let order = AlarmOrder { alarm, is_on: true };
-            if self.propose_of_itself(Operation::Alarm(order)).is_some() {
-                self.limit.proposed = Some(now);
+            let request = AlarmUpdate { alarm, is_on: true };
+            if self.propose_internal(Operation::Alarm(request)).is_some() {
+                self.quota.proposed = Some(now);
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Records the inputs of a consensus core, so that a run can be replayed ([`record`]).
+//! Records the inputs of a consensus core, so that a run can be replayed ([`state`]).
 //!
-//! [`record`]: crate::record
+//! [`state`]: crate::state
 
 use crate::consensus::{Consensus, Effect, Input};
 use crate::types::Instant;

@@ -28,29 +28,29 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::pending::{Origin, Stage};
-use super::{MemberOrder, MemberResult, Output, PeerMessage, Request, Response, Running};
+use super::{ActiveReplica, MemberRequest, MemberResult, Output, PeerMessage, Request, Response};
 use crate::consensus::{Consensus, Input};
 use crate::storage::Disk;
-use crate::types::{Instant, LogIndex, NodeId, Term, Ticket};
+use crate::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Delay before an unanswered question to a leader is repeated.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Relayed requests and open questions of a follower.
 #[derive(Clone, Debug, Default)]
 pub struct Relays {
     /// Responses held back until an entry is applied here, by the index of that entry.
-    held: BTreeMap<(LogIndex, Ticket), Held>,
-    deadlines: BTreeSet<(Instant, LogIndex, Ticket)>,
+    held: BTreeMap<(LogIndex, RequestId), HeldResponse>,
+    deadlines: BTreeSet<(Instant, LogIndex, RequestId)>,
     /// Open questions to leaders: whether the leader has restarted since it led the term.
-    restart_questions: BTreeMap<Ticket, (NodeId, Term)>,
+    restart_probes: BTreeMap<RequestId, (NodeId, Term)>,
     /// Time to repeat the open questions; `None` if they were sent in this turn.
-    ask_again_at: Option<Instant>,
+    next_probe_at: Option<Instant>,
 }
 
 /// Response to a write that is committed but not applied here yet.
 #[derive(Clone, Debug)]
-struct Held {
+struct HeldResponse {
     origin: Origin,
     response: Response,
     deadline: Instant,
@@ -60,17 +60,17 @@ impl Relays {
     /// Time at which the next held response must be sent, or an open question repeated.
     pub fn next_deadline(&self) -> Option<Instant> {
         let answer = self.deadlines.first().map(|(deadline, ..)| *deadline);
-        let question = self.ask_again_at.filter(|_| !self.restart_questions.is_empty());
+        let question = self.next_probe_at.filter(|_| !self.restart_probes.is_empty());
         [answer, question].into_iter().flatten().min()
     }
 
-    fn hold(&mut self, at: LogIndex, ticket: Ticket, held: Held) {
+    fn hold(&mut self, at: LogIndex, ticket: RequestId, held: HeldResponse) {
         self.deadlines.insert((held.deadline, at, ticket));
         self.held.insert((at, ticket), held);
     }
 
     /// Removes and returns the responses whose entry is applied or whose deadline has passed.
-    fn release(&mut self, now: Instant, applied: LogIndex) -> Vec<Held> {
+    fn release(&mut self, now: Instant, applied: LogIndex) -> Vec<HeldResponse> {
         let mut released = Vec::new();
         while let Some(first) = self.held.first_entry().filter(|entry| entry.key().0 <= applied) {
             let ((at, ticket), held) = first.remove_entry();
@@ -85,20 +85,20 @@ impl Relays {
     }
 }
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Handles the leader's response to a relayed request. `applied` holds the leader's term and
     /// the last index that it had applied.
     pub(super) fn relay_replied(
         &mut self,
         now: Instant,
         from: NodeId,
-        ticket: Ticket,
+        ticket: RequestId,
         response: Response,
         applied: Option<(Term, LogIndex)>,
     ) {
-        if let Some((leader, term)) = self.relays.restart_questions.remove(&ticket) {
+        if let Some((leader, term)) = self.relays.restart_probes.remove(&ticket) {
             if leader == from && matches!(response, Response::Unknown(_)) {
-                self.leader_has_restarted(leader, term);
+                self.on_leader_restart(leader, term);
             }
             return;
         }
@@ -115,16 +115,16 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 // A response at the very end of the client's timeout would arrive too late.
                 let time = pending.deadline.since(pending.arrived) * 9 / 10;
                 let (origin, deadline) = (pending.origin, pending.arrived + time);
-                self.relays.hold(at, ticket, Held { origin, response, deadline });
+                self.relays.hold(at, ticket, HeldResponse { origin, response, deadline });
             }
             _ => self.relay_answered(now, from, ticket, response),
         }
     }
 
     /// True if the client of `ticket` expects to see the acknowledged change on this replica.
-    fn must_be_applied_here(&self, ticket: Ticket, response: &Response) -> bool {
+    fn must_be_applied_here(&self, ticket: RequestId, response: &Response) -> bool {
         // A removed node does not receive the entry that removes it.
-        let leaves = Request::Member(MemberOrder::Remove { node: self.id });
+        let leaves = Request::Member(MemberRequest::Remove { node: self.id });
         let request = self.pending.get(ticket).map(|pending| &pending.request);
         let is_done =
             matches!(response, Response::Written(_) | Response::Member(MemberResult::Done { .. }));
@@ -134,31 +134,32 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     /// Answers the clients whose writes are applied here or whose deadline has passed, and repeats
     /// open questions to leaders.
     pub(super) fn answer_relayed_writes(&mut self, now: Instant) {
-        self.ask_again_for_restarts(now);
-        for Held { origin, response, .. } in self.relays.release(now, self.machine.applied_index())
+        self.repeat_restart_probes(now);
+        for HeldResponse { origin, response, .. } in
+            self.relays.release(now, self.machine.applied_index())
         {
             self.answer(origin, response);
         }
     }
 
     /// Asks a leader that leads again whether it has restarted, if writes wait for its response.
-    pub(super) fn ask_for_restarts(&mut self) {
+    pub(super) fn probe_for_restarts(&mut self) {
         let leader = self.core.leader().map(|id| (id, self.core.checkpoint().term));
         if leader == self.known_leader {
             return;
         }
-        self.relays.restart_questions.clear();
+        self.relays.restart_probes.clear();
         let Some((leader, term)) = leader else { return };
         for earlier in self.pending.writes_relayed_before(leader, term) {
-            self.ask_for_restart(leader, earlier);
+            self.send_restart_probe(leader, earlier);
         }
     }
 
     /// Asks `leader` whether it has restarted since it led `term`.
-    fn ask_for_restart(&mut self, leader: NodeId, term: Term) {
-        let ticket = self.pending.draw();
-        self.relays.restart_questions.insert(ticket, (leader, term));
-        self.relays.ask_again_at = None;
+    fn send_restart_probe(&mut self, leader: NodeId, term: Term) {
+        let ticket = self.pending.next_id();
+        self.relays.restart_probes.insert(ticket, (leader, term));
+        self.relays.next_probe_at = None;
         let (request, timeout) = (Request::Write { command: Bytes::new() }, Duration::ZERO);
         let message = PeerMessage::Relay { ticket, term, request, timeout, trace: None };
         self.outputs.push(Output::Send { to: leader, message });
@@ -166,21 +167,21 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
     /// Repeats unanswered questions under new request IDs, because a leader ignores IDs that it has
     /// seen.
-    fn ask_again_for_restarts(&mut self, now: Instant) {
-        if self.relays.restart_questions.is_empty() {
+    fn repeat_restart_probes(&mut self, now: Instant) {
+        if self.relays.restart_probes.is_empty() {
             return;
         }
-        if self.relays.ask_again_at.is_some_and(|at| at <= now) {
-            for (leader, term) in std::mem::take(&mut self.relays.restart_questions).into_values() {
-                self.ask_for_restart(leader, term);
+        if self.relays.next_probe_at.is_some_and(|at| at <= now) {
+            for (leader, term) in std::mem::take(&mut self.relays.restart_probes).into_values() {
+                self.send_restart_probe(leader, term);
             }
         }
-        self.relays.ask_again_at.get_or_insert(now + ASK_AGAIN_AFTER);
+        self.relays.next_probe_at.get_or_insert(now + PROBE_INTERVAL);
     }
 
     /// Answers the writes relayed to `leader` up to `term` with "unknown", because the leader has
     /// restarted and forgotten them.
-    fn leader_has_restarted(&mut self, leader: NodeId, term: Term) {
+    fn on_leader_restart(&mut self, leader: NodeId, term: Term) {
         let Some((leads, in_term)) = self.known_leader else { return };
         for (ticket, to) in self.pending.relayed_elsewhere(leads, in_term) {
             let stage = self.pending.get(ticket).map(|pending| pending.stage);

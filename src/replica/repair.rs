@@ -26,7 +26,7 @@
 //!   joint change only the new members count, because they commit the last entry of the change.
 //! - *Cannot tell*: the entry is damaged there as well. The answer does not count.
 //! - *Compacted*: a snapshot covers the entry there, so it was committed. A member that still has
-//!   the entry in its log supplies it. If there is none, the node [fetches](super::fetch) the
+//!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch) the
 //!   snapshot, which replaces the entry.
 //!
 //! An old answer is still valid. A majority holds a committed entry from then on, possibly
@@ -52,54 +52,56 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use super::fetch::Fetch;
-use super::running::Running;
-use super::supply::{Asked, Lending, MAX_READS, after_reading, before_reading};
-use super::{
-    Event, Fatal, Options, OrderResult, Output, PeerMessage, Refused, RepairStatus, RepairVerdict,
-    ReplicaStatus, Response,
+use super::active::ActiveReplica;
+use super::repair_responder::{
+    EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
 };
-use crate::consensus::{Configuration, Consensus, Entry, SnapshotMark};
-use crate::storage::{Damaged, Disk, LogError, LogEvent, Recovered, SegmentLog};
+use super::snapshot_fetch::SnapshotFetch;
+use super::{
+    AdminResult, Event, Fatal, Options, Output, PeerMessage, RefusalReason, RepairStatus,
+    RepairVerdict, ReplicaStatus, Response,
+};
+use crate::consensus::{Configuration, Consensus, Entry, SnapshotMetadata};
+use crate::storage::{DamagedEntry, Disk, LogError, LogEvent, Recovered, SegmentLog};
 use crate::types::{Instant, LogIndex, NodeId, Term};
 
 /// Interval between two rounds of requests to all members.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of damaged entries requested at once.
-const ASK_AT_ONCE: usize = 32;
+const REQUEST_BATCH: usize = 32;
 
 /// Replica with a damaged log, which takes no part in the cluster.
-pub struct Repairing<C: Consensus, D: Disk> {
+pub struct RepairingReplica<C: Consensus, D: Disk> {
     id: NodeId,
     options: Options,
     pub(super) log: SegmentLog<D>,
     /// Mark of the snapshot at which the log begins, with the configuration active there.
-    pub(super) snapshot: SnapshotMark,
+    pub(super) snapshot: SnapshotMetadata,
     pub(super) configurations: Vec<(LogIndex, Configuration)>,
     pub(super) log_start: (LogIndex, Term),
     pub(super) term_runs: Vec<(LogIndex, Term)>,
     /// Terms of the entries that were repaired.
     pub(super) repaired: BTreeMap<LogIndex, Term>,
     /// Answers of the members about each requested entry.
-    pub(super) said: BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
-    next_ask: Instant,
-    reads: VecDeque<Asked>,
-    lending: Lending,
-    pub(super) fetch: Fetch,
+    pub(super) replies: BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
+    next_request: Instant,
+    reads: VecDeque<EntryRequest>,
+    snapshot_reads: SnapshotReads,
+    pub(super) fetch: SnapshotFetch,
     pub(super) outputs: Vec<Output<C::Message>>,
     failure: Option<Fatal>,
     core: PhantomData<C>,
 }
 
 /// Action that is possible for the first damaged entry.
-enum Decision {
-    Heal(Entry),
-    Cut,
+enum RepairAction {
+    Repair(Entry),
+    Truncate,
     Wait,
 }
 
-impl<C: Consensus, D: Disk> Repairing<C, D> {
+impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Starts to repair `log`.
     ///
     /// # Errors
@@ -111,8 +113,8 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         recovered: Recovered,
     ) -> Result<Self, LogError> {
         let Recovered { snapshot, configurations, log_start, term_runs, .. } = recovered;
-        let lending = Lending::new(options.consensus.snapshot_chunk_bytes);
-        let mut repairing = Repairing {
+        let snapshot_reads = SnapshotReads::new(options.consensus.snapshot_chunk_bytes);
+        let mut repairing = RepairingReplica {
             id: options.consensus.id,
             options,
             log,
@@ -121,11 +123,11 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
             log_start,
             term_runs,
             repaired: BTreeMap::new(),
-            said: BTreeMap::new(),
-            next_ask: now,
+            replies: BTreeMap::new(),
+            next_request: now,
             reads: VecDeque::new(),
-            lending,
-            fetch: Fetch::default(),
+            snapshot_reads,
+            fetch: SnapshotFetch::default(),
             outputs: Vec::new(),
             failure: None,
             core: PhantomData,
@@ -134,7 +136,9 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
             // `heal` reports the missing entries and changes nothing.
             return match repairing.log.heal() {
                 Err(error) => Err(error),
-                Ok((log, recovered)) => Repairing::begin(now, repairing.options, log, recovered),
+                Ok((log, recovered)) => {
+                    RepairingReplica::begin(now, repairing.options, log, recovered)
+                }
             };
         }
         let configuration = repairing.newest_configuration().clone();
@@ -181,23 +185,23 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
     ///
     /// # Errors
     /// Fails if the repaired log cannot be written.
-    pub fn take_part(self, now: Instant) -> Result<Running<C, D>, Fatal> {
+    pub fn take_part(self, now: Instant) -> Result<ActiveReplica<C, D>, Fatal> {
         let (log, recovered) = self.log.heal()?;
-        Ok(Running::start(now, self.options, log, recovered)?)
+        Ok(ActiveReplica::start(now, self.options, log, recovered)?)
     }
 
     pub fn handle(&mut self, now: Instant, event: Event<C::Message>) {
         match event {
-            Event::Elapsed if self.next_ask <= now => self.ask(now),
+            Event::Elapsed if self.next_request <= now => self.send_requests(now),
             Event::Elapsed | Event::Disk => self.poll_log(now),
-            Event::Peer { from, message } => self.peer_says(from, message),
+            Event::Peer { from, message } => self.on_peer_message(from, message),
             Event::Client { ticket, .. } => {
                 let response = self.refusal();
                 self.outputs.push(Output::Reply { ticket, response });
             }
             Event::Order { ticket, .. } => {
-                let message = self.waits_for();
-                let result = OrderResult::Refused { leader: None, message };
+                let message = self.describe();
+                let result = AdminResult::Refused { leader: None, message };
                 self.outputs.push(Output::OrderDone { ticket, result });
             }
             Event::Forget { .. } | Event::Campaign | Event::Stop => {}
@@ -205,8 +209,8 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
     }
 
     pub fn finish_turn(&mut self, now: Instant) -> Result<Vec<Output<C::Message>>, Fatal> {
-        if self.next_ask <= now {
-            self.ask(now);
+        if self.next_request <= now {
+            self.send_requests(now);
         }
         match self.failure.take() {
             Some(fatal) => Err(fatal),
@@ -215,7 +219,7 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
     }
 
     pub fn next_deadline(&self) -> Option<Instant> {
-        [Some(self.next_ask), self.log.next_deadline()].into_iter().flatten().min()
+        [Some(self.next_request), self.log.next_deadline()].into_iter().flatten().min()
     }
 
     pub fn status(&self) -> ReplicaStatus {
@@ -233,17 +237,17 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         status.repair = damaged.first().map(|first| RepairStatus {
             missing: damaged.len(),
             first: first.index,
-            waits_for: self.waits_for(),
+            waits_for: self.describe(),
         });
         status
     }
 
     fn refusal(&self) -> Response {
-        Response::Refused { why: Refused::Repairing, message: self.waits_for() }
+        Response::Refused { why: RefusalReason::Repairing, message: self.describe() }
     }
 
     /// Describes the state of the repair for operators.
-    fn waits_for(&self) -> String {
+    fn describe(&self) -> String {
         let damaged = self.log.damaged();
         let Some(first) = damaged.first() else {
             return format!("node {} has just repaired its log: try again", self.id);
@@ -263,34 +267,36 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         }
     }
 
-    fn ask(&mut self, now: Instant) {
-        self.next_ask = now + ASK_EVERY;
-        let mut questions = Vec::new();
-        for Damaged { index, term, .. } in self.log.damaged().into_iter().take(ASK_AT_ONCE) {
-            questions.push((index, term));
+    fn send_requests(&mut self, now: Instant) {
+        self.next_request = now + REQUEST_INTERVAL;
+        let mut requests = Vec::new();
+        for DamagedEntry { index, term, .. } in self.log.damaged().into_iter().take(REQUEST_BATCH) {
+            requests.push((index, term));
             if term.is_none() {
-                questions.push((index.previous(), self.term_at(index.previous())));
+                requests.push((index.previous(), self.term_at(index.previous())));
             }
         }
-        self.fetch_what_is_compacted();
+        self.fetch_snapshot_if_compacted();
         for to in self.peers() {
-            for (index, term) in &questions {
+            for (index, term) in &requests {
                 let message = PeerMessage::RepairRequest { index: *index, term: *term };
                 self.outputs.push(Output::Send { to, message });
             }
         }
     }
 
-    fn peer_says(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
+    fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
         match message {
-            PeerMessage::RepairRequest { index, term } => self.asked(from, index, term),
-            PeerMessage::RepairReply { index, verdict } => self.told(from, index, verdict),
+            PeerMessage::RepairRequest { index, term } => self.on_repair_request(from, index, term),
+            PeerMessage::RepairReply { index, verdict } => {
+                self.on_repair_reply(from, index, verdict)
+            }
             PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
                 let asked = (covers, snapshot, offset);
-                self.lending.asked(&mut self.log, from, asked);
+                self.snapshot_reads.asked(&mut self.log, from, asked);
             }
             PeerMessage::SnapshotReply { index, term, offset, chunk } => {
-                self.part_comes(from, (index, term), offset, chunk);
+                self.on_chunk(from, (index, term), offset, chunk);
             }
             PeerMessage::Relay { ticket, request, .. } => {
                 // This node may have accepted the write before it restarted.
@@ -313,12 +319,12 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
     }
 
     /// Answers a peer that repairs its own log.
-    fn asked(&mut self, by: NodeId, index: LogIndex, term: Option<Term>) {
-        let asked = Asked { by, index, term };
+    fn on_repair_request(&mut self, by: NodeId, index: LogIndex, term: Option<Term>) {
+        let asked = EntryRequest { by, index, term };
         let log = self.log.status();
         let range = (log.first_index, log.last_index);
         let damaged = self.log.damaged().iter().any(|damaged| damaged.index == index);
-        let verdict = match before_reading(asked, range, self.snapshot.index) {
+        let verdict = match verdict_from_range(asked, range, self.snapshot.index) {
             None if damaged => Some(RepairVerdict::CannotTell { compacted_to: LogIndex(0) }),
             verdict => verdict,
         };
@@ -349,11 +355,11 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
                 LogEvent::ReadFailed { .. } => None,
                 LogEvent::SnapshotBytes { to, index, offset, chunk } => {
                     let (lent, part) = ((to, index, offset), chunk.as_ref());
-                    self.lending.read(&self.log, lent, part, &mut self.outputs);
+                    self.snapshot_reads.read(&self.log, lent, part, &mut self.outputs);
                     continue;
                 }
                 LogEvent::SnapshotWritten { index, bytes } => {
-                    self.part_is_written(index, bytes);
+                    self.on_chunk_written(index, bytes);
                     continue;
                 }
                 LogEvent::SnapshotReceived { snapshot } => {
@@ -369,14 +375,14 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
             if let Some(asked) = self.reads.pop_front() {
                 let (to, index) = (asked.by, asked.index);
                 let message =
-                    PeerMessage::RepairReply { index, verdict: after_reading(asked, found) };
+                    PeerMessage::RepairReply { index, verdict: verdict_from_entry(asked, found) };
                 self.outputs.push(Output::Send { to, message });
             }
         }
     }
 
     /// Handles a peer's answer about an entry.
-    fn told(&mut self, from: NodeId, index: LogIndex, verdict: RepairVerdict) {
+    fn on_repair_reply(&mut self, from: NodeId, index: LogIndex, verdict: RepairVerdict) {
         if !self.peers().contains(&from) {
             return;
         }
@@ -387,12 +393,12 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
             self.outputs.push(Output::PeerRejected { from, why });
             return;
         }
-        let asked = self.log.damaged().into_iter().take(ASK_AT_ONCE + 1).collect::<Vec<_>>();
+        let asked = self.log.damaged().into_iter().take(REQUEST_BATCH + 1).collect::<Vec<_>>();
         let wanted = asked.iter().any(|d| d.index == index || d.index.previous() == index);
         if !wanted {
             return;
         }
-        self.said.entry(index).or_default().insert(from, verdict);
+        self.replies.entry(index).or_default().insert(from, verdict);
         self.repair_known_terms(from, index);
         self.decide();
     }
@@ -403,25 +409,25 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         let Some(term) = damaged.iter().find(|d| d.index == index).and_then(|d| d.term) else {
             return;
         };
-        let verdict = self.said.get(&index).and_then(|said| said.get(&from));
+        let verdict = self.replies.get(&index).and_then(|replies| replies.get(&from));
         if let Some(RepairVerdict::Entry(entry)) = verdict
             && entry.term == term
         {
             let entry = entry.clone();
-            self.supply(entry);
+            self.repair_entry(entry);
         }
     }
 
-    fn supply(&mut self, entry: Entry) {
+    fn repair_entry(&mut self, entry: Entry) {
         let (index, term) = (entry.index, entry.term);
         match self.log.repair(entry) {
             Ok(()) => {
                 self.repaired.insert(index, term);
-                self.said.remove(&index);
+                self.replies.remove(&index);
             }
             Err(why) => {
                 // The next round of requests includes this entry again.
-                self.said.remove(&index);
+                self.replies.remove(&index);
                 self.outputs.push(Output::PeerRejected { from: self.id, why });
             }
         }
@@ -433,45 +439,45 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
         while let Some(first) = self.log.damaged().first() {
             let index = first.index;
             match self.decision(first) {
-                Decision::Heal(entry) => self.supply(entry),
-                Decision::Cut => {
+                RepairAction::Repair(entry) => self.repair_entry(entry),
+                RepairAction::Truncate => {
                     if let Err(why) = self.log.cut_from(index) {
                         self.outputs.push(Output::PeerRejected { from: self.id, why });
                         return;
                     }
-                    self.said.clear();
+                    self.replies.clear();
                     self.configurations.retain(|(at, _)| *at < index);
                 }
-                Decision::Wait => return,
+                RepairAction::Wait => return,
             }
         }
     }
 
-    fn decision(&self, first: &Damaged) -> Decision {
+    fn decision(&self, first: &DamagedEntry) -> RepairAction {
         let index = first.index;
-        let Some(said) = self.said.get(&index) else { return Decision::Wait };
+        let Some(replies) = self.replies.get(&index) else { return RepairAction::Wait };
         let before = &self.configuration_before(index).voters;
         let is_founding = before.is_empty();
         let founders = self.configurations.first().map(|(_, founding)| &founding.voters);
         let voters = founders.filter(|_| is_founding).unwrap_or(before);
         let majority = voters.len() / 2 + 1;
-        let of_voters = || said.iter().filter(|(peer, _)| voters.contains(peer));
+        let of_voters = || replies.iter().filter(|(peer, _)| voters.contains(peer));
         let lacking = of_voters().filter(|(_, v)| **v == RepairVerdict::Lacks).count();
         if lacking >= majority && !is_founding {
-            return Decision::Cut;
+            return RepairAction::Truncate;
         }
         if first.term.is_some() {
-            return Decision::Wait;
+            return RepairAction::Wait;
         }
         // The term is unknown, so a majority must have the same entry after the same predecessor.
         let before = index.previous();
         let continues = |peer: &NodeId| {
-            let said = self.said.get(&before).and_then(|said| said.get(peer));
-            let compacted = matches!(said, Some(RepairVerdict::CannotTell { compacted_to })
+            let replies = self.replies.get(&before).and_then(|replies| replies.get(peer));
+            let compacted = matches!(replies, Some(RepairVerdict::CannotTell { compacted_to })
                 if *compacted_to >= before && before > LogIndex(0));
             before == LogIndex(0)
                 || compacted
-                || matches!(said, Some(RepairVerdict::Entry(entry))
+                || matches!(replies, Some(RepairVerdict::Entry(entry))
                 if Some(entry.term) == self.term_at(before))
         };
         let mut same: BTreeMap<Term, (usize, &Entry)> = BTreeMap::new();
@@ -483,8 +489,8 @@ impl<C: Consensus, D: Disk> Repairing<C, D> {
             }
         }
         match same.into_values().find(|(count, _)| *count >= majority) {
-            Some((_, entry)) => Decision::Heal(entry.clone()),
-            None => Decision::Wait,
+            Some((_, entry)) => RepairAction::Repair(entry.clone()),
+            None => RepairAction::Wait,
         }
     }
 }

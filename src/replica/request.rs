@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::members::{MemberOrder, MemberResult};
+use super::member_requests::{MemberRequest, MemberResult};
 use crate::types::{LeaseId, NodeId};
 
 /// A client's request.
@@ -15,14 +15,14 @@ pub enum Request {
     /// Request about a lease, which only the leader can answer. The response is that of a
     /// [`Query`](crate::kv::Query) for the lease, except that
     /// [`remaining`](crate::kv::LeaseStatus::remaining) is the time left now.
-    Lease { id: LeaseId, ask: LeaseAsk },
+    Lease { id: LeaseId, ask: LeaseRequest },
     /// Change of membership. Requires version 4 of the state machine.
-    Member(MemberOrder),
+    Member(MemberRequest),
 }
 
 /// Kind of a lease request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum LeaseAsk {
+pub enum LeaseRequest {
     /// Renewal of the lease for its full time from now on.
     KeepAlive,
     /// Query for the time that the lease has left.
@@ -42,21 +42,21 @@ pub enum Consistency {
 /// Response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Response {
-    /// An encoded [`Outcome`](crate::kv::Outcome). The write is on the disks of a majority.
+    /// An encoded [`CommandResult`](crate::kv::Outcome). The write is on the disks of a majority.
     Written(Bytes),
     /// An encoded [`Answer`](crate::kv::Answer).
     Answer(Bytes),
     /// Result of a change of membership.
     Member(MemberResult),
     /// The request certainly had no effect.
-    Refused { why: Refused, message: String },
+    Refused { why: RefusalReason, message: String },
     /// The request may take effect, now or later, or not at all.
     Unknown(String),
 }
 
 /// Reason why a request certainly had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Refused {
+pub enum RefusalReason {
     /// No leader is known here, or the known leader did not accept the request.
     NoLeader { leader: Option<NodeId> },
     /// Too many requests are in flight. The client may retry after this many milliseconds.

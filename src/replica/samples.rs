@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::storage::Times;
+use crate::storage::WriteTimings;
 
 /// Returns the time that has passed since an arbitrary fixed moment.
 pub type Stopwatch = fn() -> Duration;
@@ -15,5 +15,5 @@ pub struct Samples {
     /// Time that one turn spent applying entries.
     pub applies: Vec<Duration>,
     /// Times of the disk's write groups.
-    pub writes: Vec<Times>,
+    pub writes: Vec<WriteTimings>,
 }

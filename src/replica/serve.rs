@@ -3,28 +3,28 @@
 
 use std::time::Duration;
 
-use super::members::is_member;
-use super::pending::{Origin, Pending, Stage};
-use super::running::MAX_SAMPLES;
+use super::active::MAX_SAMPLES;
+use super::member_requests::is_member;
+use super::pending::{Origin, PendingRequest, Stage};
 use super::{
-    Consistency, MemberOrder, MemberResult, Output, PeerMessage, Refused, Request, Response,
-    Running,
+    ActiveReplica, Consistency, MemberRequest, MemberResult, Output, PeerMessage, RefusalReason,
+    Request, Response,
 };
 use crate::consensus::{Consensus, Input, Proposal, Refusal};
-use crate::kv::version::{MEMBERS_ARE_KNOWN, MEMBERS_HAVE_URLS};
-use crate::kv::{Command, Effect, Operation, Outcome, Query};
+use crate::kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
+use crate::kv::{Command, Operation, OperationResult, Outcome, Query};
 use crate::storage::Disk;
-use crate::types::{Instant, LeaseId, LogIndex, NodeId, Term, Ticket, TraceContext};
+use crate::types::{Instant, LeaseId, LogIndex, NodeId, RequestId, Term, TraceContext};
 
 /// Retry delay returned with "busy".
 const RETRY_AFTER_MILLIS: u32 = 25;
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Handles a request of a local client.
-    pub(super) fn client_asks(
+    pub(super) fn on_client_request(
         &mut self,
         now: Instant,
-        ticket: Ticket,
+        ticket: RequestId,
         request: Request,
         timeout: Duration,
         trace: Option<TraceContext>,
@@ -42,10 +42,10 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             self.answer(origin, response);
             return;
         }
-        self.take_in(now, origin, (request, timeout, trace), revokes);
+        self.accept(now, origin, (request, timeout, trace), revokes);
     }
 
-    fn take_in(
+    fn accept(
         &mut self,
         now: Instant,
         origin: Origin,
@@ -53,7 +53,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         revokes: Option<LeaseId>,
     ) {
         let (deadline, stage) = (now + timeout, Stage::Waiting);
-        let pending = Pending { origin, request, arrived: now, deadline, stage, revokes, trace };
+        let pending =
+            PendingRequest { origin, request, arrived: now, deadline, stage, revokes, trace };
         let ticket = self.pending.insert(pending);
         self.dispatch(now, ticket);
     }
@@ -70,17 +71,17 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     ///
     /// So the relay names the term, and a node that has not led that term since its last start
     /// answers "unknown".
-    pub(super) fn peer_relays(
+    pub(super) fn on_relay(
         &mut self,
         now: Instant,
-        (from, theirs): (NodeId, Ticket),
+        (from, caller_id): (NodeId, RequestId),
         term: Term,
         (request, timeout, trace): (Request, Duration, Option<TraceContext>),
     ) {
-        if !self.relays_seen.entry(from).or_default().is_new(theirs) {
+        if !self.relay_filters.entry(from).or_default().is_new(caller_id) {
             return;
         }
-        let origin = Origin::Peer { node: from, ticket: theirs };
+        let origin = Origin::Peer { node: from, ticket: caller_id };
         // This node may have accepted the write before it restarted.
         if request.is_write() && self.first_led.is_none_or(|first| term < first) {
             let why = format!(
@@ -96,7 +97,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 other => Err(no_leader(other)),
             });
         match admitted {
-            Ok(revokes) => self.take_in(now, origin, (request, timeout, trace), revokes),
+            Ok(revokes) => self.accept(now, origin, (request, timeout, trace), revokes),
             Err(response) => self.answer(origin, response),
         }
     }
@@ -110,14 +111,20 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     ) -> Result<Option<LeaseId>, Response> {
         let refused = |why, message: String| Err(Response::Refused { why, message });
         if self.stopping {
-            return refused(Refused::Stopping, "this node is stopping; try another node".into());
+            return refused(
+                RefusalReason::Stopping,
+                "this node is stopping; try another node".into(),
+            );
         }
         if self.pending.count() >= self.max_requests {
             let message = format!("this node has {} requests in flight", self.pending.count());
-            return refused(Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS }, message);
+            return refused(
+                RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS },
+                message,
+            );
         }
         let checked = match request {
-            Request::Write { command } => Command::glimpse(command)
+            Request::Write { command } => Command::decode_shared(command)
                 .map_err(|error| error.to_string())
                 .and_then(|command| {
                     command.validate().map_err(|error| error.to_string()).map(|()| command)
@@ -128,11 +135,11 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 .and_then(|query| query.validate().map_err(|error| error.to_string()))
                 .map(|()| None),
             Request::Lease { .. } => Ok(None),
-            Request::Member(_) if self.machine.version() < MEMBERS_ARE_KNOWN => {
+            Request::Member(_) if self.machine.version() < CLUSTER_INFO_VERSION => {
                 Err("a member's program is too old for membership changes by clients".into())
             }
-            Request::Member(order)
-                if order.has_urls() && self.machine.version() < MEMBERS_HAVE_URLS =>
+            Request::Member(change)
+                if change.has_urls() && self.machine.version() < MEMBER_URLS_VERSION =>
             {
                 Err("a member's program is too old for URLs with host names".into())
             }
@@ -140,9 +147,9 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         };
         let mut revokes = None;
         match checked {
-            Err(message) => return refused(Refused::Invalid, message),
+            Err(message) => return refused(RefusalReason::Invalid, message),
             Ok(Some(operation)) => {
-                self.has_room_for(&operation)?;
+                self.check_quota(&operation)?;
                 if let Operation::LeaseRevoke { id } = operation {
                     revokes = Some(id);
                 }
@@ -150,8 +157,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             Ok(None) => {}
         }
         match request {
-            Request::Write { .. } if let Some(index) = self.agreement.disagreed_at() => {
-                refused(Refused::Disagreement, disagreement(index))
+            Request::Write { .. } if let Some(index) = self.divergence.disagreed_at() => {
+                refused(RefusalReason::Disagreement, disagreement(index))
             }
             Request::Write { command }
                 if command.len() as u64 + self.log_reserve > self.log.room() =>
@@ -170,7 +177,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             Operation::Enlist { .. } => "only the cluster itself may mark a future voter",
             Operation::Announce(announcement) => {
                 let node = announcement.node;
-                if from == Some(node) && is_member(&self.announced, node) {
+                if from == Some(node) && is_member(&self.configuration, node) {
                     return Ok(command.operation);
                 }
                 "only a member itself may publish its attributes"
@@ -183,13 +190,13 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     /// Adds an operation of the cluster itself to this turn's batch and returns its request ID.
     /// Returns `None` if this replica is stopping, the replicas' states differ, or the log has no
     /// room. The operation gets no response; its result appears in the state machine.
-    pub(super) fn propose_of_itself(&mut self, operation: Operation) -> Option<Ticket> {
+    pub(super) fn propose_internal(&mut self, operation: Operation) -> Option<RequestId> {
         let command = Command { session: None, operation }.encode();
         let fits = command.len() as u64 + self.log_reserve <= self.log.room();
-        if self.stopping || self.agreement.disagreed_at().is_some() || !fits {
+        if self.stopping || self.divergence.disagreed_at().is_some() || !fits {
             return None;
         }
-        let ticket = self.pending.draw();
+        let ticket = self.pending.next_id();
         self.proposals.push(Proposal { ticket, command });
         Some(ticket)
     }
@@ -202,15 +209,15 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 "the disk of node {} is full: the node refuses writes until there is space again",
                 self.id
             );
-            return Response::Refused { why: Refused::NoSpace, message };
+            return Response::Refused { why: RefusalReason::NoSpace, message };
         }
-        let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+        let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
         let message = format!("the log of node {} is being extended", self.id);
         Response::Refused { why, message }
     }
 
     /// Passes a waiting request to the core or to the leader, if a leader is known.
-    pub(super) fn dispatch(&mut self, now: Instant, ticket: Ticket) {
+    pub(super) fn dispatch(&mut self, now: Instant, ticket: RequestId) {
         let Some(pending) = self.pending.get(ticket) else { return };
         let relayed = matches!(pending.origin, Origin::Peer { .. });
         match (self.core.leader(), &pending.request) {
@@ -232,14 +239,14 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                 }
                 let (command, revokes) = (command.clone(), pending.revokes);
                 if let Some(lease) = revokes {
-                    self.client_revokes(now, ticket, lease);
+                    self.on_client_revoke(now, ticket, lease);
                 }
                 self.pending.advance(ticket, Stage::Proposing);
                 self.proposals.push(Proposal { ticket, command });
             }
-            (Some(id), Request::Member(order)) if id == self.id => {
-                let order = order.clone();
-                self.order_of_client(now, ticket, &order);
+            (Some(id), Request::Member(change)) if id == self.id => {
+                let change = change.clone();
+                self.on_member_request(now, ticket, &change);
             }
             (Some(to), request) if !relayed => {
                 let (request, timeout) = (request.clone(), pending.deadline.since(now));
@@ -261,7 +268,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     /// response. A node that lost the leadership and regained it may have restarted in between. So
     /// relayed reads are sent again. Relayed writes are not: if the same node leads again, it may
     /// still answer them; otherwise their result is unknown.
-    pub(super) fn look_for_a_leader(&mut self, now: Instant) {
+    pub(super) fn handle_leader_change(&mut self, now: Instant) {
         let leader = self.core.leader().map(|id| (id, self.core.checkpoint().term));
         if leader == self.known_leader {
             return;
@@ -288,7 +295,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         &mut self,
         now: Instant,
         from: NodeId,
-        ticket: Ticket,
+        ticket: RequestId,
         response: Response,
     ) {
         let Some(pending) = self.pending.get(ticket) else { return };
@@ -299,7 +306,8 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             // That node certainly did not accept the request, so it may go to the next known
             // leader.
             Response::Refused {
-                why: Refused::NoLeader { .. } | Refused::Stopping | Refused::Repairing,
+                why:
+                    RefusalReason::NoLeader { .. } | RefusalReason::Stopping | RefusalReason::Repairing,
                 ..
             } if self.core.leader() != Some(from) => {
                 self.pending.advance(ticket, Stage::Waiting);
@@ -310,13 +318,13 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 
     /// Handles the core's refusal of a request.
-    pub(super) fn core_refused(&mut self, now: Instant, ticket: Ticket, why: Refusal) {
+    pub(super) fn core_refused(&mut self, now: Instant, ticket: RequestId, why: Refusal) {
         self.counters.proposals_refused += 1;
         if self.lease_refused(now, ticket) {
             return;
         }
         if self.membership.enlisting.remove(&ticket).is_some() {
-            self.finish(ticket, half_done());
+            self.finish(ticket, promotion_unknown());
             return;
         }
         match why {
@@ -338,7 +346,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             | Refusal::Invalid(_)
             | Refusal::TransferFailed { .. } => {}
             Refusal::Busy => {
-                let why = Refused::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+                let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
                 let message = "the leader has too many requests in flight".into();
                 self.finish(ticket, Response::Refused { why, message });
             }
@@ -346,7 +354,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 
     /// Allows a read to be answered once `at` is applied.
-    pub(super) fn read_confirmed(&mut self, now: Instant, ticket: Ticket, at: LogIndex) {
+    pub(super) fn read_confirmed(&mut self, now: Instant, ticket: RequestId, at: LogIndex) {
         if self.expiry_confirmed(ticket, at) {
             return;
         }
@@ -357,15 +365,15 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 
     /// Answers a read from the current state of the state machine.
-    pub(super) fn answer_read(&mut self, now: Instant, ticket: Ticket) {
+    pub(super) fn answer_read(&mut self, now: Instant, ticket: RequestId) {
         match self.pending.get(ticket).map(|pending| &pending.request) {
             Some(Request::Read { query, .. }) => {
                 let response = self.query(query);
                 self.finish(ticket, response);
             }
-            Some(Request::Lease { .. }) => self.answer_about_lease(now, ticket),
+            Some(Request::Lease { .. }) => self.answer_lease_request(now, ticket),
             // The requested address was in effect before the request arrived.
-            Some(Request::Member(MemberOrder::Update { node, .. })) => {
+            Some(Request::Member(MemberRequest::Update { node, .. })) => {
                 let done = MemberResult::Done { node: *node };
                 self.finish(ticket, Response::Member(done));
             }
@@ -376,7 +384,9 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     fn query(&self, query: &[u8]) -> Response {
         match Query::decode(query) {
             Ok(query) => Response::Answer(self.machine.query(&query).encode()),
-            Err(error) => Response::Refused { why: Refused::Invalid, message: error.to_string() },
+            Err(error) => {
+                Response::Refused { why: RefusalReason::Invalid, message: error.to_string() }
+            }
         }
     }
 
@@ -402,19 +412,19 @@ impl<C: Consensus, D: Disk> Running<C, D> {
                         ticket,
                         match (enlisted, &outcome.effect) {
                             (None, _) => Response::Written(outcome.encode()),
-                            (Some(_), Effect::Refused(_)) => half_done(),
+                            (Some(_), OperationResult::Refused(_)) => promotion_unknown(),
                             (Some(node), _) => Response::Member(MemberResult::Done { node }),
                         },
                     );
                 }
-                _ if enlisted.is_some() => self.finish(ticket, half_done()),
+                _ if enlisted.is_some() => self.finish(ticket, promotion_unknown()),
                 // Another leader's entry is committed at this index, so this command never will be.
                 _ => self.finish(ticket, no_leader(self.known_leader.map(|(id, _)| id))),
             }
         }
     }
 
-    pub(super) fn finish(&mut self, ticket: Ticket, response: Response) {
+    pub(super) fn finish(&mut self, ticket: RequestId, response: Response) {
         if let Some(pending) = self.pending.remove(ticket) {
             self.answer(pending.origin, response);
         }
@@ -422,7 +432,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 }
 
 /// Returns the response for a member that was added but may remain a learner.
-fn half_done() -> Response {
+fn promotion_unknown() -> Response {
     let why = "the member was added, but it may not become a voter: check the member list";
     Response::Unknown(why.into())
 }
@@ -439,5 +449,5 @@ pub(super) fn no_leader(leader: Option<NodeId>) -> Response {
         Some(id) => format!("the leader is node {id}, not this node; nothing was written"),
         None => "no leader accepted the request; nothing was written".to_owned(),
     };
-    Response::Refused { why: Refused::NoLeader { leader }, message }
+    Response::Refused { why: RefusalReason::NoLeader { leader }, message }
 }

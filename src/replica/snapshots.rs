@@ -48,10 +48,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Running;
-use crate::consensus::{Consensus, Input, SnapshotMark};
-use crate::kv::{Machine, MachineSnapshot};
-use crate::museum::Bug;
+use super::ActiveReplica;
+use crate::consensus::{Consensus, Input, SnapshotMetadata};
+use crate::known_bugs::Bug;
+use crate::kv::{MachineSnapshot, StateMachine};
 use crate::storage::Disk;
 use crate::types::{Instant, LogIndex, Random};
 
@@ -76,24 +76,24 @@ pub struct Snapshots {
     state_bytes: Option<u64>,
     /// State at the last cleanup of the disk: the index that the snapshot's mark covered, and the
     /// snapshots that were still being read.
-    tidied: (LogIndex, BTreeSet<LogIndex>),
-    taking: Option<Taking>,
+    last_cleanup: (LogIndex, BTreeSet<LogIndex>),
+    job: Option<SnapshotJob>,
     retry_at: Option<Instant>,
     /// State before the last entry, used only to simulate a known bug.
-    before_last: Option<Machine>,
+    before_last: Option<StateMachine>,
 }
 
 /// Snapshot that is being written.
 #[derive(Clone, Debug)]
-struct Taking {
+struct SnapshotJob {
     index: LogIndex,
     /// Part of [`Snapshots::applied_bytes`] that the snapshot covers.
     applied_bytes: u64,
-    stage: Stage,
+    stage: SnapshotStage,
 }
 
 #[derive(Clone, Debug)]
-enum Stage {
+enum SnapshotStage {
     /// A part is being written to the disk; these parts follow.
     Writing(Box<MachineSnapshot>),
     /// All parts are written, but the log is not durable up to the snapshot's index yet.
@@ -112,8 +112,8 @@ impl Snapshots {
             applied_bytes: 0,
             newest,
             state_bytes: None,
-            tidied: (LogIndex(0), BTreeSet::new()),
-            taking: None,
+            last_cleanup: (LogIndex(0), BTreeSet::new()),
+            job: None,
             retry_at: None,
             before_last: None,
         };
@@ -133,7 +133,7 @@ impl Snapshots {
     }
 
     /// Keeps the state before the last entry, to simulate a known bug.
-    pub fn remember(&mut self, machine: Machine) {
+    pub fn remember(&mut self, machine: StateMachine) {
         self.before_last = Some(machine);
     }
 
@@ -144,7 +144,7 @@ impl Snapshots {
 
     /// Returns the index of the snapshot that is being written.
     pub fn taking(&self) -> Option<LogIndex> {
-        self.taking.as_ref().map(|taking| taking.index)
+        self.job.as_ref().map(|job| job.index)
     }
 
     /// Records that a received snapshot of `index` has replaced the state.
@@ -156,10 +156,10 @@ impl Snapshots {
     }
 }
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Handles an operator's request to take a snapshot, however little was applied since the last
     /// one.
-    pub(super) fn snapshot_wanted(&mut self) {
+    pub(super) fn on_snapshot_request(&mut self) {
         self.snapshots.retry_at = None;
         let newest = self.snapshots.newest;
         if newest >= self.machine.applied_index() && self.installing.is_none() {
@@ -169,16 +169,16 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
     /// Starts a snapshot if one is due, and finishes one that waited for the log. Called in every
     /// turn.
-    pub(super) fn look_after_snapshots(&mut self, now: Instant) {
-        self.tidy_disk(now);
+    pub(super) fn maintain_snapshots(&mut self, now: Instant) {
+        self.clean_up_disk(now);
         self.snapshots.state_bytes.get_or_insert(self.machine.size());
-        match &self.snapshots.taking {
-            Some(Taking { index, stage: Stage::Written, .. })
+        match &self.snapshots.job {
+            Some(SnapshotJob { index, stage: SnapshotStage::Written, .. })
                 if self.core.status().durable_index >= *index =>
             {
                 self.log.snapshot_finish();
-                if let Some(taking) = &mut self.snapshots.taking {
-                    taking.stage = Stage::Finishing;
+                if let Some(job) = &mut self.snapshots.job {
+                    job.stage = SnapshotStage::Finishing;
                 }
             }
             Some(_) => {}
@@ -206,7 +206,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         let Snapshots { state_bytes, threshold, .. } = self.snapshots;
         let (size, state_bytes) = (self.machine.size(), state_bytes.unwrap_or(0));
         // The state continues to shrink until all compacted versions are gone.
-        size < state_bytes / 2 && state_bytes - size >= threshold && !self.machine.has_rubbish()
+        size < state_bytes / 2 && state_bytes - size >= threshold && !self.machine.has_garbage()
     }
 
     fn begin_snapshot(&mut self) {
@@ -220,33 +220,35 @@ impl<C: Consensus, D: Disk> Running<C, D> {
             _ => self.machine.snapshot(),
         };
         let (term, configuration) = (self.applied_term, self.applied_configuration.clone());
-        self.log.snapshot_begin(SnapshotMark { index, term, configuration });
+        self.log.snapshot_begin(SnapshotMetadata { index, term, configuration });
         if let Some(part) = parts.next() {
             self.log.snapshot_write(&part);
         }
         self.snapshots.draw_threshold();
-        self.snapshots.taking = Some(Taking {
+        self.snapshots.job = Some(SnapshotJob {
             index,
             applied_bytes: self.snapshots.applied_bytes,
-            stage: Stage::Writing(Box::new(parts)),
+            stage: SnapshotStage::Writing(Box::new(parts)),
         });
     }
 
     /// Writes the next part after the previous one has become durable.
     pub(super) fn snapshot_part_written(&mut self) {
-        let Some(Taking { stage, .. }) = &mut self.snapshots.taking else { return };
-        let Stage::Writing(parts) = stage else { return };
+        let Some(SnapshotJob { stage, .. }) = &mut self.snapshots.job else { return };
+        let SnapshotStage::Writing(parts) = stage else { return };
         if let Some(part) = parts.next() {
             self.log.snapshot_write(&part);
-        } else if let Stage::Writing(parts) = std::mem::replace(stage, Stage::Written) {
+        } else if let SnapshotStage::Writing(parts) =
+            std::mem::replace(stage, SnapshotStage::Written)
+        {
             (self.discard)(parts.into_machine());
         }
     }
 
     /// Handles a snapshot that is durable under its final name.
     pub(super) fn snapshot_saved(&mut self, now: Instant, index: LogIndex) {
-        if let Some(taking) = self.snapshots.taking.take_if(|taking| taking.index == index) {
-            self.snapshots.applied_bytes -= taking.applied_bytes.min(self.snapshots.applied_bytes);
+        if let Some(job) = self.snapshots.job.take_if(|job| job.index == index) {
+            self.snapshots.applied_bytes -= job.applied_bytes.min(self.snapshots.applied_bytes);
         }
         self.snapshots.newest = self.snapshots.newest.max(index);
         self.counters.snapshots_taken += 1;
@@ -256,7 +258,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
     pub(super) fn snapshot_failed(&mut self, now: Instant, index: LogIndex, why: &str) {
         // A snapshot that was abandoned for a received one does not count as failed.
-        if self.snapshots.taking.take_if(|taking| taking.index == index).is_some() {
+        if self.snapshots.job.take_if(|job| job.index == index).is_some() {
             self.counters.snapshots_failed += 1;
             self.snapshots.retry_at = Some(now + RETRY_AFTER);
             self.snapshot_ended(index, Some(why));
@@ -266,20 +268,20 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     /// Abandons the snapshot that is being written, if any, because the state is about to be
     /// replaced.
     pub(super) fn abandon_snapshot(&mut self) {
-        let Some(Taking { stage, .. }) = self.snapshots.taking.take() else { return };
+        let Some(SnapshotJob { stage, .. }) = self.snapshots.job.take() else { return };
         self.log.snapshot_abort();
-        if let Stage::Writing(parts) = stage {
+        if let SnapshotStage::Writing(parts) = stage {
             (self.discard)(parts.into_machine());
         }
     }
 
     /// Removes older snapshots and excess log. This is possible when the mark of the newest
     /// snapshot has become durable, or when an older snapshot is no longer being read.
-    fn tidy_disk(&mut self, now: Instant) {
+    fn clean_up_disk(&mut self, now: Instant) {
         let mut in_use = self.core.snapshots_in_use();
         in_use.extend(self.installing.as_ref().map(|installing| installing.index()));
         let covered = self.log.marked();
-        if self.snapshots.tidied.0 == covered && self.snapshots.tidied.1 == in_use {
+        if self.snapshots.last_cleanup.0 == covered && self.snapshots.last_cleanup.1 == in_use {
             return;
         }
         self.log.retain_snapshots(&in_use);
@@ -287,7 +289,7 @@ impl<C: Consensus, D: Disk> Running<C, D> {
         if let Some(to) = self.log.surplus(self.keep_log_bytes.max(newest)) {
             self.step(now, Input::Compact { to });
         }
-        self.snapshots.tidied = (covered, in_use);
+        self.snapshots.last_cleanup = (covered, in_use);
     }
 }
 

@@ -40,7 +40,7 @@ pub struct Counters {
 
 /// Position of a replica in the history of its group. It is cheap to read after every turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct RaftPosition {
     pub role: Role,
     pub term: Term,
     /// Current leader, if known.
@@ -59,7 +59,7 @@ pub struct Place {
 
 /// Traced request in flight, and its progress on this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Traced {
+pub struct TracedRequest {
     /// Trace context of the sender: a client or another node.
     pub parent: TraceContext,
     /// Trace context of this replica.

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::applying::APPLY_TIME;
-use super::leases::GATHERED_AT_ONCE;
+use super::apply::APPLY_TIME;
+use super::lessor::LOAD_BATCH;
 use super::*;
 use crate::consensus::Configuration;
 use crate::consensus::raft::{Message, Raft};
 use crate::kv::{Command, DeleteRangeRequest, Operation, PutRequest, RequestOp, Transaction};
 use crate::storage::MemoryDisk;
-use crate::types::Ticket;
+use crate::types::RequestId;
 
 const APPLY_BYTES: usize = 1000;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ impl Node {
     fn ask(&mut self, operation: Operation) {
         self.asked += 1;
         let command = Command { session: None, operation }.encode();
-        let (ticket, request) = (Ticket(self.asked), Request::Write { command });
+        let (ticket, request) = (RequestId(self.asked), Request::Write { command });
         let event = Event::Client { ticket, request, timeout: TIMEOUT, trace: None };
         self.replica.handle(self.now, event);
     }
@@ -133,7 +133,7 @@ fn a_snapshot_waits_until_a_deletion_is_finished() {
     node.ask(Operation::Transaction(Transaction { success, ..Transaction::default() }));
     node.finish();
     assert!(!node.replica.machine().is_finished());
-    let (ticket, order) = (Ticket(u64::MAX), Order::TakeSnapshot);
+    let (ticket, order) = (RequestId(u64::MAX), AdminRequest::TakeSnapshot);
     node.replica.handle(node.now, Event::Order { ticket, order, timeout: TIMEOUT });
     node.turn();
     assert_eq!(node.replica.status().snapshot_being_taken, None);
@@ -145,20 +145,20 @@ fn a_snapshot_waits_until_a_deletion_is_finished() {
 /// Otherwise the new leader would be silent for so long that it is deposed, and so would the next.
 #[test]
 fn a_new_leader_loads_a_bounded_number_of_leases_per_turn() {
-    const LEASES: usize = 3 * GATHERED_AT_ONCE + 1;
+    const LEASES: usize = 3 * LOAD_BATCH + 1;
     let mut node = Node::new(None);
     for id in 1..=LEASES {
         node.ask(Operation::LeaseGrant { id: LeaseId(id as u64), ttl: 60 });
     }
     node.finish();
     let mut node = Node::start(node.disk, None);
-    let request = Request::Lease { id: LeaseId(LEASES as u64), ask: LeaseAsk::KeepAlive };
-    let (ticket, timeout) = (Ticket(1), TIMEOUT);
+    let request = Request::Lease { id: LeaseId(LEASES as u64), ask: LeaseRequest::KeepAlive };
+    let (ticket, timeout) = (RequestId(1), TIMEOUT);
     node.replica.handle(node.now, Event::Client { ticket, request, timeout, trace: None });
     let mut turns = 0;
     while node.answered == 0 {
         node.wait();
-        turns += usize::from(node.replica.running().unwrap().leases.gathering.is_some());
+        turns += usize::from(node.replica.running().unwrap().lessor.loading.is_some());
     }
     assert_eq!(turns, 3, "a fourth turn loads the last lease");
 }

@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Output, PeerMessage, Running};
+use super::{ActiveReplica, Output, PeerMessage};
 use crate::consensus::Consensus;
 use crate::kv::Operation;
 use crate::storage::Disk;
@@ -30,31 +30,31 @@ use crate::types::{Instant, NodeId, Term};
 
 /// Number of heartbeats between two reports, or between two checks by the leader, while nothing
 /// changes. This is enough time for a proposal to be applied.
-const EVERY_HEARTBEATS: u32 = 4;
+const INTERVAL_HEARTBEATS: u32 = 4;
 
 /// Number of such intervals after which a report is outdated.
-const VALID_TIMES: u32 = 15;
+const VALID_INTERVALS: u32 = 15;
 
 /// Versions that the members' programs support.
 #[derive(Clone, Debug)]
 pub struct Upgrade {
-    every: Duration,
+    interval: Duration,
     /// Time of the next report or check.
     next: Instant,
     /// Leader and active version at the last report or check.
-    under: (Option<(NodeId, Term)>, u16),
-    heard: BTreeMap<NodeId, (u16, Instant)>,
+    context: (Option<(NodeId, Term)>, u16),
+    reports: BTreeMap<NodeId, (u16, Instant)>,
 }
 
 impl Upgrade {
     /// Creates the state of a replica that starts at `now` and has the given heartbeat interval.
     pub fn starting_at(now: Instant, heartbeat: Duration) -> Upgrade {
-        let every = heartbeat * EVERY_HEARTBEATS;
-        Upgrade { every, next: now, under: (None, 0), heard: BTreeMap::new() }
+        let interval = heartbeat * INTERVAL_HEARTBEATS;
+        Upgrade { interval, next: now, context: (None, 0), reports: BTreeMap::new() }
     }
 }
 
-impl<C: Consensus, D: Disk> Running<C, D> {
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Time of the next report or check; `None` if the latest known version is active.
     pub(super) fn upgrade_deadline(&self) -> Option<Instant> {
         (self.machine.supports() > self.machine.version()).then_some(self.upgrade.next)
@@ -62,17 +62,17 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
     /// Reports the supported version to the leader. If this replica leads and all members are
     /// ready, it proposes the next version instead.
-    pub(super) fn look_after_upgrade(&mut self, now: Instant) {
+    pub(super) fn maintain_upgrade(&mut self, now: Instant) {
         let Some(deadline) = self.upgrade_deadline() else { return };
-        let under = (self.known_leader, self.machine.version());
-        if deadline > now && under == self.upgrade.under {
+        let context = (self.known_leader, self.machine.version());
+        if deadline > now && context == self.upgrade.context {
             return;
         }
-        (self.upgrade.next, self.upgrade.under) = (now + self.upgrade.every, under);
+        (self.upgrade.next, self.upgrade.context) = (now + self.upgrade.interval, context);
         match self.core.leader() {
             Some(id) if id == self.id && self.all_are_ready(now) => {
                 let to = self.machine.version() + 1;
-                let _ = self.propose_of_itself(Operation::RaiseVersion { to });
+                let _ = self.propose_internal(Operation::RaiseVersion { to });
             }
             Some(id) if id == self.id => {}
             Some(to) => {
@@ -84,11 +84,11 @@ impl<C: Consensus, D: Disk> Running<C, D> {
     }
 
     /// Records the version that a member's program supports.
-    pub(super) fn support_told(&mut self, now: Instant, from: NodeId, version: u16) {
-        if !self.announced.members().contains(&from) {
+    pub(super) fn on_supported_version(&mut self, now: Instant, from: NodeId, version: u16) {
+        if !self.configuration.members().contains(&from) {
             return;
         }
-        let before = self.upgrade.heard.insert(from, (version, now));
+        let before = self.upgrade.reports.insert(from, (version, now));
         if before.is_none_or(|(before, _)| before < version) {
             self.upgrade.next = now;
         }
@@ -96,10 +96,10 @@ impl<C: Consensus, D: Disk> Running<C, D> {
 
     /// True if all other members support the next version.
     fn all_are_ready(&self, now: Instant) -> bool {
-        let (to, valid) = (self.machine.version() + 1, self.upgrade.every * VALID_TIMES);
+        let (to, valid) = (self.machine.version() + 1, self.upgrade.interval * VALID_INTERVALS);
         let ready = |id: &NodeId| {
             self.upgrade
-                .heard
+                .reports
                 .get(id)
                 .is_some_and(|(version, heard)| *version >= to && now.since(*heard) <= valid)
         };

@@ -50,7 +50,7 @@ use crate::connections;
 const READ_BUFFER: usize = 16 << 10;
 
 /// Capacity that an empty outbox keeps.
-const KEPT_OUTBOX: usize = 64 << 10;
+const RETAINED_OUTBOX_BYTES: usize = 64 << 10;
 
 /// Limits on the resources of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ struct Outbox {
     writer: Option<Waker>,
     reader: Option<Waker>,
     /// True if the other side has sent something since the last check.
-    heard: bool,
+    has_received: bool,
 }
 
 impl Outbox {
@@ -99,7 +99,7 @@ impl Outbox {
     }
 
     /// Takes as many of `bytes` as there is room for, and returns their number.
-    fn take(&mut self, bytes: &[u8]) -> usize {
+    fn push(&mut self, bytes: &[u8]) -> usize {
         let room = self.limit - (self.bytes.len() - self.written);
         let count = bytes.len().min(room);
         if self.written > 0 && self.bytes.len() + count > self.limit {
@@ -115,7 +115,7 @@ impl Outbox {
         self.written += count;
         if self.written == self.bytes.len() {
             self.bytes.clear();
-            self.bytes.shrink_to(KEPT_OUTBOX);
+            self.bytes.shrink_to(RETAINED_OUTBOX_BYTES);
             self.written = 0;
         }
         if !self.is_full() {
@@ -151,7 +151,7 @@ impl AsyncWrite for Writer {
             outbox.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let taken = if outbox.failed.is_none() { outbox.take(bytes) } else { bytes.len() };
+        let taken = if outbox.failed.is_none() { outbox.push(bytes) } else { bytes.len() };
         Poll::Ready(Ok(taken))
     }
 
@@ -168,7 +168,7 @@ struct Reader {
     stream: Rc<Stream>,
     outbox: Rc<RefCell<Outbox>>,
     /// True on the serving side, which does not read while the outbox is full.
-    held_back: bool,
+    applies_backpressure: bool,
     buffer: Box<[u8]>,
     /// Part of `buffer` that was read and not yet passed on.
     filled: std::ops::Range<usize>,
@@ -193,7 +193,7 @@ impl Reader {
             match self.stream.try_read(to) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 other => {
-                    self.outbox.borrow_mut().heard |= matches!(other, Ok(1..));
+                    self.outbox.borrow_mut().has_received |= matches!(other, Ok(1..));
                     return Poll::Ready(other);
                 }
             }
@@ -203,7 +203,7 @@ impl Reader {
     /// True if reading must wait until the other side has taken more answers.
     fn waits_for_outbox(&self, cx: &mut Context<'_>) -> bool {
         let mut outbox = self.outbox.borrow_mut();
-        let waits = self.held_back && outbox.is_full();
+        let waits = self.applies_backpressure && outbox.is_full();
         if waits {
             outbox.reader = Some(cx.waker().clone());
         }
@@ -243,7 +243,7 @@ impl AsyncRead for Reader {
 
 /// Running connection: a future that drives the connection and completes when it ends.
 #[must_use = "a connection makes no progress unless it is polled"]
-pub struct Served {
+pub struct ConnectionDriver {
     system: RpcSystem<Side>,
     disconnector: Disconnector<Side>,
     /// Ready when the owner has dropped the connection. Only set on the calling side.
@@ -251,23 +251,23 @@ pub struct Served {
     stream: Rc<Stream>,
     outbox: Rc<RefCell<Outbox>>,
     /// Slot among the connections of a listener.
-    place: Option<Rc<connections::Connection>>,
+    slot: Option<Rc<connections::Connection>>,
 }
 
-impl Served {
+impl ConnectionDriver {
     fn new(
         stream: Stream,
         side: Side,
         bootstrap: Option<capnp::capability::Client>,
         limits: Limits,
-    ) -> Served {
+    ) -> ConnectionDriver {
         let stream = Rc::new(stream);
         let outbox = Outbox { limit: limits.max_outbox_bytes, ..Outbox::default() };
         let outbox = Rc::new(RefCell::new(outbox));
         let reader = Reader {
             stream: stream.clone(),
             outbox: outbox.clone(),
-            held_back: side == Side::Server,
+            applies_backpressure: side == Side::Server,
             buffer: vec![0; READ_BUFFER].into(),
             filled: 0..0,
         };
@@ -275,16 +275,16 @@ impl Served {
         let network = VatNetwork::new(reader, writer, side, limits.reader_options());
         let system = RpcSystem::new(Box::new(network), bootstrap);
         let disconnector = system.get_disconnector();
-        Served { system, disconnector, owner: None, stream, outbox, place: None }
+        ConnectionDriver { system, disconnector, owner: None, stream, outbox, slot: None }
     }
 
-    /// Notifies `place` whenever the other side sends something.
-    pub fn with_place(self, place: Rc<connections::Connection>) -> Served {
-        Served { place: Some(place), ..self }
+    /// Notifies `slot` whenever the other side sends something.
+    pub fn with_slot(self, slot: Rc<connections::Connection>) -> ConnectionDriver {
+        ConnectionDriver { slot: Some(slot), ..self }
     }
 
     /// Writes as many bytes as the kernel takes.
-    fn empty_outbox(&self, cx: &mut Context<'_>) {
+    fn flush_outbox(&self, cx: &mut Context<'_>) {
         let mut outbox = self.outbox.borrow_mut();
         while !outbox.bytes.is_empty() {
             let written = match self.stream.poll_write_ready(cx) {
@@ -307,7 +307,7 @@ impl Served {
     }
 }
 
-impl Future for Served {
+impl Future for ConnectionDriver {
     type Output = Result<(), capnp::Error>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
@@ -322,10 +322,10 @@ impl Future for Served {
             ended = Poll::Ready(result);
         }
         // Last attempt to send the message with the reason for the end. Nothing waits for it.
-        this.empty_outbox(cx);
-        let heard = std::mem::take(&mut this.outbox.borrow_mut().heard);
-        if let Some(place) = this.place.as_ref().filter(|_| heard) {
-            place.speaks();
+        this.flush_outbox(cx);
+        let has_received = std::mem::take(&mut this.outbox.borrow_mut().has_received);
+        if let Some(slot) = this.slot.as_ref().filter(|_| has_received) {
+            slot.record_activity();
         }
         ended
     }
@@ -334,8 +334,12 @@ impl Future for Served {
 /// Serves `bootstrap` over `stream`. The future drives the connection and completes when it ends,
 /// with an error if the other side sent invalid Cap'n Proto. Answers in progress are dropped with
 /// the future.
-pub fn serve(stream: Stream, bootstrap: capnp::capability::Client, limits: Limits) -> Served {
-    Served::new(stream, Side::Server, Some(bootstrap), limits)
+pub fn serve(
+    stream: Stream,
+    bootstrap: capnp::capability::Client,
+    limits: Limits,
+) -> ConnectionDriver {
+    ConnectionDriver::new(stream, Side::Server, Some(bootstrap), limits)
 }
 
 /// Calling side of a connection. Dropping it ends the connection and fails the calls in flight.
@@ -350,11 +354,11 @@ impl Connection {
     /// Returns the capability that the other side of `stream` offers, as a client of type `C`. Must
     /// run on a `LocalSet`.
     pub fn open<C: FromClientHook>(stream: Stream, limits: Limits) -> (C, Connection) {
-        let mut served = Served::new(stream, Side::Client, None, limits);
-        let client = served.system.bootstrap(Side::Server);
+        let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
+        let client = driver.system.bootstrap(Side::Server);
         let (owner, gone) = oneshot::channel();
-        served.owner = Some(gone);
-        (client, Connection { task: tokio::task::spawn_local(served), _owner: owner })
+        driver.owner = Some(gone);
+        (client, Connection { task: tokio::task::spawn_local(driver), _owner: owner })
     }
 
     /// Waits for the end of the connection, and returns the reason.
@@ -383,7 +387,7 @@ mod tests {
         let (mut given, mut left) = (0, Vec::new());
         let mut step = 1;
         while left.len() < message.len() {
-            given += outbox.take(&message[given..]);
+            given += outbox.push(&message[given..]);
             assert!(outbox.bytes.len() <= 1000, "{}", outbox.bytes.len());
             let waiting = outbox.bytes.len() - outbox.written;
             assert_eq!(outbox.is_full(), given < message.len(), "{waiting} bytes are queued");

@@ -7,7 +7,7 @@
 //!
 //! - `transport`: [`listen`] and [`connect`] for an [`Address`](crate::config::Address);
 //! - `connection`: [`Connection`] drives one connection over a stream, [`Server`] accepts many;
-//! - `peer`, `client`: conversion of the messages in `schema/*.capnp` from and to Rust types.
+//! - `peer_messages`, `client_messages`: conversion of the messages in `schema/*.capnp` from and to Rust types.
 //!
 //! # What can go wrong
 //!
@@ -28,18 +28,18 @@
 //! Cap'n Proto's clients and servers are not `Send`. Everything here must run on one thread, on a
 //! tokio `LocalSet` (or `LocalRuntime`).
 
-pub mod client;
+pub mod client_messages;
 mod connection;
-mod members;
-pub mod peer;
-mod repair;
-mod seldom;
+mod log_throttle;
+mod member_messages;
+pub mod peer_messages;
+mod repair_messages;
 mod server;
 mod transport;
 mod unix;
 
-pub use connection::{Connection, Limits, Served, serve};
-pub use seldom::Seldom;
+pub use connection::{Connection, ConnectionDriver, Limits, serve};
+pub use log_throttle::LogThrottle;
 pub use server::{Server, ServerCounters, ServerOptions};
 pub use transport::{Listener, Stream, TransportError, connect, listen, listen_within};
 

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::task::{JoinError, JoinSet};
 
-use super::{Limits, Listener, Seldom, serve};
+use super::{Limits, Listener, LogThrottle, serve};
 use crate::connections::Connections;
 
 /// Interval between log lines that clients can cause.
-const SELDOM: Duration = Duration::from_secs(5);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Pause after a failed `accept`, for example when the process has run out of file descriptors. It
 /// prevents a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Options of a server.
 #[derive(Clone, Debug)]
@@ -51,18 +51,18 @@ pub struct Server {
     listener: Listener,
     options: ServerOptions,
     counters: Rc<ServerCounters>,
-    complaint: Seldom,
-    places: Rc<Connections>,
+    log_throttle: LogThrottle,
+    slots: Rc<Connections>,
 }
 
 impl Server {
     /// Creates a server for `listener`.
     pub fn new(listener: Listener, options: ServerOptions) -> Server {
-        let (counters, complaint) = (Rc::default(), Seldom::new(SELDOM));
+        let (counters, log_throttle) = (Rc::default(), LogThrottle::new(LOG_INTERVAL));
         // Calls are not counted here and may take long, so only connections that were never used
         // make room.
-        let places = Connections::new(options.max_connections, Duration::MAX);
-        Server { listener, options, counters, complaint, places }
+        let slots = Connections::new(options.max_connections, Duration::MAX);
+        Server { listener, options, counters, log_throttle, slots }
     }
 
     /// Returns the server's metrics. Call it before `run`, which consumes the server.
@@ -78,54 +78,54 @@ impl Server {
             let accepted = tokio::select! {
                 Some(ended) = connections.join_next() => {
                     self.counters.open.set(connections.len() as u64);
-                    self.ended(ended);
+                    self.handle_closed(ended);
                     continue;
                 }
                 accepted = self.listener.accept() => accepted,
             };
             match accepted {
                 Ok(stream) => {
-                    let Some(place) = self.places.admit().map(Rc::new) else {
+                    let Some(slot) = self.slots.admit().map(Rc::new) else {
                         count(&self.counters.refused);
-                        self.complain("closed a connection: too many are open");
+                        self.warn("closed a connection: too many are open");
                         continue;
                     };
                     count(&self.counters.accepted);
                     let limits = self.options.limits;
-                    let served = serve(stream, bootstrap(), limits).with_place(Rc::clone(&place));
+                    let served = serve(stream, bootstrap(), limits).with_slot(Rc::clone(&slot));
                     connections.spawn_local(async move {
                         tokio::select! {
                             ended = served => ended,
-                            () = place.must_leave() => Ok(()),
+                            () = slot.evicted() => Ok(()),
                         }
                     });
                     self.counters.open.set(connections.len() as u64);
                 }
                 Err(error) => {
-                    self.complain(&format!("cannot accept a connection: {error}"));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    self.warn(&format!("cannot accept a connection: {error}"));
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
     }
 
-    fn ended(&self, how: Result<Result<(), capnp::Error>, JoinError>) {
-        match how {
+    fn handle_closed(&self, result: Result<Result<(), capnp::Error>, JoinError>) {
+        match result {
             Ok(Ok(())) => {}
             Ok(Err(error)) if error.kind == capnp::ErrorKind::Disconnected => {}
             Ok(Err(error)) => {
                 count(&self.counters.malformed);
-                self.complain(&format!("closed a connection: {error}"));
+                self.warn(&format!("closed a connection: {error}"));
             }
             Err(error) => {
                 count(&self.counters.malformed);
-                self.complain(&format!("closed a connection after a protocol failure: {error}"));
+                self.warn(&format!("closed a connection after a protocol failure: {error}"));
             }
         }
     }
 
-    fn complain(&self, what: &str) {
-        if let Some(held_back) = self.complaint.speak() {
+    fn warn(&self, what: &str) {
+        if let Some(held_back) = self.log_throttle.allow() {
             let address = self.listener.address();
             let whom = self.options.whom;
             tracing::warn!(%address, whom, held_back, "{what}");

@@ -15,7 +15,7 @@ use crate::config::Address;
 const BACKLOG: u32 = 1024;
 
 /// Interval between attempts to listen at an address that is in use.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Failure to listen at an address or to connect to it.
 #[derive(Debug, thiserror::Error)]
@@ -186,20 +186,20 @@ pub fn listen(address: &Address) -> Result<Listener, TransportError> {
     })
 }
 
-/// Same as [`listen`], but retries for up to `patience` while the address is in use, because its
+/// Same as [`listen`], but retries for up to `timeout` while the address is in use, because its
 /// current owner may be about to exit.
 pub async fn listen_within(
     address: &Address,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Listener, TransportError> {
-    let end = tokio::time::Instant::now() + patience;
+    let deadline = tokio::time::Instant::now() + timeout;
     loop {
         match listen(address) {
             Err(error)
                 if error.source.kind() == io::ErrorKind::AddrInUse
-                    && tokio::time::Instant::now() + RETRY < end =>
+                    && tokio::time::Instant::now() + RETRY_INTERVAL < deadline =>
             {
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             other => return other,
         }
@@ -212,8 +212,8 @@ pub async fn connect(address: &Address) -> Result<Stream, TransportError> {
     let attempt = async {
         Ok(match address {
             Address::Unix(path) => {
-                let place = unix::Place::of(path)?;
-                Stream::Unix(UnixStream::connect(place.path()).await?)
+                let socket_path = unix::SocketPath::of(path)?;
+                Stream::Unix(UnixStream::connect(socket_path.path()).await?)
             }
             Address::Tcp(at) => {
                 let stream = TcpStream::connect(at).await?;

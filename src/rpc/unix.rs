@@ -46,20 +46,20 @@ const BACKLOG: i32 = 1024;
 
 /// Environment variable with the directories of this process's cluster: the present one, then all
 /// former ones, one path per line.
-const PLACES: &str = "KVRAFT_PLACES";
+const DIRECTORIES_VAR: &str = "KVRAFT_PLACES";
 
 /// Returns the present path of a socket that was at `path` when the log was written.
-fn present(path: &Path) -> PathBuf {
+fn current_path(path: &Path) -> PathBuf {
     static PLACES_SET: OnceLock<Vec<PathBuf>> = OnceLock::new();
-    let places = PLACES_SET.get_or_init(|| {
-        let places = std::env::var(PLACES).unwrap_or_default();
-        places.lines().map(PathBuf::from).collect()
+    let directories = PLACES_SET.get_or_init(|| {
+        let directories = std::env::var(DIRECTORIES_VAR).unwrap_or_default();
+        directories.lines().map(PathBuf::from).collect()
     });
-    moved(path, places)
+    relocate(path, directories)
 }
 
-fn moved(path: &Path, places: &[PathBuf]) -> PathBuf {
-    let Some((present, former)) = places.split_first() else { return path.to_owned() };
+fn relocate(path: &Path, directories: &[PathBuf]) -> PathBuf {
+    let Some((present, former)) = directories.split_first() else { return path.to_owned() };
     // One former directory may be inside another: the inner one counts.
     let below = former.iter().filter_map(|former| path.strip_prefix(former).ok());
     let below = below.min_by_key(|below| below.as_os_str().len());
@@ -72,7 +72,7 @@ fn moved(path: &Path, places: &[PathBuf]) -> PathBuf {
 
 /// Location of a socket in the file system, which can be reached whatever the length of its path.
 #[derive(Debug)]
-pub struct Place {
+pub struct SocketPath {
     directory: OwnedFd,
     name: OsString,
     /// Path for the kernel: the whole path if it fits, otherwise one through `directory`. Valid as
@@ -80,10 +80,10 @@ pub struct Place {
     short: PathBuf,
 }
 
-impl Place {
+impl SocketPath {
     /// Opens the location that `path` denotes. Its directory must exist.
-    pub fn of(path: &Path) -> io::Result<Place> {
-        let path = &present(path);
+    pub fn of(path: &Path) -> io::Result<SocketPath> {
+        let path = &current_path(path);
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path has no file name"));
         };
@@ -103,7 +103,7 @@ impl Place {
             let text = format!("the socket's file name is too long ({} bytes)", name.len());
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
-        Ok(Place { directory, name: name.to_owned(), short })
+        Ok(SocketPath { directory, name: name.to_owned(), short })
     }
 
     /// Returns a path that the kernel accepts while `self` lives.
@@ -120,16 +120,16 @@ impl Place {
     }
 
     /// Removes a socket that belongs to this user and on which no process listens.
-    fn clear(&self) -> io::Result<()> {
-        let there = match self.stat() {
+    fn remove_stale(&self) -> io::Result<()> {
+        let stat = match self.stat() {
             Err(nix::errno::Errno::ENOENT) => return Ok(()),
             other => other?,
         };
         let refuse = |text: &str| Err(io::Error::new(io::ErrorKind::AddrInUse, text));
-        if there.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFSOCK.bits() {
+        if stat.st_mode & SFlag::S_IFMT.bits() != SFlag::S_IFSOCK.bits() {
             return refuse("the existing file is not a socket; remove it or choose another path");
         }
-        if there.st_uid != geteuid().as_raw() {
+        if stat.st_uid != geteuid().as_raw() {
             return refuse("the existing socket belongs to another user; choose another path");
         }
         match UnixStream::connect(self.path()) {
@@ -154,29 +154,29 @@ impl Place {
 /// File that a listener created. Dropping it removes the file, if it is still the same one.
 #[derive(Debug)]
 pub struct SocketFile {
-    place: Place,
-    made: (u64, u64),
+    socket_path: SocketPath,
+    file_id: (u64, u64),
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if self.place.stat().is_ok_and(|there| (there.st_dev, there.st_ino) == self.made) {
+        if self.socket_path.stat().is_ok_and(|stat| (stat.st_dev, stat.st_ino) == self.file_id) {
             // An error cannot be reported here. The next listener removes the file anyway.
-            let _ = self.place.remove();
+            let _ = self.socket_path.remove();
         }
     }
 }
 
 /// Listens at `path`: mode 0600, close-on-exec, non-blocking.
 pub fn listen(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
-    let place = Place::of(path)?;
-    place.clear()?;
+    let socket_path = SocketPath::of(path)?;
+    socket_path.remove_stale()?;
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let socket = socket(AddressFamily::Unix, SockType::Stream, flags, None)?;
     fchmod(&socket, Mode::S_IRUSR | Mode::S_IWUSR)?;
-    bind(socket.as_raw_fd(), &UnixAddr::new(place.path())?)?;
-    let there = place.stat()?;
-    let file = SocketFile { made: (there.st_dev, there.st_ino), place };
+    bind(socket.as_raw_fd(), &UnixAddr::new(socket_path.path())?)?;
+    let stat = socket_path.stat()?;
+    let file = SocketFile { file_id: (stat.st_dev, stat.st_ino), socket_path };
     nix::sys::socket::listen(&socket, Backlog::new(BACKLOG)?)?;
     Ok((UnixListener::from(socket), file))
 }
@@ -187,13 +187,13 @@ mod tests {
 
     #[test]
     fn a_socket_in_a_former_directory_resolves_to_the_current_one() {
-        let places = ["/now", "/a", "/b/c"].map(PathBuf::from);
-        let found = |path: &str| moved(Path::new(path), &places).display().to_string();
+        let directories = ["/now", "/a", "/b/c"].map(PathBuf::from);
+        let found = |path: &str| relocate(Path::new(path), &directories).display().to_string();
         assert_eq!(found("/a/nodes/1/peer.sock"), "/now/nodes/1/peer.sock");
         assert_eq!(found("/b/c/nodes/1/peer.sock"), "/now/nodes/1/peer.sock");
         assert_eq!(found("/b/nodes/1/peer.sock"), "/b/nodes/1/peer.sock");
-        assert_eq!(moved(Path::new("/a/x"), &[]), Path::new("/a/x"));
-        let places = ["/a/now", "/a"].map(PathBuf::from);
-        assert_eq!(moved(Path::new("/a/now/x"), &places), Path::new("/a/now/x"));
+        assert_eq!(relocate(Path::new("/a/x"), &[]), Path::new("/a/x"));
+        let directories = ["/a/now", "/a"].map(PathBuf::from);
+        assert_eq!(relocate(Path::new("/a/now/x"), &directories), Path::new("/a/now/x"));
     }
 }

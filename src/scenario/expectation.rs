@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use super::mistake::Mistake;
-use super::moment::parse_count;
-use super::words::{Word, phrase};
+use super::diagnostic::Diagnostic;
+use super::spanned::{SpannedText, phrase};
+use super::trigger::parse_count;
 use crate::types::NodeId;
 use crate::units::parse_positive_duration;
 
 /// Kind of client operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Calls {
+pub enum OperationKind {
     Writes,
     /// Linearizable reads.
     Reads,
@@ -20,14 +20,14 @@ pub enum Calls {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expectation {
     /// An operation called since the start of the period is answered within this time.
-    Resume { calls: Calls, within: Duration },
+    Resume { calls: OperationKind, within: Duration },
     /// The time without any answer never exceeds this gap.
-    GoOn { calls: Calls, gap: Duration },
+    GoOn { calls: OperationKind, gap: Duration },
     /// No operation called in the period is answered in it: each is refused, or its outcome is
     /// unknown.
-    Cease { calls: Calls },
+    Cease { calls: OperationKind },
     /// At least this many operations are answered.
-    Some { calls: Calls, least: u64 },
+    Some { calls: OperationKind, least: u64 },
     /// The number of elections is in this range.
     Elections { least: u64, most: u64 },
     /// A leader is elected within this time.
@@ -48,10 +48,10 @@ pub enum Expectation {
 
 #[derive(Clone, Copy)]
 enum Kind {
-    Resume(Calls),
-    GoOn(Calls),
-    Cease(Calls),
-    Some(Calls),
+    Resume(OperationKind),
+    NeverStop(OperationKind),
+    Cease(OperationKind),
+    Some(OperationKind),
     NoElection,
     AtMost,
     AtLeast,
@@ -65,14 +65,14 @@ enum Kind {
 }
 
 const PHRASES: &[(&str, Kind)] = &[
-    ("writes resume within TIME", Kind::Resume(Calls::Writes)),
-    ("reads resume within TIME", Kind::Resume(Calls::Reads)),
-    ("writes never stop for TIME", Kind::GoOn(Calls::Writes)),
-    ("reads never stop for TIME", Kind::GoOn(Calls::Reads)),
-    ("no write is acknowledged", Kind::Cease(Calls::Writes)),
-    ("no read is answered", Kind::Cease(Calls::Reads)),
-    ("at least N writes", Kind::Some(Calls::Writes)),
-    ("at least N reads", Kind::Some(Calls::Reads)),
+    ("writes resume within TIME", Kind::Resume(OperationKind::Writes)),
+    ("reads resume within TIME", Kind::Resume(OperationKind::Reads)),
+    ("writes never stop for TIME", Kind::NeverStop(OperationKind::Writes)),
+    ("reads never stop for TIME", Kind::NeverStop(OperationKind::Reads)),
+    ("no write is acknowledged", Kind::Cease(OperationKind::Writes)),
+    ("no read is answered", Kind::Cease(OperationKind::Reads)),
+    ("at least N writes", Kind::Some(OperationKind::Writes)),
+    ("at least N reads", Kind::Some(OperationKind::Reads)),
     ("no election", Kind::NoElection),
     ("at most N elections", Kind::AtMost),
     ("at least N elections", Kind::AtLeast),
@@ -91,14 +91,14 @@ pub fn phrases() -> impl Iterator<Item = &'static str> {
 }
 
 /// Parses an expectation.
-pub fn parse(text: Word<'_>) -> Result<Expectation, Mistake> {
-    let (kind, holes) = phrase(text, "expectation", PHRASES)?;
-    let hole = holes.first().copied().unwrap_or(text);
-    let time = || hole.parse(parse_positive_duration);
-    let count = || hole.parse(parse_count);
+pub fn parse(text: SpannedText<'_>) -> Result<Expectation, Diagnostic> {
+    let (kind, arguments) = phrase(text, "expectation", PHRASES)?;
+    let argument = arguments.first().copied().unwrap_or(text);
+    let time = || argument.parse(parse_positive_duration);
+    let count = || argument.parse(parse_count);
     Ok(match kind {
         Kind::Resume(calls) => Expectation::Resume { calls, within: time()? },
-        Kind::GoOn(calls) => Expectation::GoOn { calls, gap: time()? },
+        Kind::NeverStop(calls) => Expectation::GoOn { calls, gap: time()? },
         Kind::Cease(calls) => Expectation::Cease { calls },
         Kind::Some(calls) => Expectation::Some { calls, least: count()? },
         Kind::NoElection => Expectation::Elections { least: 0, most: 0 },
@@ -116,7 +116,7 @@ pub fn parse(text: Word<'_>) -> Result<Expectation, Mistake> {
 
 impl Expectation {
     /// Returns the kind of operations that the expectation concerns.
-    pub fn calls(&self) -> Option<Calls> {
+    pub fn calls(&self) -> Option<OperationKind> {
         match self {
             Expectation::Resume { calls, .. }
             | Expectation::GoOn { calls, .. }
@@ -150,11 +150,11 @@ impl Expectation {
     }
 }
 
-impl Calls {
+impl OperationKind {
     pub fn words(self) -> (&'static str, &'static str) {
         match self {
-            Calls::Writes => ("write", "acknowledged"),
-            Calls::Reads => ("read", "answered"),
+            OperationKind::Writes => ("write", "acknowledged"),
+            OperationKind::Reads => ("read", "answered"),
         }
     }
 }

@@ -8,8 +8,8 @@
 //!
 //! # The rule
 //! A scenario is a file. It contains faults in the syntax of `kvctl chaos`, operators' requests in
-//! that of `kvctl`, and expectations in phrases. This module has no side effects: [`read()`] parses
-//! the file, the [`Director`] determines which step is due, and [`judge`](judge::judge) evaluates
+//! that of `kvctl`, and expectations in phrases. This module has no side effects: [`parse()`] parses
+//! the file, the [`StepScheduler`] determines which step is due, and [`evaluate`](evaluate::evaluate) evaluates
 //! the expectations. The runner (the [simulator](crate::sim) or `kvctl chaos run`) reports its
 //! observations to the scheduler, performs the steps, and records a [`Timeline`].
 //!
@@ -19,31 +19,31 @@
 //!          Diagnostic              Timeline ──► evaluate ──► Finding
 //! ```
 //!
-//! Reading order: [`script`] (data types), [`moment`], [`deed`], [`expectation`] (syntax), [`lint`]
-//! (consistency checks), [`director`], [`timeline`], [`judge`](mod@judge).
+//! Reading order: [`model`] (data types), [`trigger`], [`action`], [`expectation`] (syntax), [`lint`]
+//! (consistency checks), [`scheduler`], [`timeline`], [`evaluate`](mod@judge).
 //!
 //! # Caveats
 //! A role (`leader`) is resolved when the step begins. If there is no leader then, the step waits
 //! for one. A step that never began is reported as a failure.
 
-mod ailment;
-pub mod deed;
-pub mod director;
+pub mod action;
+mod command_line;
+pub mod diagnostic;
+pub mod evaluate;
 pub mod expectation;
-mod fields;
-pub mod judge;
-mod line;
 pub mod lint;
-pub mod mistake;
-pub mod moment;
-mod read;
-pub mod script;
+pub mod model;
+mod node_fault_parser;
+mod parse;
+pub mod scheduler;
+mod spanned;
+mod table_reader;
 pub mod timeline;
-mod words;
+pub mod trigger;
 
-pub use director::{Director, Sight};
-pub use judge::{Finding, Held, judge};
-pub use mistake::{Mistake, Source};
-pub use read::read;
-pub use script::{Of, Scenario, Step, Workload};
+pub use diagnostic::{Diagnostic, Source};
+pub use evaluate::{ExpectationResult, Finding, evaluate};
+pub use model::{ExpectationScope, Scenario, Step, Workload};
+pub use parse::read;
+pub use scheduler::{ClusterObservation, StepScheduler};
 pub use timeline::{Answered, Timeline};

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::expectation::Calls;
-use super::script::{Of, Scenario};
+use super::expectation::OperationKind;
+use super::model::{ExpectationScope, Scenario};
 use crate::types::NodeId;
 
 /// Client operation that was answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answered {
-    pub calls: Calls,
+    pub calls: OperationKind,
     pub called: Duration,
     pub answered: Duration,
 }
@@ -45,7 +45,7 @@ impl Timeline {
     /// Creates the timeline of a run that starts now.
     pub fn new(scenario: &Scenario) -> Timeline {
         let steps = scenario.steps.iter().enumerate();
-        let momentary = steps.filter(|(_, step)| step.is_momentary()).map(|(place, _)| place);
+        let momentary = steps.filter(|(_, step)| step.is_momentary()).map(|(index, _)| index);
         Timeline {
             steps: vec![(None, None); scenario.steps.len()],
             momentary: momentary.collect(),
@@ -98,15 +98,15 @@ impl Timeline {
 
     /// Returns the start and the end of a period, if it took place. The period ends with the run at
     /// the latest.
-    pub fn span(&self, of: Of) -> Option<Range<Duration>> {
+    pub fn span(&self, of: ExpectationScope) -> Option<Range<Duration>> {
         let (start, end) = match of {
-            Of::Whole => (Duration::ZERO, self.lasted),
-            Of::Step(step) => {
+            ExpectationScope::Whole => (Duration::ZERO, self.lasted),
+            ExpectationScope::Step(step) => {
                 let (begun, ended) = *self.steps.get(step)?;
                 let begun = begun?;
                 (begun, ended.unwrap_or_else(|| self.next_step(step, begun)))
             }
-            Of::After(step) => {
+            ExpectationScope::After(step) => {
                 let ended = self.steps.get(step)?.1?;
                 (ended, self.next_step(step, ended))
             }

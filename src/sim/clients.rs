@@ -11,22 +11,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::coverage::{Coverage, Seen};
-use super::meaning::{Meaning, meaning};
+use super::coverage::{Coverage, CoverageEvent};
+use super::format;
 use super::properties::linearizability::{answer_is_fresh, history_is_linearizable};
-use super::properties::{Broken, Checked};
+use super::properties::{PropertyResult, PropertyViolation};
+use super::response::{ClientOutcome, interpret};
 use super::schedule::{ClientPlan, Schedule};
-use super::story::Story;
-use super::words;
-use super::world::{Happening, World};
+use super::simulation::{ScheduledEvent, Simulation};
+use super::trace::Trace;
 use crate::kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
-use crate::replica::{Consistency, Refused, Request, Response};
-use crate::types::{Instant, LogIndex, Random, Revision, Ticket};
+use crate::replica::{Consistency, RefusalReason, Request, Response};
+use crate::types::{Instant, LogIndex, Random, RequestId, Revision};
 use crate::verify::linearizable;
-use crate::verify::register::{Action, History, Told};
+use crate::verify::register::{Action, History, RegisterResponse};
 
 /// All clients and the histories of their operations.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub struct Clients {
     histories: BTreeMap<u64, History>,
     /// Newest revision returned to any client.
     newest: Revision,
-    tickets: u64,
+    requests: u64,
     /// Prevents clients other than probe clients from starting new operations.
     pub closing: bool,
     pub acknowledged: u64,
@@ -57,14 +57,14 @@ struct Client {
     session: Option<SessionId>,
     sequence: u64,
     begun: u64,
-    doing: Option<Doing>,
+    pending: Option<PendingOperation>,
     /// Last value that the client observed for each key.
-    saw: BTreeMap<u64, Option<Bytes>>,
+    last_seen: BTreeMap<u64, Option<Bytes>>,
 }
 
 /// Operation in progress.
 #[derive(Debug)]
-struct Doing {
+struct PendingOperation {
     key: u64,
     action: Action,
     request: Request,
@@ -72,7 +72,7 @@ struct Doing {
     /// Newest revision returned to any client before the call.
     seen: Revision,
     /// Request in flight; `None` between two attempts.
-    ticket: Option<Ticket>,
+    ticket: Option<RequestId>,
     tries: u32,
 }
 
@@ -80,17 +80,17 @@ impl Clients {
     /// Creates the clients of a schedule.
     pub fn new(schedule: &Schedule) -> Clients {
         let nodes = schedule.nodes;
-        let client = |(place, plan): (usize, &ClientPlan)| {
+        let client = |(index, plan): (usize, &ClientPlan)| {
             let mut random = Random::from_seed(plan.seed);
             Client {
                 plan: plan.clone(),
                 is_prober: false,
                 node: random.below(nodes) as usize,
-                session: plan.session.then(|| SessionId(1 + place as u128)),
+                session: plan.session.then(|| SessionId(1 + index as u128)),
                 sequence: 0,
                 begun: 0,
-                doing: None,
-                saw: BTreeMap::new(),
+                pending: None,
+                last_seen: BTreeMap::new(),
                 random,
             }
         };
@@ -98,7 +98,7 @@ impl Clients {
             clients: schedule.clients.iter().enumerate().map(client).collect(),
             histories: BTreeMap::new(),
             newest: Revision(0),
-            tickets: 0,
+            requests: 0,
             closing: false,
             acknowledged: 0,
             undecided: 0,
@@ -114,15 +114,15 @@ impl Clients {
 
     /// Returns true if no operation is in progress.
     pub fn are_idle(&self) -> bool {
-        self.clients.iter().all(|client| client.doing.is_none())
+        self.clients.iter().all(|client| client.pending.is_none())
     }
 
     /// Adds a client that performs one write through the given node and retries it until it is
     /// acknowledged. Returns the client's index.
     pub fn add_prober(&mut self, node: usize, keys: u64) -> usize {
-        let place = self.clients.len();
+        let index = self.clients.len();
         let plan = ClientPlan {
-            seed: place as u64,
+            seed: index as u64,
             session: true,
             pause: Duration::from_millis(5)..Duration::from_millis(10),
             timeout: Duration::from_millis(1000),
@@ -131,7 +131,7 @@ impl Clients {
             operations: 1,
         };
         let random = Random::from_seed(plan.seed ^ keys);
-        let session = Some(SessionId(1 + place as u128));
+        let session = Some(SessionId(1 + index as u128));
         let saw = BTreeMap::new();
         self.clients.push(Client {
             plan,
@@ -141,63 +141,63 @@ impl Clients {
             session,
             sequence: 0,
             begun: 0,
-            doing: None,
-            saw,
+            pending: None,
+            last_seen: saw,
         });
-        place
+        index
     }
 
     /// Returns true if the write of a probe client was acknowledged.
     pub fn is_done(&self, client: usize) -> bool {
         let client = &self.clients[client];
-        client.begun > 0 && client.doing.is_none()
+        client.begun > 0 && client.pending.is_none()
     }
 
-    fn ticket(&mut self, client: usize) -> Ticket {
-        self.tickets += 1;
-        Ticket((self.tickets << 8) | client as u64)
+    fn next_request_id(&mut self, client: usize) -> RequestId {
+        self.requests += 1;
+        RequestId((self.requests << 8) | client as u64)
     }
 
-    fn owner(&self, ticket: Ticket) -> Option<usize> {
-        let place = (ticket.0 & 0xff) as usize;
-        let client = self.clients.get(place)?;
-        let waits = client.doing.as_ref().is_some_and(|doing| doing.ticket == Some(ticket));
-        waits.then_some(place)
+    fn owner(&self, ticket: RequestId) -> Option<usize> {
+        let index = (ticket.0 & 0xff) as usize;
+        let client = self.clients.get(index)?;
+        let waits = client.pending.as_ref().is_some_and(|pending| pending.ticket == Some(ticket));
+        waits.then_some(index)
     }
 
     /// Starts or retries a client's operation. Returns the request id, the node's index and the
     /// request, or `None` if there is nothing to send.
     fn next(
         &mut self,
-        place: usize,
+        index: usize,
         now: Instant,
         keys_and_size: (u64, usize),
-    ) -> Option<(Ticket, usize, Request)> {
+    ) -> Option<(RequestId, usize, Request)> {
         let (newest, closing) = (self.newest, self.closing);
-        let ticket = self.ticket(place);
-        let client = &mut self.clients[place];
-        if client.doing.is_none() {
+        let ticket = self.next_request_id(index);
+        let client = &mut self.clients[index];
+        if client.pending.is_none() {
             if closing && !client.is_prober || client.begun >= client.plan.operations {
                 return None;
             }
-            client.begin(place, now, newest, keys_and_size);
+            client.begin(index, now, newest, keys_and_size);
         }
         let node = client.node;
-        let doing = client.doing.as_mut()?;
-        if doing.ticket.is_some() {
+        let pending = client.pending.as_mut()?;
+        if pending.ticket.is_some() {
             return None;
         }
-        doing.ticket = Some(ticket);
-        doing.tries += 1;
-        Some((ticket, node, doing.request.clone()))
+        pending.ticket = Some(ticket);
+        pending.tries += 1;
+        Some((ticket, node, pending.request.clone()))
     }
 
     /// Checks every history for linearizability.
-    pub fn judge(&mut self) -> Checked {
+    pub fn judge(&mut self) -> PropertyResult {
         let now = u64::MAX;
         for client in &mut self.clients {
-            if let Some(doing) = client.doing.take() {
-                record(&mut self.histories, &doing, None, now);
+            if let Some(pending) = client.pending.take() {
+                record(&mut self.histories, &pending, None, now);
             }
         }
         for (key, history) in &self.histories {
@@ -211,27 +211,27 @@ impl Clients {
 
 fn record(
     histories: &mut BTreeMap<u64, History>,
-    doing: &Doing,
-    told: Option<(Told, Revision)>,
+    pending: &PendingOperation,
+    result: Option<(RegisterResponse, Revision)>,
     now: u64,
 ) {
-    if told.is_none() && doing.action == Action::Get {
+    if result.is_none() && pending.action == Action::Get {
         return;
     }
-    let witness = told.as_ref().map(|(told, revision)| {
+    let witness = result.as_ref().map(|(result, revision)| {
         // Places a read right after the write that produced its revision.
-        revision.0 * 2 + u64::from(matches!(told, Told::Found(_)))
+        revision.0 * 2 + u64::from(matches!(result, RegisterResponse::Found(_)))
     });
-    histories.entry(doing.key).or_default().push(linearizable::Operation {
-        called: doing.called.0.as_nanos() as u64,
-        returned: told.map(|(told, _)| (now, told)),
-        action: doing.action.clone(),
+    histories.entry(pending.key).or_default().push(linearizable::Operation {
+        called: pending.called.0.as_nanos() as u64,
+        returned: result.map(|(result, _)| (now, result)),
+        action: pending.action.clone(),
         witness,
     });
 }
 
 impl Client {
-    fn begin(&mut self, place: usize, now: Instant, seen: Revision, (keys, size): (u64, usize)) {
+    fn begin(&mut self, index: usize, now: Instant, seen: Revision, (keys, size): (u64, usize)) {
         self.begun += 1;
         let key = self.random.below(keys);
         let name = Bytes::from(format!("k{key}"));
@@ -242,7 +242,7 @@ impl Client {
             let query = Query::Get { key: name }.encode();
             (Action::Get, Request::Read { query, consistency })
         } else {
-            let mut value = format!("c{place}-{}", self.begun).into_bytes();
+            let mut value = format!("c{index}-{}", self.begun).into_bytes();
             let pad = self.random.below(size as u64 + 1) as usize;
             value.resize(value.len() + pad, b'.');
             let value = Bytes::from(value);
@@ -255,15 +255,22 @@ impl Client {
             };
             (action, Request::Write { command: self.command(operation) })
         };
-        self.doing =
-            Some(Doing { key, action, request, called: now, seen, ticket: None, tries: 0 });
+        self.pending = Some(PendingOperation {
+            key,
+            action,
+            request,
+            called: now,
+            seen,
+            ticket: None,
+            tries: 0,
+        });
     }
 
     fn write(&mut self, key: u64, name: Bytes, value: Bytes) -> (Action, Operation) {
         match self.random.below(10) {
             0 => (Action::Delete, Operation::Delete { key: name }),
             1..4 => {
-                let expected = self.saw.get(&key).cloned().flatten();
+                let expected = self.last_seen.get(&key).cloned().flatten();
                 let swap = Operation::CompareAndSwap {
                     key: name,
                     expected: expected.clone().map_or(Expected::Absent, Expected::Value),
@@ -310,29 +317,29 @@ fn put_in_a_transaction(key: Bytes, value: Bytes, besides: u32) -> Operation {
 }
 
 /// Client events of the simulation.
-impl World {
+impl Simulation {
     /// Sends a client's next request, if it has one.
-    pub fn client_acts(&mut self, client: usize) -> Checked {
+    pub fn client_acts(&mut self, client: usize) -> PropertyResult {
         let (now, setting) = (self.now, &self.schedule.setting);
         let values = (setting.keys, setting.value_bytes);
         let Some((ticket, node, request)) = self.clients.next(client, now, values) else {
             return Ok(());
         };
         let timeout = self.clients.clients[client].plan.timeout;
-        self.story.tell(now, || {
-            format!("client {client} asks {}: {}", node + 1, words::request(&request))
+        self.story.record(now, || {
+            format!("client {client} asks {}: {}", node + 1, format::request(&request))
         });
         let asked = self.ask(node, ticket, request, timeout)?;
         if !asked {
-            return self.client_hears(ticket, nobody());
+            return self.client_hears(ticket, node_down());
         }
-        let patience = timeout + PATIENCE;
-        self.arrange(self.now + patience, Happening::Patience { client, ticket });
+        let client_timeout = timeout + TIMEOUT_MARGIN;
+        self.enqueue(self.now + client_timeout, ScheduledEvent::Patience { client, ticket });
         Ok(())
     }
 
     /// Times out a client's request, unless it was answered.
-    pub fn client_gives_up(&mut self, client: usize, ticket: Ticket) -> Checked {
+    pub fn client_gives_up(&mut self, client: usize, ticket: RequestId) -> PropertyResult {
         match self.clients.owner(ticket) {
             Some(owner) if owner == client => {
                 self.client_hears(ticket, Response::Unknown("no answer".into()))
@@ -342,126 +349,127 @@ impl World {
     }
 
     /// Reports a broken connection to a client whose node is gone.
-    pub fn client_loses(&mut self, ticket: Ticket) {
+    pub fn client_loses(&mut self, ticket: RequestId) {
         // A broken connection does not show whether the request took effect.
         let _ = self.client_hears(ticket, Response::Unknown("the connection broke".into()));
     }
 
     /// Delivers a response to a client.
-    pub fn client_hears(&mut self, ticket: Ticket, response: Response) -> Checked {
-        let Some(place) = self.clients.owner(ticket) else { return Ok(()) };
+    pub fn client_hears(&mut self, ticket: RequestId, response: Response) -> PropertyResult {
+        let Some(index) = self.clients.owner(ticket) else { return Ok(()) };
         let now = self.now;
         let nodes = self.nodes.len() as u64;
-        let World { clients, coverage, story, .. } = self;
-        let next = clients.hears(place, now, &response, nodes, coverage, story)?;
-        self.arrange(now + next, Happening::Client { client: place });
+        let Simulation { clients, coverage, story, .. } = self;
+        let next = clients.handle_response(index, now, &response, nodes, coverage, story)?;
+        self.enqueue(now + next, ScheduledEvent::Client { client: index });
         Ok(())
     }
 }
 
-fn nobody() -> Response {
-    let why = Refused::NoLeader { leader: None };
+fn node_down() -> Response {
+    let why = RefusalReason::NoLeader { leader: None };
     Response::Refused { why, message: "the node is down".into() }
 }
 
 /// Time that a client waits beyond the timeout it gives the node.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
 
 impl Clients {
     /// Processes a response. Returns the delay before the client's next action.
-    fn hears(
+    fn handle_response(
         &mut self,
-        place: usize,
+        index: usize,
         now: Instant,
         response: &Response,
         nodes: u64,
         coverage: &mut Coverage,
-        story: &mut Story,
-    ) -> Result<Duration, Broken> {
-        let client = &mut self.clients[place];
-        let Some(mut doing) = client.doing.take() else { return Ok(Duration::ZERO) };
-        doing.ticket = None;
+        story: &mut Trace,
+    ) -> Result<Duration, PropertyViolation> {
+        let client = &mut self.clients[index];
+        let Some(mut pending) = client.pending.take() else { return Ok(Duration::ZERO) };
+        pending.ticket = None;
         let prober = client.is_prober;
-        let session = client.session.is_some() && doing.request.is_write();
-        story.tell(now, || format!("client {place} receives: {}", words::response(response)));
+        let session = client.session.is_some() && pending.request.is_write();
+        story.record(now, || format!("client {index} receives: {}", format::response(response)));
         let wait = client.random.duration(client.plan.pause.clone());
-        match meaning(&doing.request, response)? {
-            Meaning::Done(told, revision, changes) => {
-                count(coverage, &doing, &told);
+        match interpret(&pending.request, response)? {
+            ClientOutcome::Done(result, revision, changes) => {
+                count(coverage, &pending, &result);
                 // A retried write may have taken effect at any attempt, so `seen` is the newest
                 // revision known before the first one.
                 answer_is_fresh(
-                    format_args!("client {place}'s {:?} of k{}", doing.action, doing.key),
-                    doing.seen,
+                    format_args!("client {index}'s {:?} of k{}", pending.action, pending.key),
+                    pending.seen,
                     revision,
                     changes,
                 )?;
-                client.learn(&doing, &told);
+                client.learn(&pending, &result);
                 self.newest = self.newest.max(revision);
-                self.acknowledged += u64::from(doing.request.is_write());
-                self.answered.push((doing.called, now, doing.request.is_write()));
+                self.acknowledged += u64::from(pending.request.is_write());
+                self.answered.push((pending.called, now, pending.request.is_write()));
                 let end = now.0.as_nanos() as u64;
-                record(&mut self.histories, &doing, Some((told, revision)), end);
+                record(&mut self.histories, &pending, Some((result, revision)), end);
                 return Ok(wait);
             }
-            Meaning::Stale => {
-                coverage.count(Seen::StaleRead);
+            ClientOutcome::Stale => {
+                coverage.count(CoverageEvent::StaleRead);
                 return Ok(wait);
             }
-            Meaning::Compacted => return Ok(wait),
-            Meaning::Unsupported => {
-                record(&mut self.histories, &doing, None, u64::MAX);
+            ClientOutcome::Compacted => return Ok(wait),
+            ClientOutcome::Unsupported => {
+                record(&mut self.histories, &pending, None, u64::MAX);
                 return Ok(wait);
             }
-            Meaning::Nothing => {
-                coverage.count(Seen::Refused);
-                let full = matches!(response, Response::Refused { why: Refused::NoSpace, .. });
-                coverage.add(Seen::NoSpace, u64::from(full));
+            ClientOutcome::NoEffect => {
+                coverage.count(CoverageEvent::Refused);
+                let full =
+                    matches!(response, Response::Refused { why: RefusalReason::NoSpace, .. });
+                coverage.add(CoverageEvent::NoSpace, u64::from(full));
                 // A refusal says nothing about earlier attempts, so a write with a session is
                 // retried.
                 if session {
-                    client.doing = Some(doing);
+                    client.pending = Some(pending);
                 } else if prober {
                     client.begun = 0;
                 }
             }
-            Meaning::Unknown => {
-                coverage.count(Seen::Unknown);
+            ClientOutcome::Unknown => {
+                coverage.count(CoverageEvent::Unknown);
                 if session {
-                    coverage.count(Seen::Retry);
-                    client.doing = Some(doing);
+                    coverage.count(CoverageEvent::Retry);
+                    client.pending = Some(pending);
                 } else {
-                    record(&mut self.histories, &doing, None, u64::MAX);
+                    record(&mut self.histories, &pending, None, u64::MAX);
                 }
             }
         }
         if !prober {
             client.node = client.random.below(nodes) as usize;
         }
-        Ok(wait.max(RETRY))
+        Ok(wait.max(MIN_RETRY_DELAY))
     }
 }
 
 /// Minimum delay before a retry.
-const RETRY: Duration = Duration::from_millis(10);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 impl Client {
-    fn learn(&mut self, doing: &Doing, told: &Told) {
-        let value = match (&doing.action, told) {
-            (_, Told::Found(value)) => value.clone(),
+    fn learn(&mut self, pending: &PendingOperation, result: &RegisterResponse) {
+        let value = match (&pending.action, result) {
+            (_, RegisterResponse::Found(value)) => value.clone(),
             (Action::Put(value), _) => Some(value.clone()),
             (Action::CompareAndSwap { value, .. }, _) => value.clone(),
             (Action::Delete | Action::Append(_) | Action::Get, _) => None,
         };
-        self.saw.insert(doing.key, value);
+        self.last_seen.insert(pending.key, value);
     }
 }
 
-fn count(coverage: &mut Coverage, doing: &Doing, told: &Told) {
-    coverage.count(match (&doing.action, told) {
-        (Action::Get, _) => Seen::Read,
-        (Action::CompareAndSwap { .. }, Told::Swapped) => Seen::Swap,
-        (Action::CompareAndSwap { .. }, _) => Seen::NoSwap,
-        _ => Seen::Write,
+fn count(coverage: &mut Coverage, pending: &PendingOperation, result: &RegisterResponse) {
+    coverage.count(match (&pending.action, result) {
+        (Action::Get, _) => CoverageEvent::Read,
+        (Action::CompareAndSwap { .. }, RegisterResponse::Swapped) => CoverageEvent::Swap,
+        (Action::CompareAndSwap { .. }, _) => CoverageEvent::NoSwap,
+        _ => CoverageEvent::Write,
     });
 }

@@ -12,25 +12,25 @@
 
 use std::time::Duration;
 
-use super::flavour::{loss, ms};
-use super::schedule::{Fault, Schedule, Target, What, When};
+use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind, Target};
+use super::swarm::{loss, ms};
 use crate::types::{NodeId, Random};
 
 /// Adds fault combinations to a schedule, each with a certain probability.
 pub fn combine(random: &mut Random, schedule: &mut Schedule) {
     let hurries = random.chance(0.1);
     if hurries {
-        hurry_with_large_entries(random, schedule);
+        retry_large_entries(random, schedule);
     }
     // As for random corruption, no other node may be missing permanently.
     if schedule.nodes >= 3 && schedule.spares == 0 && random.chance(0.3) {
         let at = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
         let place = random.below(1000) as f64 / 1000.0;
-        let what = What::Rot { target: Target::Leader, place };
-        schedule.faults.push(Fault { when: When::At(at), lasts: ms(300), what });
+        let what = SimFaultKind::Rot { target: Target::Leader, place };
+        schedule.faults.push(Fault { when: FaultTrigger::At(at), lasts: ms(300), what });
     }
     if random.chance(0.8) {
-        cut_repairs_short(random, schedule);
+        interrupt_repairs(random, schedule);
     }
     if random.chance(if hurries { 0.5 } else { 0.05 }) {
         schedule.setting.snapshot_log_bytes = 1_000;
@@ -39,7 +39,7 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
 }
 
 /// Makes clients time out and retry before slow disks have stored their large entries.
-fn hurry_with_large_entries(random: &mut Random, schedule: &mut Schedule) {
+fn retry_large_entries(random: &mut Random, schedule: &mut Schedule) {
     let setting = &mut schedule.setting;
     (setting.value_bytes, setting.max_message_bytes) = (2_500, 10_000);
     (setting.disk, setting.segment_bytes) = (ms(1)..ms(25), 24 << 10);
@@ -54,10 +54,12 @@ fn hurry_with_large_entries(random: &mut Random, schedule: &mut Schedule) {
 
 /// Adds crashes while peers repair a corrupted log, of the node itself or of all nodes. A repair
 /// takes a few milliseconds and restarts after each crash.
-fn cut_repairs_short(random: &mut Random, schedule: &mut Schedule) {
+fn interrupt_repairs(random: &mut Random, schedule: &mut Schedule) {
     let mut crashes = Vec::new();
     for fault in &mut schedule.faults {
-        let (When::At(at), What::Rot { target, .. }) = (fault.when, &mut fault.what) else {
+        let (FaultTrigger::At(at), SimFaultKind::Rot { target, .. }) =
+            (fault.when, &mut fault.what)
+        else {
             continue;
         };
         *target = Target::Node(NodeId(1 + random.below(schedule.nodes)));
@@ -68,11 +70,11 @@ fn cut_repairs_short(random: &mut Random, schedule: &mut Schedule) {
             begins += random.duration(Duration::ZERO..longest);
             let loss = loss(random);
             let what = match random.chance(0.2) {
-                true => What::PowerCut { loss },
-                false => What::Crash { target: *target, loss },
+                true => SimFaultKind::PowerCut { loss },
+                false => SimFaultKind::Crash { target: *target, loss },
             };
             let lasts = random.duration(ms(1)..ms(100));
-            crashes.push(Fault { when: When::At(begins), lasts, what });
+            crashes.push(Fault { when: FaultTrigger::At(begins), lasts, what });
             begins += lasts;
         }
     }

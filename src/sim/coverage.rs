@@ -10,15 +10,15 @@ macro_rules! kinds {
     ($($name:ident $words:literal,)*) => {
         /// Kind of event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Seen { $(#[doc = $words] $name,)* }
+        pub enum CoverageEvent { $(#[doc = $words] $name,)* }
 
-        impl Seen {
+        impl CoverageEvent {
             /// All kinds of event.
-            pub const ALL: &'static [Seen] = &[$(Seen::$name,)*];
+            pub const ALL: &'static [CoverageEvent] = &[$(CoverageEvent::$name,)*];
 
             /// Returns the description shown in the coverage table.
             pub fn words(self) -> &'static str {
-                match self { $(Seen::$name => $words,)* }
+                match self { $(CoverageEvent::$name => $words,)* }
             }
         }
     };
@@ -89,33 +89,33 @@ kinds! {
 
 /// Number of events by kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Coverage([u64; Seen::ALL.len()]);
+pub struct Coverage([u64; CoverageEvent::ALL.len()]);
 
 impl Default for Coverage {
     fn default() -> Coverage {
-        Coverage([0; Seen::ALL.len()])
+        Coverage([0; CoverageEvent::ALL.len()])
     }
 }
 
 impl Coverage {
     /// Counts one event.
-    pub fn count(&mut self, kind: Seen) {
+    pub fn count(&mut self, kind: CoverageEvent) {
         self.add(kind, 1);
     }
 
     /// Counts several events of one kind.
-    pub fn add(&mut self, kind: Seen, count: u64) {
+    pub fn add(&mut self, kind: CoverageEvent, count: u64) {
         self.0[kind as usize] += count;
     }
 
     /// Returns the number of events of a kind.
-    pub fn of(&self, kind: Seen) -> u64 {
+    pub fn of(&self, kind: CoverageEvent) -> u64 {
         self.0[kind as usize]
     }
 
     /// Iterates over all kinds with their counts.
-    pub fn iter(&self) -> impl Iterator<Item = (Seen, u64)> + '_ {
-        Seen::ALL.iter().map(|kind| (*kind, self.of(*kind)))
+    pub fn iter(&self) -> impl Iterator<Item = (CoverageEvent, u64)> + '_ {
+        CoverageEvent::ALL.iter().map(|kind| (*kind, self.of(*kind)))
     }
 }
 
@@ -123,11 +123,11 @@ impl Coverage {
     /// Counts a sent message if its type is a kind of event.
     pub fn count_message(&mut self, message: &Message) {
         match message {
-            Message::RequestVote { .. } => self.count(Seen::Election),
-            Message::PreVote { .. } => self.count(Seen::PreVote),
-            Message::TimeoutNow { .. } => self.count(Seen::TransferBegun),
-            Message::InstallSnapshot { .. } => self.count(Seen::SnapshotSent),
-            Message::ReadIndex { .. } => self.count(Seen::FollowerRead),
+            Message::RequestVote { .. } => self.count(CoverageEvent::Election),
+            Message::PreVote { .. } => self.count(CoverageEvent::PreVote),
+            Message::TimeoutNow { .. } => self.count(CoverageEvent::TransferBegun),
+            Message::InstallSnapshot { .. } => self.count(CoverageEvent::SnapshotSent),
+            Message::ReadIndex { .. } => self.count(CoverageEvent::FollowerRead),
             _ => {}
         }
     }
@@ -136,9 +136,9 @@ impl Coverage {
 impl Coverage {
     /// Adds the counters of a replica that has crashed, or of one that is running at the end.
     pub fn count_replica(&mut self, counters: &Counters) {
-        self.add(Seen::Relayed, counters.relayed);
-        self.add(Seen::Waited, counters.retries_waiting);
-        self.add(Seen::Dropped, counters.dropped_for_space);
+        self.add(CoverageEvent::Relayed, counters.relayed);
+        self.add(CoverageEvent::Waited, counters.retries_waiting);
+        self.add(CoverageEvent::Dropped, counters.dropped_for_space);
     }
 }
 

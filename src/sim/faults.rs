@@ -3,32 +3,32 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::coverage::Seen;
-use super::peace::in_time;
-use super::properties::Checked;
-use super::schedule::{Loss, Target, What, When};
-use super::words;
-use super::world::{Happening, World};
+use super::coverage::CoverageEvent;
+use super::format;
+use super::liveness::limit_jitter;
+use super::properties::PropertyResult;
+use super::schedule::{CrashLoss, FaultTrigger, SimFaultKind, Target};
+use super::simulation::{ScheduledEvent, Simulation};
 use crate::kv::version::LATEST_VERSION;
 use crate::link::Policy;
 use crate::replica::Event;
-use crate::storage::Trouble;
+use crate::storage::DiskFaultPolicy;
 
 /// Active fault and the nodes it affects.
 #[derive(Clone, Debug)]
-pub struct InForce {
-    pub what: What,
+pub struct ActiveFault {
+    pub what: SimFaultKind,
     /// Indexes of the affected nodes.
     pub nodes: Vec<usize>,
 }
 
 /// Start and end of faults.
-impl World {
+impl Simulation {
     /// Schedules the faults that start at a fixed time.
     pub fn arrange_faults(&mut self) {
         for fault in 0..self.schedule.faults.len() {
-            if let When::At(at) = self.schedule.faults[fault].when {
-                self.arrange(self.now + at, Happening::FaultBegins { fault });
+            if let FaultTrigger::At(at) = self.schedule.faults[fault].when {
+                self.enqueue(self.now + at, ScheduledEvent::FaultBegins { fault });
             }
         }
     }
@@ -37,8 +37,8 @@ impl World {
     pub fn arrange_faults_after_election(&mut self) {
         for fault in 0..self.schedule.faults.len() {
             match self.schedule.faults[fault].when {
-                When::AfterElection { nth, wait } if nth == self.elected.len() as u64 => {
-                    self.arrange(self.now + wait, Happening::FaultBegins { fault });
+                FaultTrigger::AfterElection { nth, wait } if nth == self.elected.len() as u64 => {
+                    self.enqueue(self.now + wait, ScheduledEvent::FaultBegins { fault });
                 }
                 _ => {}
             }
@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Starts a fault, unless it is active or the faults have ended.
-    pub fn fault_begins(&mut self, fault: usize) -> Checked {
+    pub fn fault_begins(&mut self, fault: usize) -> PropertyResult {
         if self.peace || self.in_force.contains_key(&fault) {
             return Ok(());
         }
@@ -54,117 +54,123 @@ impl World {
             let fault = &self.schedule.faults[fault];
             (fault.what.clone(), fault.lasts)
         };
-        let nodes = self.concerned(&what);
+        let nodes = self.affected_nodes(&what);
         self.count_fault(&what);
-        self.story.tell(self.now, || match what.lasts() {
-            true => format!("— {what} (for {})", words::span(lasts)),
+        self.story.record(self.now, || match what.lasts() {
+            true => format!("— {what} (for {})", format::duration(lasts)),
             false => format!("— {what}"),
         });
         self.mix(fault as u64);
-        self.in_force.insert(fault, InForce { what: what.clone(), nodes: nodes.clone() });
-        self.arrange(self.now + lasts, Happening::FaultEnds { fault });
+        self.in_force.insert(fault, ActiveFault { what: what.clone(), nodes: nodes.clone() });
+        self.enqueue(self.now + lasts, ScheduledEvent::FaultEnds { fault });
         self.begin(&what, &nodes)
     }
 
-    fn begin(&mut self, what: &What, nodes: &[usize]) -> Checked {
+    fn begin(&mut self, what: &SimFaultKind, nodes: &[usize]) -> PropertyResult {
         match what {
-            What::Crash { loss, .. } | What::PowerCut { loss } => {
-                for place in nodes {
-                    self.nodes[*place].held_down += 1;
-                    self.crash(*place, *loss);
+            SimFaultKind::Crash { loss, .. } | SimFaultKind::PowerCut { loss } => {
+                for index in nodes {
+                    self.nodes[*index].held_down += 1;
+                    self.crash(*index, *loss);
                 }
             }
-            What::Pause { .. } => {
-                nodes.iter().for_each(|place| self.nodes[*place].paused += 1);
+            SimFaultKind::Pause { .. } => {
+                nodes.iter().for_each(|index| self.nodes[*index].paused += 1);
             }
-            What::SlowDisk { .. } | What::FullDisk { .. } | What::FailedSync { .. } => {
+            SimFaultKind::SlowDisk { .. }
+            | SimFaultKind::FullDisk { .. }
+            | SimFaultKind::FailedSync { .. } => {
                 self.apply_disks();
             }
-            What::Drift { rate, .. } => self.set_clocks(nodes, *rate),
-            What::Jump { by, .. } => {
-                for place in nodes {
-                    self.nodes[*place].clock.jump(self.now, *by);
-                    self.clock_changed(*place);
+            SimFaultKind::Drift { rate, .. } => self.set_clocks(nodes, *rate),
+            SimFaultKind::Jump { by, .. } => {
+                for index in nodes {
+                    self.nodes[*index].clock.jump(self.now, *by);
+                    self.clock_changed(*index);
                 }
             }
-            What::Campaign { .. } => {
-                for place in nodes {
-                    if self.nodes[*place].paused == 0 {
-                        self.turn(*place, Event::Campaign)?;
+            SimFaultKind::Campaign { .. } => {
+                for index in nodes {
+                    if self.nodes[*index].paused == 0 {
+                        self.turn(*index, Event::Campaign)?;
                     }
                 }
             }
-            What::Upgrade { .. } => {
-                for place in nodes {
-                    self.nodes[*place].held_down += 1;
-                    self.crash(*place, Loss::Nothing);
-                    self.nodes[*place].supports = LATEST_VERSION;
+            SimFaultKind::Upgrade { .. } => {
+                for index in nodes {
+                    self.nodes[*index].held_down += 1;
+                    self.crash(*index, CrashLoss::Nothing);
+                    self.nodes[*index].supports = LATEST_VERSION;
                 }
             }
-            What::Rot { place: share, .. } => {
-                for place in nodes {
-                    self.nodes[*place].held_down += 1;
-                    self.damage(*place, Some(*share));
+            SimFaultKind::Rot { place: share, .. } => {
+                for index in nodes {
+                    self.nodes[*index].held_down += 1;
+                    self.damage(*index, Some(*share));
                 }
             }
-            What::Wipe { .. } => {
-                for place in nodes {
-                    self.nodes[*place].held_down += 1;
-                    self.damage(*place, None);
+            SimFaultKind::Wipe { .. } => {
+                for index in nodes {
+                    self.nodes[*index].held_down += 1;
+                    self.damage(*index, None);
                 }
             }
-            What::Operator(errand) => self.run_errand(*errand)?,
+            SimFaultKind::Operator(errand) => self.send_admin_request(*errand)?,
             _ => self.apply_policies(),
         }
         Ok(())
     }
 
     /// Ends a fault, unless it has already ended.
-    pub fn fault_ends(&mut self, fault: usize) -> Checked {
-        let Some(InForce { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
+    pub fn fault_ends(&mut self, fault: usize) -> PropertyResult {
+        let Some(ActiveFault { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
         if what.lasts() {
-            self.story.tell(self.now, || format!("— fault ends: {what}"));
+            self.story.record(self.now, || format!("— fault ends: {what}"));
         }
         match what {
-            What::Crash { .. }
-            | What::PowerCut { .. }
-            | What::Upgrade { .. }
-            | What::Rot { .. }
-            | What::Wipe { .. } => {
-                for place in nodes {
-                    self.nodes[place].held_down -= 1;
-                    self.start(place)?;
+            SimFaultKind::Crash { .. }
+            | SimFaultKind::PowerCut { .. }
+            | SimFaultKind::Upgrade { .. }
+            | SimFaultKind::Rot { .. }
+            | SimFaultKind::Wipe { .. } => {
+                for index in nodes {
+                    self.nodes[index].held_down -= 1;
+                    self.start(index)?;
                 }
             }
-            What::Pause { .. } => {
-                for place in nodes {
-                    self.nodes[place].paused -= 1;
-                    self.nodes[place].superseded = None;
-                    self.go_on(place)?;
+            SimFaultKind::Pause { .. } => {
+                for index in nodes {
+                    self.nodes[index].paused -= 1;
+                    self.nodes[index].superseded = None;
+                    self.resume(index)?;
                 }
             }
-            What::SlowDisk { .. } | What::FullDisk { .. } | What::FailedSync { .. } => {
+            SimFaultKind::SlowDisk { .. }
+            | SimFaultKind::FullDisk { .. }
+            | SimFaultKind::FailedSync { .. } => {
                 self.apply_disks();
             }
-            What::Drift { .. } => self.set_clocks(&nodes, 1.0),
-            What::Jump { .. } | What::Campaign { .. } | What::Operator(_) => {}
+            SimFaultKind::Drift { .. } => self.set_clocks(&nodes, 1.0),
+            SimFaultKind::Jump { .. }
+            | SimFaultKind::Campaign { .. }
+            | SimFaultKind::Operator(_) => {}
             _ => self.apply_policies(),
         }
         Ok(())
     }
 
     /// Resumes a node and delivers the events that arrived during its pause.
-    pub fn go_on(&mut self, place: usize) -> Checked {
-        while self.nodes[place].paused == 0 {
-            let Some(event) = self.nodes[place].inbox.pop_front() else { break };
-            self.turn(place, event)?;
+    pub fn resume(&mut self, index: usize) -> PropertyResult {
+        while self.nodes[index].paused == 0 {
+            let Some(event) = self.nodes[index].inbox.pop_front() else { break };
+            self.turn(index, event)?;
         }
-        self.clock_changed(place);
+        self.clock_changed(index);
         Ok(())
     }
 
     /// Ends all active faults and prevents new ones.
-    pub fn make_peace(&mut self) -> Checked {
+    pub fn end_all_faults(&mut self) -> PropertyResult {
         self.peace = true;
         while let Some(fault) = self.in_force.keys().next().copied() {
             self.fault_ends(fault)?;
@@ -174,67 +180,73 @@ impl World {
         Ok(())
     }
 
-    fn count_fault(&mut self, what: &What) {
+    fn count_fault(&mut self, what: &SimFaultKind) {
         let kind = match what {
-            What::Crash { .. } => return,
-            What::PowerCut { .. } => Seen::PowerCut,
-            What::Pause { .. } => Seen::Pause,
-            What::Split { .. } | What::Isolate { .. } | What::Ring => Seen::Partition,
-            What::Cut { both: true, .. } => Seen::Partition,
-            What::Deafen { .. } | What::Mute { .. } | What::Cut { .. } => Seen::OneWay,
-            What::Noise { .. } | What::NoiseAround { .. } => return,
-            What::SlowDisk { .. } => Seen::SlowDisk,
-            What::FullDisk { .. } => Seen::FullDisk,
-            What::FailedSync { .. } => return,
-            What::Drift { .. } | What::Jump { .. } => Seen::ClockFault,
-            What::Campaign { .. } => Seen::Campaign,
-            What::Upgrade { .. } => Seen::Upgraded,
-            What::Rot { .. } | What::Wipe { .. } => return,
-            What::Operator(_) => return,
+            SimFaultKind::Crash { .. } => return,
+            SimFaultKind::PowerCut { .. } => CoverageEvent::PowerCut,
+            SimFaultKind::Pause { .. } => CoverageEvent::Pause,
+            SimFaultKind::Split { .. } | SimFaultKind::Isolate { .. } | SimFaultKind::Ring => {
+                CoverageEvent::Partition
+            }
+            SimFaultKind::Cut { both: true, .. } => CoverageEvent::Partition,
+            SimFaultKind::Deafen { .. } | SimFaultKind::Mute { .. } | SimFaultKind::Cut { .. } => {
+                CoverageEvent::OneWay
+            }
+            SimFaultKind::Noise { .. } | SimFaultKind::NoiseAround { .. } => return,
+            SimFaultKind::SlowDisk { .. } => CoverageEvent::SlowDisk,
+            SimFaultKind::FullDisk { .. } => CoverageEvent::FullDisk,
+            SimFaultKind::FailedSync { .. } => return,
+            SimFaultKind::Drift { .. } | SimFaultKind::Jump { .. } => CoverageEvent::ClockFault,
+            SimFaultKind::Campaign { .. } => CoverageEvent::Campaign,
+            SimFaultKind::Upgrade { .. } => CoverageEvent::Upgraded,
+            SimFaultKind::Rot { .. } | SimFaultKind::Wipe { .. } => return,
+            SimFaultKind::Operator(_) => return,
         };
         self.coverage.count(kind);
     }
 }
 
 /// Targets of faults, and the combined effect of all active faults.
-impl World {
-    fn concerned(&self, what: &What) -> Vec<usize> {
+impl Simulation {
+    fn affected_nodes(&self, what: &SimFaultKind) -> Vec<usize> {
         let one = |target: &Target| vec![self.find(*target)];
         match what {
-            What::PowerCut { .. } => (0..self.nodes.len()).collect(),
-            What::Split { group } => group
+            SimFaultKind::PowerCut { .. } => (0..self.nodes.len()).collect(),
+            SimFaultKind::Split { group } => group
                 .iter()
                 .map(|id| (id.0 - 1) as usize)
                 .filter(|p| *p < self.nodes.len())
                 .collect(),
-            What::Cut { from, to, .. } => vec![self.find(*from), self.find(*to)],
-            What::Ring | What::Noise { .. } | What::Operator(_) => Vec::new(),
-            What::Crash { target, .. }
-            | What::Pause { target }
-            | What::Isolate { target }
-            | What::Deafen { target }
-            | What::Mute { target }
-            | What::NoiseAround { target, .. }
-            | What::SlowDisk { target, .. }
-            | What::FullDisk { target }
-            | What::FailedSync { target }
-            | What::Drift { target, .. }
-            | What::Jump { target, .. }
-            | What::Upgrade { target }
-            | What::Rot { target, .. }
-            | What::Wipe { target }
-            | What::Campaign { target } => one(target),
+            SimFaultKind::Cut { from, to, .. } => vec![self.find(*from), self.find(*to)],
+            SimFaultKind::Ring | SimFaultKind::Noise { .. } | SimFaultKind::Operator(_) => {
+                Vec::new()
+            }
+            SimFaultKind::Crash { target, .. }
+            | SimFaultKind::Pause { target }
+            | SimFaultKind::Isolate { target }
+            | SimFaultKind::Deafen { target }
+            | SimFaultKind::Mute { target }
+            | SimFaultKind::NoiseAround { target, .. }
+            | SimFaultKind::SlowDisk { target, .. }
+            | SimFaultKind::FullDisk { target }
+            | SimFaultKind::FailedSync { target }
+            | SimFaultKind::Drift { target, .. }
+            | SimFaultKind::Jump { target, .. }
+            | SimFaultKind::Upgrade { target }
+            | SimFaultKind::Rot { target, .. }
+            | SimFaultKind::Wipe { target }
+            | SimFaultKind::Campaign { target } => one(target),
         }
     }
 
     /// Returns the node that leads the newest term, or the first node if no node leads.
     pub fn leader(&self) -> usize {
         let leading = self.nodes.iter().enumerate().filter(|(_, node)| node.leads);
-        let term = |place: usize| {
-            let mirror = self.properties.mirror(self.nodes[place].id);
+        let term = |index: usize| {
+            let mirror = self.properties.mirror(self.nodes[index].id);
             mirror.and_then(|mirror| mirror.leads)
         };
-        leading.map(|(place, _)| place).max_by_key(|place| term(*place)).unwrap_or(0)
+        leading.map(|(index, _)| index).max_by_key(|index| term(*index)).unwrap_or(0)
     }
 
     /// Returns the index of the node that a target currently selects.
@@ -255,7 +267,7 @@ impl World {
         let size = self.nodes.len();
         let mut network = self.schedule.setting.network.clone();
         if self.peace {
-            network = in_time(network);
+            network = limit_jitter(network);
         }
         for from in 0..size {
             for to in (0..size).filter(|to| *to != from) {
@@ -270,21 +282,21 @@ impl World {
     }
 
     pub fn apply_disks(&mut self) {
-        for place in 0..self.nodes.len() {
+        for index in 0..self.nodes.len() {
             let mut latency: Range<Duration> = self.schedule.setting.disk.clone();
             let (mut full, mut failing) = (false, false);
-            for fault in self.in_force.values().filter(|fault| fault.nodes.contains(&place)) {
+            for fault in self.in_force.values().filter(|fault| fault.nodes.contains(&index)) {
                 match &fault.what {
-                    What::SlowDisk { latency: slow, .. } => latency = slow.clone(),
-                    What::FullDisk { .. } => full = true,
-                    What::FailedSync { .. } => failing = true,
+                    SimFaultKind::SlowDisk { latency: slow, .. } => latency = slow.clone(),
+                    SimFaultKind::FullDisk { .. } => full = true,
+                    SimFaultKind::FailedSync { .. } => failing = true,
                     _ => {}
                 }
             }
-            let trouble = self.trouble(place);
+            let trouble = self.trouble(index);
             let slow = Duration::from_millis(trouble.delay_millis);
             let vary = Duration::from_millis(trouble.jitter_millis);
-            let node = &mut self.nodes[place];
+            let node = &mut self.nodes[index];
             node.latency = latency.start + slow.saturating_sub(vary)..latency.end + slow + vary;
             node.disk.set_writes_full(trouble.full);
             node.disk.set_capacity(full.then(|| node.disk.used()));
@@ -293,45 +305,50 @@ impl World {
     }
 
     /// Returns true if an active fault makes the node's disk fail.
-    pub fn disk_is_at_fault(&self, place: usize) -> bool {
-        let Trouble { full, sync_error, .. } = self.trouble(place);
+    pub fn disk_is_at_fault(&self, index: usize) -> bool {
+        let DiskFaultPolicy { full, sync_error, .. } = self.trouble(index);
         let by_chance = self.in_force.values().any(|fault| {
-            fault.nodes.contains(&place)
-                && matches!(fault.what, What::FullDisk { .. } | What::FailedSync { .. })
+            fault.nodes.contains(&index)
+                && matches!(
+                    fault.what,
+                    SimFaultKind::FullDisk { .. } | SimFaultKind::FailedSync { .. }
+                )
         });
         full || sync_error || by_chance
     }
 
     fn set_clocks(&mut self, nodes: &[usize], rate: f64) {
-        for place in nodes {
-            self.nodes[*place].clock.set_rate(self.now, rate);
-            self.clock_changed(*place);
+        for index in nodes {
+            self.nodes[*index].clock.set_rate(self.now, rate);
+            self.clock_changed(*index);
         }
     }
 }
 
 /// Applies the effect of one fault to a link's policy.
-fn overlay(policy: &mut Policy, fault: &InForce, (from, to): (usize, usize), size: usize) {
+fn overlay(policy: &mut Policy, fault: &ActiveFault, (from, to): (usize, usize), size: usize) {
     let first = fault.nodes.first().copied();
-    let is = |place: usize| first == Some(place);
+    let is = |index: usize| first == Some(index);
     match &fault.what {
-        What::Split { .. } => {
+        SimFaultKind::Split { .. } => {
             policy.cut |= fault.nodes.contains(&from) != fault.nodes.contains(&to);
         }
-        What::Isolate { .. } => policy.cut |= is(from) || is(to),
-        What::Deafen { .. } => policy.cut |= is(to),
-        What::Mute { .. } => policy.cut |= is(from),
-        What::Cut { both, .. } => {
+        SimFaultKind::Isolate { .. } => policy.cut |= is(from) || is(to),
+        SimFaultKind::Deafen { .. } => policy.cut |= is(to),
+        SimFaultKind::Mute { .. } => policy.cut |= is(from),
+        SimFaultKind::Cut { both, .. } => {
             let second = fault.nodes.get(1).copied();
             policy.cut |= is(from) && second == Some(to);
             policy.cut |= *both && is(to) && second == Some(from);
         }
-        What::Ring => {
+        SimFaultKind::Ring => {
             let apart = (from + size - to) % size;
             policy.cut |= apart != 1 && apart != size - 1;
         }
-        What::Noise { policy: noise } => add_noise(policy, noise),
-        What::NoiseAround { policy: noise, .. } if is(from) || is(to) => add_noise(policy, noise),
+        SimFaultKind::Noise { policy: noise } => add_noise(policy, noise),
+        SimFaultKind::NoiseAround { policy: noise, .. } if is(from) || is(to) => {
+            add_noise(policy, noise)
+        }
         _ => {}
     }
 }
@@ -354,14 +371,14 @@ mod tests {
 
     #[test]
     fn rings_and_splits_cut_the_expected_links() {
-        let cut = |what: What, nodes: Vec<usize>, ends| {
+        let cut = |what: SimFaultKind, nodes: Vec<usize>, ends| {
             let mut policy = Policy::default();
-            overlay(&mut policy, &InForce { what, nodes }, ends, 5);
+            overlay(&mut policy, &ActiveFault { what, nodes }, ends, 5);
             policy.cut
         };
-        let ring = |to| cut(What::Ring, vec![], (0, to));
+        let ring = |to| cut(SimFaultKind::Ring, vec![], (0, to));
         assert_eq!([1, 2, 3, 4].map(ring), [false, true, true, false]);
-        let split = |ends| cut(What::Split { group: vec![] }, vec![0, 1], ends);
+        let split = |ends| cut(SimFaultKind::Split { group: vec![] }, vec![0, 1], ends);
         assert!(split((0, 2)) && split((3, 1)) && !split((0, 1)) && !split((2, 3)));
     }
 
@@ -375,7 +392,7 @@ mod tests {
     /// A crash is described even if the disk loses nothing.
     #[test]
     fn a_crash_describes_its_data_loss() {
-        let crash = What::Crash { target: Target::Leader, loss: Loss::Nothing };
+        let crash = SimFaultKind::Crash { target: Target::Leader, loss: CrashLoss::Nothing };
         assert_eq!(crash.to_string(), "the leader crashes, its disk keeps everything");
     }
 }

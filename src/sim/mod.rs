@@ -18,38 +18,38 @@
 //!                          shrink             └──► Report: coverage, digest, what broke
 //! ```
 //!
-//! Reading order: [`schedule`] (description of a run), [`flavour`] (from a seed to a schedule),
-//! [`scripts`] (fault sequences that chance would not produce), [`world`] (event loop), [`faults`],
-//! [`clients`], [`properties`] (invariants), [`peace`] (liveness once the faults end), [`telling`]
-//! (logs in the trace), [`saved`] (runs in files). The [`stage`] runs [scenarios](crate::scenario)
+//! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
+//! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop), [`faults`],
+//! [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults end), [`trace_logs`]
+//! (logs in the trace), [`saved`] (runs in files). The [`scenario_runner`] runs [scenarios](crate::scenario)
 //! written by users.
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
 //! simulated code has only one), the real disk and sockets (they have tests of their own), and
-//! faults that are missing from [`schedule::What`].
+//! faults that are missing from [`schedule::SimFaultKind`].
 
+pub mod admin;
+pub mod bug_search;
 pub mod clients;
 pub mod combinations;
 pub mod coverage;
+pub mod fault_patterns;
 pub mod faults;
-pub mod flavour;
-mod meaning;
+pub mod format;
+pub mod liveness;
 pub mod node;
-pub mod operators;
-pub mod peace;
+pub mod node_step;
 pub mod properties;
+mod response;
 pub mod saved;
+pub mod scenario_runner;
 pub mod schedule;
-pub mod scripts;
 pub mod shrink;
-pub mod stage;
-pub mod steering;
-pub mod story;
-pub mod telling;
-pub mod turns;
-pub mod words;
-pub mod world;
+pub mod simulation;
+pub mod swarm;
+pub mod trace;
+pub mod trace_logs;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -57,15 +57,15 @@ use std::time::Duration;
 use crate::scenario::Finding;
 use crate::types::Instant;
 
-pub use coverage::{Coverage, Seen};
-pub use flavour::{Bias, Plan, schedule as draw};
-pub use properties::{Broken, Rule};
-pub use schedule::{Schedule, Setting};
+pub use coverage::{Coverage, CoverageEvent};
+pub use properties::{PropertyViolation, Rule};
+pub use schedule::{RunSettings, Schedule};
 pub use shrink::shrink;
+pub use swarm::{Bias, SimulationOptions, schedule as draw};
 
 use properties::soundness;
-use stage::Stage;
-use world::World;
+use scenario_runner::SimScenarioRunner;
+use simulation::Simulation;
 
 /// Result of a run.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ pub struct Report {
     pub seed: u64,
     pub nodes: u64,
     /// Violated property and time of the violation, if there was one.
-    pub broken: Option<(Broken, Instant)>,
+    pub broken: Option<(PropertyViolation, Instant)>,
     pub coverage: Coverage,
     /// Number of events processed.
     pub steps: u64,
@@ -92,12 +92,12 @@ pub struct Report {
 }
 
 /// Runs the schedule drawn from `seed`.
-pub fn run(seed: u64, plan: &Plan) -> Report {
-    live(draw(seed, plan), false)
+pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
+    run_schedule(draw(seed, plan), false)
 }
 
-/// Runs `schedule`. Records an event trace if `told` is true.
-pub fn live(schedule: Schedule, told: bool) -> Report {
+/// Runs `schedule`. Records an event trace if `tracing` is true.
+pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
     let (seed, nodes) = (schedule.seed, schedule.nodes);
     let mut report = Report {
         seed,
@@ -112,50 +112,54 @@ pub fn live(schedule: Schedule, told: bool) -> Report {
         findings: Vec::new(),
         story: Vec::new(),
     };
-    let hostile = schedule.duration;
-    let mut world = match begin(schedule, told) {
-        Ok(world) => world,
+    let fault_phase = schedule.duration;
+    let mut simulation = match begin(schedule, tracing) {
+        Ok(simulation) => simulation,
         Err(broken) => {
             report.broken = Some((broken, Instant::default()));
             return report;
         }
     };
-    let lived = catch_unwind(AssertUnwindSafe(|| {
-        match world.stage {
-            Some(_) => world.perform()?,
-            None => drop(world.run(Instant(hostile), |_| false)?),
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        match simulation.stage {
+            Some(_) => simulation.run_scenario()?,
+            None => drop(simulation.run(Instant(fault_phase), |_| false)?),
         }
-        world.heal()?;
-        world.clients.judge()?;
-        world.judge_scenario()
+        simulation.heal()?;
+        simulation.clients.judge()?;
+        simulation.judge_scenario()
     }));
-    let outcome = lived.unwrap_or_else(|panic| Err(panicked(&*panic)));
-    world.finish();
+    let outcome = result.unwrap_or_else(|panic| Err(panicked(&*panic)));
+    simulation.finish();
     if let Err(broken) = &outcome {
-        world.tell_logs();
-        world.story.tell(world.now, || format!("✗ {}: {}", broken.rule.name, broken.how));
+        simulation.trace_logs();
+        simulation
+            .story
+            .record(simulation.now, || format!("✗ {}: {}", broken.rule.name, broken.how));
     }
-    report.broken = outcome.err().map(|broken| (broken, world.now));
-    report.coverage = world.coverage.clone();
-    report.steps = world.steps;
-    report.lived = world.now.0;
-    report.acknowledged = world.clients.acknowledged;
-    report.undecided = world.clients.undecided;
-    report.digest = world.digest;
-    report.findings = world.stage.take().map(Stage::into_findings).unwrap_or_default();
-    report.story = world.story.into_lines();
+    report.broken = outcome.err().map(|broken| (broken, simulation.now));
+    report.coverage = simulation.coverage.clone();
+    report.steps = simulation.steps;
+    report.lived = simulation.now.0;
+    report.acknowledged = simulation.clients.acknowledged;
+    report.undecided = simulation.clients.undecided;
+    report.digest = simulation.digest;
+    report.findings =
+        simulation.stage.take().map(SimScenarioRunner::into_findings).unwrap_or_default();
+    report.story = simulation.story.into_lines();
     report
 }
 
-fn begin(schedule: Schedule, told: bool) -> Result<World, Broken> {
-    catch_unwind(AssertUnwindSafe(|| World::new(schedule, told)))
+fn begin(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolation> {
+    catch_unwind(AssertUnwindSafe(|| Simulation::new(schedule, tracing)))
         .unwrap_or_else(|panic| Err(panicked(&*panic)))
 }
 
 /// Reports a panic as a violation: a node found one of its own invariants broken.
-fn panicked(panic: &(dyn std::any::Any + Send)) -> Broken {
-    let says = panic.downcast_ref::<String>().map(String::as_str);
-    let says = says.or_else(|| panic.downcast_ref::<&str>().copied());
-    let how = format!("a node stops on a broken invariant: {}", says.unwrap_or("no reason given"));
-    Broken { rule: &soundness::RULE, how }
+fn panicked(panic: &(dyn std::any::Any + Send)) -> PropertyViolation {
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+    let how =
+        format!("a node stops on a broken invariant: {}", message.unwrap_or("no reason given"));
+    PropertyViolation { rule: &soundness::RULE, how }
 }

@@ -4,16 +4,16 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use super::schedule::{Loss, Setting};
-use crate::chaos::Clock;
+use super::schedule::{CrashLoss, RunSettings};
+use crate::chaos::SkewedClock;
 use crate::consensus::raft::{Message, Raft};
 use crate::consensus::{Config, Configuration, Lease};
-use crate::kv::MachineOptions;
+use crate::kv::StateMachineOptions;
 use crate::kv::version::{FIRST_VERSION, LATEST_VERSION};
 use crate::replica::{Event, OpenReport, Options, Replica};
 use crate::retention::Retention;
 use crate::storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
-use crate::types::{ClusterId, Instant, NodeId, Random, Ticket};
+use crate::types::{ClusterId, Instant, NodeId, Random, RequestId};
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);
@@ -31,7 +31,7 @@ pub struct Node {
     pub disk: MemoryDisk,
     /// `None` while the node is down.
     pub replica: Option<Replica<Raft, MemoryDisk>>,
-    pub clock: Clock,
+    pub clock: SkewedClock,
     /// True once the node has a log. A spare node gets one before it joins.
     pub born: bool,
     /// True if the disk lost durable data. Peers must repair the node, or it never takes part
@@ -59,7 +59,7 @@ pub struct Node {
     /// Range of the disk's latency.
     pub latency: Range<Duration>,
     /// Requests received and not yet answered.
-    pub asked: BTreeSet<Ticket>,
+    pub asked: BTreeSet<RequestId>,
     /// True if the node believes that it leads.
     pub leads: bool,
     /// Time at which another node began to lead a newer term, if this one still believes that it
@@ -70,7 +70,7 @@ pub struct Node {
 
 impl Node {
     /// Creates a node that is down and has no log.
-    pub fn new(id: NodeId, seed: u64, setting: &Setting) -> Node {
+    pub fn new(id: NodeId, seed: u64, setting: &RunSettings) -> Node {
         let disk = MemoryDisk::new();
         disk.set_stepped(true);
         disk.set_ignore_syncs(setting.lying_disks);
@@ -79,7 +79,7 @@ impl Node {
             id,
             disk,
             replica: None,
-            clock: Clock::new(Instant::default(), Instant::default()),
+            clock: SkewedClock::new(Instant::default(), Instant::default()),
             life: 0,
             held_down: 0,
             paused: 0,
@@ -102,7 +102,7 @@ impl Node {
 
     /// Creates the node's log: with `initial` for a founding member, empty for a node that will
     /// join.
-    pub fn bear(&mut self, initial: Option<&Configuration>) -> Result<(), LogError> {
+    pub fn create_log(&mut self, initial: Option<&Configuration>) -> Result<(), LogError> {
         // A joining node runs the newest program, because the cluster may already rely on it.
         if initial.is_none() {
             self.supports = LATEST_VERSION;
@@ -117,9 +117,9 @@ impl Node {
     }
 
     /// Starts the replica from its disk, with a new clock.
-    pub fn open(&mut self, now: Instant, setting: &Setting) -> Result<OpenReport, LogError> {
+    pub fn open(&mut self, now: Instant, setting: &RunSettings) -> Result<OpenReport, LogError> {
         let origin = Instant(Duration::from_millis(self.random.below(1_000_000)));
-        self.clock = Clock::new(now, origin);
+        self.clock = SkewedClock::new(now, origin);
         let config = Config {
             cache_bytes: setting.cache_bytes,
             max_message_bytes: setting.max_message_bytes,
@@ -140,7 +140,10 @@ impl Node {
             snapshot_log_bytes: setting.snapshot_log_bytes,
             hash_every: setting.hash_every,
             retention: RETENTION,
-            machine: MachineOptions { supports: self.supports, ..MachineOptions::default() },
+            machine: StateMachineOptions {
+                supports: self.supports,
+                ..StateMachineOptions::default()
+            },
             ..Options::new(CLUSTER, config)
         }
         .with_bugs(setting.bugs);
@@ -156,7 +159,7 @@ impl Node {
 
     /// Crashes the node and discards what its disk loses. Returns the requests that will never be
     /// answered.
-    pub fn crash(&mut self, loss: Loss) -> BTreeSet<Ticket> {
+    pub fn crash(&mut self, loss: CrashLoss) -> BTreeSet<RequestId> {
         self.replica = None;
         self.repairing = false;
         self.life += 1;
@@ -166,11 +169,11 @@ impl Node {
         self.superseded = None;
         self.inbox.clear();
         let crash = match loss {
-            Loss::Nothing => Crash::LoseNothing,
-            Loss::Unsynced => Crash::LoseUnsynced,
-            Loss::Some => Crash::KeepSome(self.random.bits()),
+            CrashLoss::Nothing => Crash::LoseNothing,
+            CrashLoss::Unsynced => Crash::LoseUnsynced,
+            CrashLoss::Some => Crash::KeepSome(self.random.bits()),
         };
-        if loss != Loss::Nothing {
+        if loss != CrashLoss::Nothing {
             // The crash interrupts the disk's queued operations, usually between a write and its
             // sync.
             self.disk.power_off_after([0, 1, 1, 1, 2, 3][self.random.below(6) as usize]);
@@ -188,11 +191,11 @@ impl Node {
 
     /// Flips one bit in the durable part of the log, at a position given by `share`. Returns false
     /// if there is nothing to flip, or if the log would not detect the damage.
-    pub fn rot(&mut self, share: f64) -> bool {
+    pub fn flip_bit(&mut self, share: f64) -> bool {
         let files = self.disk.files();
         let logs: Vec<_> = files.iter().filter(|(name, _)| name.ends_with(".seg")).collect();
-        let place = (share * 997.0) as usize % logs.len().max(1);
-        let Some((name, bytes)) = logs.get(place) else { return false };
+        let index = (share * 997.0) as usize % logs.len().max(1);
+        let Some((name, bytes)) = logs.get(index) else { return false };
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
         let (offset, bit) = ((share * used as f64) as u64, (share * 8.0) as u32);
         // Damage in the last group of writes looks like a torn write. This is a documented limit,
@@ -205,8 +208,8 @@ impl Node {
         copy.flip_bit(name, offset, bit);
         let identity = Identity { cluster: CLUSTER, node: self.id };
         let found = SegmentLog::open_damaged(copy, identity, LogOptions::default());
-        let told = !matches!(found, Ok((_, _, false)));
-        told && self.disk.flip_bit(name, offset, bit)
+        let detected = !matches!(found, Ok((_, _, false)));
+        detected && self.disk.flip_bit(name, offset, bit)
     }
 
     /// Returns the consensus core, if the node takes part in the cluster.

@@ -1,7 +1,7 @@
 //! Saved runs, which keep a failure reproducible when the generator changes.
 //!
 //! # The problem
-//! A seed identifies a run only as long as the [generator](super::flavour) draws the same schedule
+//! A seed identifies a run only as long as the [generator](super::swarm) draws the same schedule
 //! from it. After one more kind of fault is added, the seed of an earlier failure gives another
 //! run, which fails nowhere.
 //!
@@ -26,18 +26,18 @@ use super::Schedule;
 /// Schedule with the reason for keeping it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct SavedLife {
+pub struct SavedRun {
     /// Description of the failure, for readers.
     pub about: String,
     pub schedule: Schedule,
 }
 
-impl SavedLife {
+impl SavedRun {
     /// Parses the text of a file. The error says where the text is wrong.
-    pub fn from_json(text: &str) -> Result<SavedLife, String> {
-        let life: SavedLife = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        life.schedule.validate()?;
-        Ok(life)
+    pub fn from_json(text: &str) -> Result<SavedRun, String> {
+        let saved: SavedRun = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        saved.schedule.validate()?;
+        Ok(saved)
     }
 
     /// Returns the text of a file. The error explains why the run cannot be saved.
@@ -59,16 +59,18 @@ pub mod millis {
 
     /// Longest duration in milliseconds, longer than any run. The conversion of shorter ones is
     /// exact to the nanosecond.
-    const MOST: f64 = 1e9;
+    const MAX_MILLIS: f64 = 1e9;
 
     pub fn to_number(duration: Duration) -> f64 {
         duration.as_nanos() as f64 / 1e6
     }
 
     pub fn from_number(millis: f64) -> Result<Duration, String> {
-        match (0.0..=MOST).contains(&millis) {
+        match (0.0..=MAX_MILLIS).contains(&millis) {
             true => Ok(Duration::from_nanos((millis * 1e6).round() as u64)),
-            false => Err(format!("{millis} is not a number of milliseconds from 0 to {MOST}")),
+            false => {
+                Err(format!("{millis} is not a number of milliseconds from 0 to {MAX_MILLIS}"))
+            }
         }
     }
 
@@ -105,31 +107,31 @@ pub mod millis_range {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::{Plan, draw};
+    use crate::sim::{SimulationOptions, draw};
 
     #[test]
     fn every_schedule_round_trips_through_json() {
         for seed in 0..300 {
-            let schedule = draw(seed, &Plan::default());
-            let life = SavedLife { about: format!("seed {seed}"), schedule };
-            let text = life.to_json().unwrap();
-            assert_eq!(SavedLife::from_json(&text).unwrap(), life, "{text}");
+            let schedule = draw(seed, &SimulationOptions::default());
+            let saved = SavedRun { about: format!("seed {seed}"), schedule };
+            let text = saved.to_json().unwrap();
+            assert_eq!(SavedRun::from_json(&text).unwrap(), saved, "{text}");
         }
     }
 
     #[test]
     fn an_invalid_file_is_refused_with_the_reason() {
-        let schedule = draw(1, &Plan::default());
-        let text = SavedLife { about: String::new(), schedule }.to_json().unwrap();
+        let schedule = draw(1, &SimulationOptions::default());
+        let text = SavedRun { about: String::new(), schedule }.to_json().unwrap();
         let refused = |from: &str, to: &str| {
             let changed = text.replacen(from, to, 1);
             assert_ne!(changed, text, "{from}");
-            SavedLife::from_json(&changed).unwrap_err()
+            SavedRun::from_json(&changed).unwrap_err()
         };
         assert!(refused("\"seed\"", "\"sead\"").contains("sead"));
         assert!(refused("\"duration_millis\": 30000.0", "\"duration_millis\": -1").contains("-1"));
-        let nodes = format!("\"nodes\": {}", draw(1, &Plan::default()).nodes);
+        let nodes = format!("\"nodes\": {}", draw(1, &SimulationOptions::default()).nodes);
         assert!(refused(&nodes, "\"nodes\": 0").contains("nodes"));
-        assert!(SavedLife::from_json("").is_err());
+        assert!(SavedRun::from_json("").is_err());
     }
 }

@@ -13,8 +13,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::saved::{millis, millis_range};
+use crate::known_bugs::EnabledBug;
 use crate::link::Policy;
-use crate::museum::Bugs;
 use crate::scenario::Scenario;
 use crate::types::NodeId;
 
@@ -31,7 +31,7 @@ pub struct Schedule {
     /// Time during which faults occur.
     #[serde(rename = "duration_millis", with = "millis")]
     pub duration: Duration,
-    pub setting: Setting,
+    pub setting: RunSettings,
     pub faults: Vec<Fault>,
     pub clients: Vec<ClientPlan>,
     /// Scenario to run instead of random faults.
@@ -42,7 +42,7 @@ pub struct Schedule {
 /// Settings that stay constant during a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Setting {
+pub struct RunSettings {
     /// Policy of every healthy link.
     pub network: Policy,
     /// Range of the latency of one disk operation.
@@ -71,7 +71,7 @@ pub struct Setting {
     /// Makes disk syncs do nothing, to test the checks themselves.
     pub lying_disks: bool,
     /// Known bug to enable.
-    pub bugs: Bugs,
+    pub bugs: EnabledBug,
     /// Reports a violated rule at once, not only the harm that results from it: see
     /// [`Properties`](super::properties::Properties).
     pub strict: bool,
@@ -103,16 +103,16 @@ pub struct ClientPlan {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    pub when: When,
+    pub when: FaultTrigger,
     #[serde(rename = "lasts_millis", with = "millis")]
     pub lasts: Duration,
-    pub what: What,
+    pub what: SimFaultKind,
 }
 
 /// Start of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum When {
+pub enum FaultTrigger {
     #[serde(rename = "at_millis", with = "millis")]
     At(Duration),
     /// Delay after the `nth` time that a node became leader.
@@ -137,7 +137,7 @@ pub enum Target {
 /// Data that a disk loses in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Loss {
+pub enum CrashLoss {
     /// Nothing, because only the process crashed.
     Nothing,
     /// All writes that were not synced.
@@ -149,15 +149,15 @@ pub enum Loss {
 /// Kind of fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub enum SimFaultKind {
     /// Crashes the node, which restarts when the fault ends.
     Crash {
         target: Target,
-        loss: Loss,
+        loss: CrashLoss,
     },
     /// Crashes all nodes at once.
     PowerCut {
-        loss: Loss,
+        loss: CrashLoss,
     },
     /// Pauses the node without its knowledge.
     Pause {
@@ -237,14 +237,14 @@ pub enum What {
         target: Target,
     },
     /// Sends an operator's request.
-    Operator(Errand),
+    Operator(OperatorRequest),
 }
 
 /// Request of an operator. Its targets are resolved when it is sent, from the leader's
 /// configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Errand {
+pub enum OperatorRequest {
     /// Adds a new node as a learner.
     AddLearner,
     /// Makes the nth learner a voter.
@@ -265,7 +265,8 @@ impl Schedule {
     /// Checks that the schedule can be run, because one [read from a file](super::saved) may
     /// contain anything.
     pub fn validate(&self) -> Result<(), String> {
-        let Setting { segment_bytes, max_message_bytes, max_in_flight, keys, .. } = self.setting;
+        let RunSettings { segment_bytes, max_message_bytes, max_in_flight, keys, .. } =
+            self.setting;
         let snapshot_chunk_bytes = self.setting.snapshot_chunk_bytes as u64;
         let within =
             |what: &str, value: u64, range: RangeInclusive<u64>| match range.contains(&value) {
@@ -285,14 +286,15 @@ impl Schedule {
         let policy = |policy: &Policy| policy.validate().map_err(|error| error.to_string());
         policy(&self.setting.network)?;
         self.faults.iter().try_for_each(|fault| match &fault.what {
-            What::Noise { policy: noise } | What::NoiseAround { policy: noise, .. } => {
-                policy(noise)
+            SimFaultKind::Noise { policy: noise }
+            | SimFaultKind::NoiseAround { policy: noise, .. } => policy(noise),
+            SimFaultKind::Split { group } if group.contains(&NodeId(0)) => {
+                Err("there is no node 0".into())
             }
-            What::Split { group } if group.contains(&NodeId(0)) => Err("there is no node 0".into()),
-            What::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
+            SimFaultKind::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
                 Err(format!("clock rate {rate} is not between 0.01 and 100"))
             }
-            What::Rot { place, .. } if !(0.0..=1.0).contains(place) => {
+            SimFaultKind::Rot { place, .. } if !(0.0..=1.0).contains(place) => {
                 Err(format!("the position of a bit flip must be from 0 to 1, not {place}"))
             }
             _ => Ok(()),
@@ -300,10 +302,13 @@ impl Schedule {
     }
 }
 
-impl What {
+impl SimFaultKind {
     /// Returns true if the fault has a duration, and false if it happens in one moment.
     pub fn lasts(&self) -> bool {
-        !matches!(self, What::Campaign { .. } | What::Jump { .. } | What::Operator(_))
+        !matches!(
+            self,
+            SimFaultKind::Campaign { .. } | SimFaultKind::Jump { .. } | SimFaultKind::Operator(_)
+        )
     }
 }
 
@@ -317,97 +322,109 @@ impl fmt::Display for Target {
     }
 }
 
-impl fmt::Display for When {
+impl fmt::Display for FaultTrigger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            When::At(at) => write!(f, "at {:.3} s", at.as_secs_f64()),
-            When::AfterElection { nth, wait } => {
+            FaultTrigger::At(at) => write!(f, "at {:.3} s", at.as_secs_f64()),
+            FaultTrigger::AfterElection { nth, wait } => {
                 write!(f, "{:.1} ms after election {nth}", wait.as_secs_f64() * 1e3)
             }
         }
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for SimFaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let loss = |loss: &Loss| match loss {
-            Loss::Nothing => "its disk keeps everything",
-            Loss::Unsynced => "its disk loses unsynced writes",
-            Loss::Some => "its disk loses some unsynced writes",
+        let loss = |loss: &CrashLoss| match loss {
+            CrashLoss::Nothing => "its disk keeps everything",
+            CrashLoss::Unsynced => "its disk loses unsynced writes",
+            CrashLoss::Some => "its disk loses some unsynced writes",
         };
         match self {
-            What::Crash { target, loss: lost } => write!(f, "{target} crashes, {}", loss(lost)),
-            What::PowerCut { loss: lost } => {
+            SimFaultKind::Crash { target, loss: lost } => {
+                write!(f, "{target} crashes, {}", loss(lost))
+            }
+            SimFaultKind::PowerCut { loss: lost } => {
                 write!(f, "every node crashes, and {}", loss(lost))
             }
-            What::Pause { target } => write!(f, "{target} is paused"),
-            What::Split { group } => {
+            SimFaultKind::Pause { target } => write!(f, "{target} is paused"),
+            SimFaultKind::Split { group } => {
                 let ids: Vec<_> = group.iter().map(NodeId::to_string).collect();
                 let (s, are) = if ids.len() == 1 { ("", "is") } else { ("s", "are") };
                 write!(f, "node{s} {} {are} cut off from the others", ids.join(","))
             }
-            What::Isolate { target } => write!(f, "{target} is cut off"),
-            What::Deafen { target } => write!(f, "nothing reaches {target}"),
-            What::Mute { target } => write!(f, "nothing leaves {target}"),
-            What::Cut { from, to, both: true } => write!(f, "{from} and {to} are cut off"),
-            What::Cut { from, to, both: false } => write!(f, "{from} does not reach {to}"),
-            What::Ring => f.write_str("each node reaches two neighbours only"),
-            What::Noise { policy } => write!(f, "every link {}", noise(policy)),
-            What::NoiseAround { target, policy } => {
+            SimFaultKind::Isolate { target } => write!(f, "{target} is cut off"),
+            SimFaultKind::Deafen { target } => write!(f, "nothing reaches {target}"),
+            SimFaultKind::Mute { target } => write!(f, "nothing leaves {target}"),
+            SimFaultKind::Cut { from, to, both: true } => write!(f, "{from} and {to} are cut off"),
+            SimFaultKind::Cut { from, to, both: false } => write!(f, "{from} does not reach {to}"),
+            SimFaultKind::Ring => f.write_str("each node reaches two neighbours only"),
+            SimFaultKind::Noise { policy } => write!(f, "every link {}", noise(policy)),
+            SimFaultKind::NoiseAround { target, policy } => {
                 write!(f, "each link of {target} {}", noise(policy))
             }
-            What::SlowDisk { target, latency } => {
+            SimFaultKind::SlowDisk { target, latency } => {
                 write!(f, "the disk of {target} takes {latency:?}")
             }
-            What::FullDisk { target } => write!(f, "the disk of {target} is full"),
-            What::FailedSync { target } => write!(f, "the disk of {target} fails to sync"),
-            What::Drift { target, rate } => write!(f, "the clock of {target} runs at {rate:.2}"),
-            What::Jump { target, by } => write!(f, "the clock of {target} jumps ahead by {by:?}"),
-            What::Campaign { target } => write!(f, "{target} starts an election"),
-            What::Rot { target, .. } => write!(f, "the disk of {target} is corrupted"),
-            What::Wipe { target } => write!(f, "{target} loses its disk"),
-            What::Upgrade { target } => write!(f, "{target} is started with a newer program"),
-            What::Operator(errand) => write!(f, "an operator wants {errand}"),
+            SimFaultKind::FullDisk { target } => write!(f, "the disk of {target} is full"),
+            SimFaultKind::FailedSync { target } => write!(f, "the disk of {target} fails to sync"),
+            SimFaultKind::Drift { target, rate } => {
+                write!(f, "the clock of {target} runs at {rate:.2}")
+            }
+            SimFaultKind::Jump { target, by } => {
+                write!(f, "the clock of {target} jumps ahead by {by:?}")
+            }
+            SimFaultKind::Campaign { target } => write!(f, "{target} starts an election"),
+            SimFaultKind::Rot { target, .. } => write!(f, "the disk of {target} is corrupted"),
+            SimFaultKind::Wipe { target } => write!(f, "{target} loses its disk"),
+            SimFaultKind::Upgrade { target } => {
+                write!(f, "{target} is started with a newer program")
+            }
+            SimFaultKind::Operator(request) => write!(f, "an operator wants {request}"),
         }
     }
 }
 
-impl fmt::Display for Errand {
+impl fmt::Display for OperatorRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Errand::AddLearner => f.write_str("another node to join as a learner"),
-            Errand::Promote { .. } => f.write_str("a learner to become a voter"),
-            Errand::Demote { target } => write!(f, "{target} to become a learner"),
-            Errand::Remove { target } => write!(f, "{target} to be removed"),
-            Errand::Replace { target } => write!(f, "a learner to take the place of {target}"),
-            Errand::Transfer { to: Some(to) } => write!(f, "{to} to take over the leadership"),
-            Errand::Transfer { to: None } => {
+            OperatorRequest::AddLearner => f.write_str("another node to join as a learner"),
+            OperatorRequest::Promote { .. } => f.write_str("a learner to become a voter"),
+            OperatorRequest::Demote { target } => write!(f, "{target} to become a learner"),
+            OperatorRequest::Remove { target } => write!(f, "{target} to be removed"),
+            OperatorRequest::Replace { target } => {
+                write!(f, "a learner to take the place of {target}")
+            }
+            OperatorRequest::Transfer { to: Some(to) } => {
+                write!(f, "{to} to take over the leadership")
+            }
+            OperatorRequest::Transfer { to: None } => {
                 f.write_str("another node to take over the leadership")
             }
-            Errand::Snapshot { target } => write!(f, "{target} to take a snapshot"),
+            OperatorRequest::Snapshot { target } => write!(f, "{target} to take a snapshot"),
         }
     }
 }
 
 /// Describes the effects of a noisy link.
 fn noise(policy: &Policy) -> String {
-    let mut words = Vec::new();
+    let mut parts = Vec::new();
     let percent = |p: f64| format!("{:.0} %", p * 100.0);
     if policy.loss > 0.0 {
-        words.push(format!("loses {}", percent(policy.loss)));
+        parts.push(format!("loses {}", percent(policy.loss)));
     }
     if policy.duplicate > 0.0 {
-        words.push(format!("duplicates {}", percent(policy.duplicate)));
+        parts.push(format!("duplicates {}", percent(policy.duplicate)));
     }
     if policy.reorder > 0.0 {
         let (share, hold) = (percent(policy.reorder), policy.reorder_hold);
-        words.push(format!("holds {share} back for {hold:?}"));
+        parts.push(format!("holds {share} back for {hold:?}"));
     }
     if !policy.delay.is_zero() {
-        words.push(format!("takes {:?} ± {:?}", policy.delay, policy.jitter));
+        parts.push(format!("takes {:?} ± {:?}", policy.delay, policy.jitter));
     }
-    match words.is_empty() {
+    match parts.is_empty() {
         true => "works normally".to_owned(),
-        false => words.join(", "),
+        false => parts.join(", "),
     }
 }

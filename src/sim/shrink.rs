@@ -21,57 +21,60 @@
 use std::time::Duration;
 
 use super::schedule::Schedule;
-use super::{Report, live};
+use super::{Report, run_schedule};
 use crate::types::Instant;
 
 /// Maximum number of runs spent on one failure.
-pub const MAX_LIVES: usize = 600;
+pub const MAX_RUNS: usize = 600;
 
-struct Shrinking<'a> {
+struct Shrinker<'a> {
     best: Schedule,
     report: Report,
-    what: (&'static str, Option<String>),
-    lives: usize,
+    signature: (&'static str, Option<String>),
+    runs: usize,
     progress: &'a mut dyn FnMut(usize),
 }
 
 /// Returns the smallest schedule found that violates the same property as `schedule`, with its
 /// report. Returns `None` if nothing is violated. `progress` receives the number of runs so far.
 pub fn shrink(schedule: Schedule, progress: &mut dyn FnMut(usize)) -> Option<(Schedule, Report)> {
-    let report = live(schedule.clone(), false);
-    let what = what_broke(&schedule, &report)?;
-    let mut shrinking = Shrinking { best: schedule, report, what, lives: 0, progress };
+    let report = run_schedule(schedule.clone(), false);
+    let signature = failure_signature(&schedule, &report)?;
+    let mut shrinking = Shrinker { best: schedule, report, signature, runs: 0, progress };
     loop {
         let before = shrinking.best.clone();
         shrinking.shorten();
         shrinking.drop_faults();
         shrinking.drop_clients();
         shrinking.drop_nodes();
-        shrinking.calm_down();
-        if shrinking.best == before || shrinking.lives >= MAX_LIVES {
-            let told = live(shrinking.best.clone(), true);
-            return Some((shrinking.best, told));
+        shrinking.simplify();
+        if shrinking.best == before || shrinking.runs >= MAX_RUNS {
+            let traced = run_schedule(shrinking.best.clone(), true);
+            return Some((shrinking.best, traced));
         }
     }
 }
 
 /// Returns the violated property and, in a scenario, the position of the failed expectation.
-fn what_broke(schedule: &Schedule, report: &Report) -> Option<(&'static str, Option<String>)> {
+fn failure_signature(
+    schedule: &Schedule,
+    report: &Report,
+) -> Option<(&'static str, Option<String>)> {
     let (broken, _) = report.broken.as_ref()?;
-    let place = |how: &str| how.split(": ").next().unwrap_or_default().to_owned();
-    Some((broken.rule.name, schedule.scenario.is_some().then(|| place(&broken.how))))
+    let position = |how: &str| how.split(": ").next().unwrap_or_default().to_owned();
+    Some((broken.rule.name, schedule.scenario.is_some().then(|| position(&broken.how))))
 }
 
-impl Shrinking<'_> {
+impl Shrinker<'_> {
     /// Runs a candidate and keeps it if it violates the same property. Returns true if it was kept.
     fn accept(&mut self, candidate: Schedule) -> bool {
-        if candidate == self.best || self.lives >= MAX_LIVES {
+        if candidate == self.best || self.runs >= MAX_RUNS {
             return false;
         }
-        self.lives += 1;
-        (self.progress)(self.lives);
-        let report = live(candidate.clone(), false);
-        let same = what_broke(&candidate, &report).as_ref() == Some(&self.what);
+        self.runs += 1;
+        (self.progress)(self.runs);
+        let report = run_schedule(candidate.clone(), false);
+        let same = failure_signature(&candidate, &report).as_ref() == Some(&self.signature);
         if same {
             self.best = candidate;
             self.report = report;
@@ -99,7 +102,7 @@ impl Shrinking<'_> {
 
     fn drop_faults(&mut self) {
         let mut size = self.best.faults.len().div_ceil(2);
-        while size > 0 && self.lives < MAX_LIVES {
+        while size > 0 && self.runs < MAX_RUNS {
             let mut from = 0;
             while from < self.best.faults.len() {
                 let mut candidate = self.best.clone();
@@ -114,18 +117,18 @@ impl Shrinking<'_> {
     }
 
     fn drop_clients(&mut self) {
-        for place in (0..self.best.clients.len()).rev() {
+        for position in (0..self.best.clients.len()).rev() {
             let mut candidate = self.best.clone();
-            candidate.clients.remove(place);
+            candidate.clients.remove(position);
             self.accept(candidate);
         }
-        for place in 0..self.best.clients.len() {
+        for position in 0..self.best.clients.len() {
             for operations in [1, 2, 5, 20, 100] {
                 let mut candidate = self.best.clone();
-                if candidate.clients[place].operations <= operations {
+                if candidate.clients[position].operations <= operations {
                     break;
                 }
-                candidate.clients[place].operations = operations;
+                candidate.clients[position].operations = operations;
                 if self.accept(candidate) {
                     break;
                 }
@@ -143,7 +146,7 @@ impl Shrinking<'_> {
     }
 
     /// Simplifies settings and faults where that does not affect the failure.
-    fn calm_down(&mut self) {
+    fn simplify(&mut self) {
         let mut candidate = self.best.clone();
         candidate.setting.network.jitter = Duration::ZERO;
         self.accept(candidate);
@@ -151,12 +154,12 @@ impl Shrinking<'_> {
         candidate.setting.value_bytes = 0;
         candidate.setting.keys = 1;
         self.accept(candidate);
-        for place in 0..self.best.faults.len() {
+        for position in 0..self.best.faults.len() {
             let mut candidate = self.best.clone();
-            if candidate.faults[place].lasts < Duration::from_millis(2) {
+            if candidate.faults[position].lasts < Duration::from_millis(2) {
                 continue;
             }
-            candidate.faults[place].lasts /= 2;
+            candidate.faults[position].lasts /= 2;
             self.accept(candidate);
         }
     }

@@ -20,19 +20,19 @@
 
 use std::collections::VecDeque;
 
-use crate::museum::Bug;
+use crate::known_bugs::Bug;
 use crate::types::LogIndex;
 
+use super::api::LogEvent;
 use super::disk::{Disk, DiskError, DiskErrorKind, Operation, Outcome};
 use super::error::LogError;
+use super::io_chain::{IoChain, Purpose};
 use super::log::{RETRY_AFTER, SegmentLog};
-use super::report::LogEvent;
-use super::script::{Purpose, Script};
 use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE};
 
 /// Snapshot to which a job belongs: its number among those taken or received, and its index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Owner {
+pub enum JobOwner {
     None,
     Taking(u64, LogIndex),
     Receiving(u64, LogIndex),
@@ -40,29 +40,29 @@ pub enum Owner {
 
 /// Job to be done in the background.
 pub struct Job {
-    pub owner: Owner,
+    pub owner: JobOwner,
     pub operations: Vec<Operation>,
     pub purpose: Purpose,
 }
 
 /// Queue of background jobs.
 #[derive(Default)]
-pub struct Lane {
+pub struct BackgroundQueue {
     jobs: VecDeque<Job>,
-    pub current: Option<(Owner, Script)>,
+    pub current: Option<(JobOwner, IoChain)>,
     /// All snapshots being taken up to this number were given up.
-    pub dead_takes: u64,
+    pub aborted_takes: u64,
     /// All snapshots being received up to this number were given up.
-    pub dead_receptions: u64,
+    pub aborted_receptions: u64,
 }
 
-impl Lane {
-    pub fn push(&mut self, owner: Owner, operations: Vec<Operation>, purpose: Purpose) {
+impl BackgroundQueue {
+    pub fn push(&mut self, owner: JobOwner, operations: Vec<Operation>, purpose: Purpose) {
         self.jobs.push_back(Job { owner, operations, purpose });
     }
 
     /// Queues a job before all others, to continue the one that has just ended.
-    pub fn push_front(&mut self, owner: Owner, operations: Vec<Operation>, purpose: Purpose) {
+    pub fn push_front(&mut self, owner: JobOwner, operations: Vec<Operation>, purpose: Purpose) {
         self.jobs.push_front(Job { owner, operations, purpose });
     }
 
@@ -71,11 +71,11 @@ impl Lane {
         self.jobs.len()
     }
 
-    fn is_dead(&self, owner: Owner) -> bool {
+    fn is_aborted(&self, owner: JobOwner) -> bool {
         match owner {
-            Owner::None => false,
-            Owner::Taking(number, _) => number <= self.dead_takes,
-            Owner::Receiving(number, _) => number <= self.dead_receptions,
+            JobOwner::None => false,
+            JobOwner::Taking(number, _) => number <= self.aborted_takes,
+            JobOwner::Receiving(number, _) => number <= self.aborted_receptions,
         }
     }
 }
@@ -94,19 +94,19 @@ impl<D: Disk> SegmentLog<D> {
         }
         let old: Vec<u64> = segments
             .map(|(sequence, _)| *sequence)
-            .take_while(|sequence| self.contents.first_index_after(*sequence) <= to.next())
+            .take_while(|sequence| self.metadata.first_index_after(*sequence) <= to.next())
             .collect();
         let Some(&last) = old.last() else { return };
-        self.contents.forget_segments(last);
+        self.metadata.forget_segments(last);
         if let Some(reading) = &mut self.reading {
-            reading.forget_before(self.contents.first_index());
+            reading.forget_before(self.metadata.first_index());
         }
         for sequence in old {
             let Some(segment) = self.segments.remove(&sequence) else { continue };
             self.counts.compacted_bytes += segment.end;
             let delete = Operation::Delete { file: segment.name };
             let operations = vec![delete, Operation::SyncDirectory];
-            self.lane.push(Owner::None, operations, Purpose::Report(None));
+            self.background.push(JobOwner::None, operations, Purpose::Report(None));
         }
         self.start_background();
     }
@@ -114,18 +114,18 @@ impl<D: Disk> SegmentLog<D> {
     /// Starts the next job unless one is in flight.
     pub(super) fn start_background(&mut self) {
         while self.failed.is_none()
-            && self.lane.current.is_none()
-            && let Some(job) = self.lane.jobs.pop_front()
+            && self.background.current.is_none()
+            && let Some(job) = self.background.jobs.pop_front()
         {
-            if self.lane.is_dead(job.owner) {
+            if self.background.is_aborted(job.owner) {
                 continue;
             }
             if job.operations.is_empty() {
                 self.job_done(job.owner, job.purpose, None);
                 continue;
             }
-            let script = Script::start(&mut self.disk, job.operations, job.purpose);
-            self.lane.current = Some((job.owner, script));
+            let chain = IoChain::start(&mut self.disk, job.operations, job.purpose);
+            self.background.current = Some((job.owner, chain));
         }
     }
 
@@ -134,8 +134,8 @@ impl<D: Disk> SegmentLog<D> {
         &mut self,
         result: Result<Outcome, DiskError>,
     ) -> Result<(), LogError> {
-        let Some((owner, mut script)) = self.lane.current.take() else { return Ok(()) };
-        let outcome = match (result, script.operation()) {
+        let Some((owner, mut chain)) = self.background.current.take() else { return Ok(()) };
+        let outcome = match (result, chain.operation()) {
             (Ok(outcome), _) => Some(outcome),
             (Err(_), Some(Operation::Read { .. })) => None,
             // The file is missing, which is the purpose of the deletion.
@@ -144,51 +144,51 @@ impl<D: Disk> SegmentLog<D> {
             {
                 Some(Outcome::Done)
             }
-            (Err(error), _) if error.kind == DiskErrorKind::NoSpace && owner == Owner::None => {
-                script.wait(self.now + RETRY_AFTER);
-                self.lane.current = Some((owner, script));
+            (Err(error), _) if error.kind == DiskErrorKind::NoSpace && owner == JobOwner::None => {
+                chain.wait(self.now + RETRY_AFTER);
+                self.background.current = Some((owner, chain));
                 return Ok(());
             }
             (Err(error), _) if error.kind == DiskErrorKind::NoSpace => {
-                self.give_up(owner, &error.to_string());
+                self.abort_jobs(owner, &error.to_string());
                 return Ok(());
             }
             (Err(error), _) => return Err(error.into()),
         };
-        if self.lane.is_dead(owner) {
+        if self.background.is_aborted(owner) {
             return Ok(());
         }
-        script.advance(&mut self.disk);
-        if script.is_finished() {
-            self.job_done(owner, script.purpose, outcome);
+        chain.advance(&mut self.disk);
+        if chain.is_finished() {
+            self.job_done(owner, chain.purpose, outcome);
         } else {
-            self.lane.current = Some((owner, script));
+            self.background.current = Some((owner, chain));
         }
         Ok(())
     }
 
     /// Gives up the snapshot being taken or received. Reports it after its file was deleted.
-    pub(super) fn give_up(&mut self, owner: Owner, why: &str) {
+    pub(super) fn abort_jobs(&mut self, owner: JobOwner, why: &str) {
         let why = why.to_owned();
         let (file, event) = match owner {
-            Owner::None => return,
-            Owner::Taking(number, index) => {
-                self.lane.dead_takes = self.lane.dead_takes.max(number);
+            JobOwner::None => return,
+            JobOwner::Taking(number, index) => {
+                self.background.aborted_takes = self.background.aborted_takes.max(number);
                 self.taking = self.taking.take().filter(|taking| taking.owner != owner);
                 (TAKING_FILE, LogEvent::SnapshotFailed { index, why })
             }
-            Owner::Receiving(number, index) => {
-                self.lane.dead_receptions = self.lane.dead_receptions.max(number);
-                self.receiving = self.receiving.take().filter(|coming| coming.owner != owner);
+            JobOwner::Receiving(number, index) => {
+                self.background.aborted_receptions = self.background.aborted_receptions.max(number);
+                self.receiving = self.receiving.take().filter(|incoming| incoming.owner != owner);
                 (RECEIVING_FILE, LogEvent::SnapshotRejected { index, why })
             }
         };
         let delete = vec![Operation::Delete { file: file.to_owned() }];
-        self.lane.push_front(Owner::None, delete, Purpose::Report(Some(event)));
+        self.background.push_front(JobOwner::None, delete, Purpose::Report(Some(event)));
     }
 
     /// Handles the end of a job. `outcome` is the result of its last operation.
-    fn job_done(&mut self, owner: Owner, purpose: Purpose, outcome: Option<Outcome>) {
+    fn job_done(&mut self, owner: JobOwner, purpose: Purpose, outcome: Option<Outcome>) {
         let bytes = outcome.map(Outcome::into_bytes);
         match purpose {
             Purpose::Report(event) => self.events.extend(event),

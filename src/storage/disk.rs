@@ -86,12 +86,12 @@ pub struct OperationId(pub u64);
 pub struct Completion {
     pub id: OperationId,
     pub result: Result<Outcome, DiskError>,
-    pub times: Times,
+    pub times: WriteTimings,
 }
 
 /// Durations of the two parts of a synced write, if the disk has a clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Times {
+pub struct WriteTimings {
     /// Time until the operating system had the bytes.
     pub write: Option<Duration>,
     /// Time from then until they were durable.

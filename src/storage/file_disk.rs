@@ -17,7 +17,7 @@
 //!
 //! # Fault injection
 //!
-//! [`FileDisk::ailment`] can make the disk slow, full or faulty while it is in use.
+//! [`FileDisk::injector`] can make the disk slow, full or faulty while it is in use.
 //!
 //! # Ownership
 //!
@@ -39,12 +39,13 @@ use crate::config::Durability;
 use crate::types::Random;
 
 use super::disk::{
-    Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, Times,
+    Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome,
+    WriteTimings,
 };
 
 /// Maximum number of waiting operations, beyond which submitting blocks. The log has at most four
 /// in flight.
-const QUEUE: usize = 256;
+const QUEUE_CAPACITY: usize = 256;
 
 /// Disk in a directory; see the [module](self).
 pub struct FileDisk {
@@ -54,10 +55,10 @@ pub struct FileDisk {
     /// Completions that arrived while [`Disk::execute`] waited for another one.
     early: VecDeque<Completion>,
     /// Operations that were submitted and have not completed yet.
-    under_way: VecDeque<OperationId>,
+    in_flight: VecDeque<OperationId>,
     next_id: u64,
     stopping: Arc<AtomicBool>,
-    ailment: Ailment,
+    injector: DiskFaultInjector,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -86,15 +87,15 @@ impl FileDisk {
                 error.to_string()
             },
         })?;
-        let (requests, inbox) = sync_channel(QUEUE);
+        let (requests, inbox) = sync_channel(QUEUE_CAPACITY);
         let (outbox, completions) = channel();
         let stopping = Arc::new(AtomicBool::new(false));
-        let ailment = Ailment::default();
+        let injector = DiskFaultInjector::default();
         let worker = Worker {
             directory: directory.to_owned(),
             handle,
             durability,
-            ailment: ailment.clone(),
+            injector: injector.clone(),
             random: Random::from_seed(u64::from(std::process::id())),
             open: Vec::new(),
             held: BTreeMap::new(),
@@ -121,20 +122,20 @@ impl FileDisk {
             requests: Some(requests),
             completions,
             early: VecDeque::new(),
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             next_id: 0,
             stopping,
-            ailment,
+            injector,
             thread: Some(thread),
         })
     }
 
     /// Returns the control for fault injection.
-    pub fn ailment(&self) -> Ailment {
-        self.ailment.clone()
+    pub fn fault_injector(&self) -> DiskFaultInjector {
+        self.injector.clone()
     }
 
-    fn thread_ended(&self, action: String) -> DiskError {
+    fn thread_exited(&self, action: String) -> DiskError {
         DiskError {
             kind: DiskErrorKind::Other,
             action,
@@ -148,7 +149,7 @@ impl Disk for FileDisk {
     fn submit(&mut self, operation: Operation) -> OperationId {
         let id = OperationId(self.next_id);
         self.next_id += 1;
-        self.under_way.push_back(id);
+        self.in_flight.push_back(id);
         if let Some(requests) = &self.requests {
             // If the thread has ended, `complete` reports that.
             let _ = requests.send((id, operation));
@@ -162,15 +163,15 @@ impl Disk for FileDisk {
         }
         match self.completions.try_recv() {
             Ok(completion) => {
-                self.under_way.pop_front();
+                self.in_flight.pop_front();
                 Some(completion)
             }
             Err(TryRecvError::Empty) => None,
             // The thread has ended, and has not performed the remaining operations.
             Err(TryRecvError::Disconnected) => {
-                let id = self.under_way.pop_front()?;
-                let result = Err(self.thread_ended("access".to_owned()));
-                Some(Completion { id, result, times: Times::default() })
+                let id = self.in_flight.pop_front()?;
+                let result = Err(self.thread_exited("access".to_owned()));
+                Some(Completion { id, result, times: WriteTimings::default() })
             }
         }
     }
@@ -180,10 +181,10 @@ impl Disk for FileDisk {
         let id = self.submit(operation);
         loop {
             let Ok(completion) = self.completions.recv() else {
-                self.under_way.pop_back();
-                return Err(self.thread_ended(action));
+                self.in_flight.pop_back();
+                return Err(self.thread_exited(action));
             };
-            self.under_way.pop_front();
+            self.in_flight.pop_front();
             if completion.id == id {
                 return completion.result;
             }
@@ -195,7 +196,7 @@ impl Disk for FileDisk {
 impl Drop for FileDisk {
     fn drop(&mut self) {
         self.stopping.store(true, Ordering::Relaxed);
-        self.ailment.stop();
+        self.injector.stop();
         self.requests = None;
         if let Some(thread) = self.thread.take() {
             // If the thread panicked, every operation has already failed.
@@ -243,12 +244,12 @@ fn list_files(directory: &Path) -> io::Result<Vec<(FileName, u64)>> {
     Ok(files)
 }
 
-mod ailing;
-mod view;
+mod fault_injector;
+mod read_only;
 mod worker;
 
-pub use ailing::Ailment;
-pub use view::FileView;
+pub use fault_injector::DiskFaultInjector;
+pub use read_only::ReadOnlyDisk;
 use worker::Worker;
 
 #[cfg(test)]

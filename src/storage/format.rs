@@ -66,7 +66,7 @@
 //!
 //! All but the first two numbers summarise the log before G. They are a second copy of every
 //! entry's index and term: if a group before G is damaged, they identify the entries in it, so that
-//! exactly those can be fetched from peers (see `salvage`). "Truncated from" refers to the newest
+//! exactly those can be fetched from peers (see `damage`). "Truncated from" refers to the newest
 //! truncation in the segment. Term 0 means that the term is unknown. The mark of an opening group
 //! summarises the previous segment.
 //!

@@ -1,7 +1,7 @@
 //! Read-only inspection of a log: its contents and its damage.
 //!
 //! Recovery itself decides what counts. It runs on a read-only disk (see
-//! [`FileView`](super::FileView)), so the inspection reports what a start would report. In
+//! [`ReadOnlyDisk`](super::ReadOnlyDisk)), so the inspection reports what a start would report. In
 //! addition, it visits every group of every segment, for callers that need the records.
 //!
 //! A running node continues to write during the inspection. A write in progress looks like a torn
@@ -10,34 +10,34 @@
 
 use crate::types::{LogIndex, Term};
 
+use super::api::{DamagedEntry, LogOptions, Recovered};
 use super::disk::{Disk, Operation, Outcome};
 use super::error::LogError;
 use super::format::{
     EntryKind, HEADER_LEN, Identity, RecordKind, SegmentHeader, parse_segment_name,
 };
 use super::log::SegmentLog;
-use super::report::{Damaged, LogOptions, Recovered};
-use super::scan::SegmentReader;
+use super::segment_reader::SegmentReader;
 use super::snapshot_format::parse_snapshot_name;
 
 /// Result of an inspection.
 #[derive(Debug)]
 pub struct Inspection {
     pub identity: Identity,
-    pub segments: Vec<SegmentSeen>,
-    pub snapshots: Vec<SnapshotSeen>,
+    pub segments: Vec<InspectedSegment>,
+    pub snapshots: Vec<InspectedSnapshot>,
     /// Result of a start and the first entry of the log, or the error with which a start would
     /// fail.
     pub recovered: Result<(Recovered, LogIndex), LogError>,
     /// Entries that cannot be read.
-    pub damaged: Vec<Damaged>,
+    pub damaged: Vec<DamagedEntry>,
     /// True if anything is damaged, even if no entry is.
     pub is_damaged: bool,
 }
 
 /// Segment file.
 #[derive(Debug)]
-pub struct SegmentSeen {
+pub struct InspectedSegment {
     pub file: String,
     pub sequence: u64,
     pub version: u32,
@@ -52,7 +52,7 @@ pub struct SegmentSeen {
 
 /// Snapshot file.
 #[derive(Debug)]
-pub struct SnapshotSeen {
+pub struct InspectedSnapshot {
     pub file: String,
     pub index: LogIndex,
     pub term: Term,
@@ -63,7 +63,7 @@ pub struct SnapshotSeen {
 
 /// Record, as passed to the caller.
 #[derive(Debug)]
-pub struct RecordSeen<'a> {
+pub struct InspectedRecord<'a> {
     pub file: &'a str,
     pub offset: u64,
     pub kind: &'static str,
@@ -73,14 +73,14 @@ pub struct RecordSeen<'a> {
     pub bytes: usize,
 }
 
-/// Inspects the log on `disk`, and passes each record to `see`.
+/// Inspects the log on `disk`, and passes each record to `visit`.
 ///
 /// # Errors
 /// Fails if there is no log or if the disk fails. Damage in an existing log is not an error, but
 /// part of the result.
 pub fn inspect<D: Disk>(
     mut disk: D,
-    see: &mut dyn FnMut(&RecordSeen<'_>),
+    visit: &mut dyn FnMut(&InspectedRecord<'_>),
 ) -> Result<Inspection, LogError> {
     let Outcome::Files(files) = disk.execute(Operation::List)? else {
         return Err(LogError::NotInitialised);
@@ -91,12 +91,12 @@ pub fn inspect<D: Disk>(
         // Recovery reports damaged headers.
         let Ok(header) = SegmentHeader::decode(&disk.execute(read)?.into_bytes()) else { continue };
         identity.get_or_insert(header.identity);
-        segments.push(walk(&mut disk, &header, file, *length, see)?);
+        segments.push(walk(&mut disk, &header, file, *length, visit)?);
     }
     let Some(identity) = identity else { return Err(LogError::NotInitialised) };
     let named = files.iter().filter_map(|(file, bytes)| {
         let (index, term) = parse_snapshot_name(file)?.ok()?;
-        Some(SnapshotSeen { file: file.clone(), index, term, bytes: *bytes, damage: None })
+        Some(InspectedSnapshot { file: file.clone(), index, term, bytes: *bytes, damage: None })
     });
     let mut snapshots: Vec<_> = named.collect();
     let options = LogOptions { zero_ahead_bytes: 0, segment_bytes: 0, ..LogOptions::default() };
@@ -122,9 +122,9 @@ fn walk<D: Disk>(
     header: &SegmentHeader,
     file: &str,
     length: u64,
-    see: &mut dyn FnMut(&RecordSeen<'_>),
-) -> Result<SegmentSeen, LogError> {
-    let mut seen = SegmentSeen {
+    visit: &mut dyn FnMut(&InspectedRecord<'_>),
+) -> Result<InspectedSegment, LogError> {
+    let mut segment = InspectedSegment {
         file: file.to_owned(),
         sequence: header.sequence,
         version: header.version,
@@ -139,21 +139,21 @@ fn walk<D: Disk>(
     loop {
         let (records, next) = match reader.group(offset, length)? {
             Ok(group) => {
-                seen.groups += 1;
+                segment.groups += 1;
                 (group.records, group.end)
             }
-            Err(_) => match reader.look_behind(offset, length)?.proof {
+            Err(_) => match reader.scan_trailing(offset, length)?.proof {
                 Some((_, group)) => (reader.salvage(offset, group)?, group),
-                None => return Ok(seen),
+                None => return Ok(segment),
             },
         };
         for record in &records {
-            seen.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
+            segment.entries += u64::from(matches!(record.kind, RecordKind::Entry(_)));
             let (kind, bytes) = (kind(record.kind), record.length);
             let (offset, term, index) = (record.offset, record.term, record.index);
-            see(&RecordSeen { file, offset, kind, term, index, bytes });
+            visit(&InspectedRecord { file, offset, kind, term, index, bytes });
         }
-        (offset, seen.end) = (next, next);
+        (offset, segment.end) = (next, next);
     }
 }
 

@@ -28,36 +28,36 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::consensus::{Configuration, Entry, Persist, SnapshotMark, ToBytes};
-use crate::museum::Bug;
-use crate::types::{Instant, LogIndex, Seq, Term};
+use crate::consensus::{Configuration, Entry, Persist, SnapshotMetadata, ToBytes};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, LogIndex, Term, WriteId};
 
-use super::background::Lane;
-use super::contents::Contents;
-use super::disk::{Completion, Disk, DiskErrorKind, Operation, Times};
+use super::api::{LogEvent, LogOptions, LogStatus, Recovered};
+use super::background::BackgroundQueue;
+use super::capacity::{configuration_cost, entry_cost};
+use super::disk::{Completion, Disk, DiskErrorKind, Operation, WriteTimings};
+use super::entry_reader::{ActiveRead, ReadRequest};
 use super::error::LogError;
-use super::figures::{configuration_cost, entry_cost};
 use super::format::{Identity, MARK_LEN, record_len};
-use super::reader::{ReadRequest, Reading};
-use super::reception::Receiving;
+use super::io_chain::IoChain;
+use super::metadata::LogMetadata;
 use super::recovery;
-use super::report::{LogEvent, LogOptions, LogStatus, Recovered};
-use super::script::Script;
-use super::segments::{Next, Segment, SegmentFile};
-use super::snapshots::Taking;
+use super::segments::{ActiveSegment, PreparedSegment, SegmentFile};
+use super::snapshot_receiver::IncomingSnapshot;
+use super::snapshots::SnapshotInProgress;
 use super::writer;
 
 /// Delay before an operation that failed for lack of space is retried.
 pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Maximum number of write durations kept until they are collected.
-const MAX_TIMES: usize = 1024;
+const MAX_TIMINGS: usize = 1024;
 /// Maximum number of waiting reads. A core has only a few outstanding.
 const MAX_READS: usize = 1024;
 
 /// One `Persist` that waits for its group.
-pub(super) struct Pending {
-    pub seq: Seq,
-    pub snapshot: Option<SnapshotMark>,
+pub(super) struct PendingWrite {
+    pub seq: WriteId,
+    pub snapshot: Option<SnapshotMetadata>,
     pub discard_log: bool,
     pub hard_state: Option<Vec<u8>>,
     pub truncate_from: Option<LogIndex>,
@@ -66,10 +66,10 @@ pub(super) struct Pending {
     pub bytes: u64,
 }
 
-impl Pending {
+impl PendingWrite {
     /// Returns an empty write.
-    pub(super) fn nothing(seq: Seq) -> Pending {
-        Pending {
+    pub(super) fn empty(seq: WriteId) -> PendingWrite {
+        PendingWrite {
             seq,
             snapshot: None,
             discard_log: false,
@@ -87,22 +87,22 @@ pub struct SegmentLog<D: Disk> {
     pub(super) identity: Identity,
     pub(super) options: LogOptions,
     /// State after all groups, including the one in flight.
-    pub(super) contents: Contents,
+    pub(super) metadata: LogMetadata,
     /// All segments, by sequence.
     pub(super) segments: BTreeMap<u64, SegmentFile>,
     /// Segment that is being written.
-    pub(super) current: Segment,
-    pub(super) next: Next,
+    pub(super) current: ActiveSegment,
+    pub(super) next: PreparedSegment,
     /// Size of the largest write since the start, in bytes.
     pub(super) largest_write: u64,
     /// Length of header and opening group if a segment were opened now, in bytes.
     pub(super) opening_len: u64,
     /// Appended writes that are not in a group yet.
-    pub(super) queue: VecDeque<Pending>,
+    pub(super) queue: VecDeque<PendingWrite>,
     pub(super) queue_bytes: u64,
     /// Entries that are neither durable nor truncated, each with the sequence number of its write.
     /// Their indexes are consecutive and end with `last_index`.
-    pub(super) tail: VecDeque<(Seq, Entry)>,
+    pub(super) tail: VecDeque<(WriteId, Entry)>,
     /// Index of the last entry appended.
     pub(super) last_index: LogIndex,
     /// First entry that can be read. After the log was discarded, `contents` may still list earlier
@@ -113,19 +113,19 @@ pub struct SegmentLog<D: Disk> {
     /// Last entry covered by the newest durable snapshot mark.
     pub(super) durable_mark: LogIndex,
     /// Group or segment change in flight.
-    pub(super) active: Option<Script>,
+    pub(super) active: Option<IoChain>,
     /// Allocation in flight.
-    pub(super) allocation: Option<Script>,
+    pub(super) allocation: Option<IoChain>,
     /// Background work, performed in parallel with the groups.
-    pub(super) lane: Lane,
+    pub(super) background: BackgroundQueue,
     /// Term and length in bytes of every snapshot that is durable under its name.
     pub(super) snapshots: BTreeMap<LogIndex, (Term, u64)>,
     /// True if the log is open only to be healed.
     pub(super) is_damaged: bool,
     /// Entries that peers supplied for damaged ones.
     pub(super) repaired: BTreeMap<LogIndex, Entry>,
-    pub(super) taking: Option<Taking>,
-    pub(super) receiving: Option<Receiving>,
+    pub(super) taking: Option<SnapshotInProgress>,
+    pub(super) receiving: Option<IncomingSnapshot>,
     /// Number of snapshots that this node has begun to take since the start.
     pub(super) takes: u64,
     /// Number of snapshots that this node has begun to receive since the start.
@@ -136,11 +136,11 @@ pub struct SegmentLog<D: Disk> {
     /// Time at which the last group must be proven durable, unless another group follows.
     pub(super) idle_at: Option<Instant>,
     pub(super) reads: VecDeque<ReadRequest>,
-    pub(super) reading: Option<Reading>,
+    pub(super) reading: Option<ActiveRead>,
     pub(super) events: Vec<LogEvent>,
     pub(super) now: Instant,
     pub(super) counts: LogStatus,
-    times: Vec<Times>,
+    times: Vec<WriteTimings>,
     pub(super) failed: Option<LogError>,
 }
 
@@ -173,7 +173,7 @@ impl<D: Disk> SegmentLog<D> {
 
     /// Recovers the log even if entries are damaged, provided that it can identify them. Returns
     /// `true` if anything is damaged, even if no entry is. In that case nothing on disk was
-    /// changed, and the log can only be read until it has [healed](Self::heal). The result omits
+    /// changed, and the log can only be read until it has [healed](Self::repair). The result omits
     /// the configurations and terms of damaged entries.
     ///
     /// # Errors
@@ -196,38 +196,38 @@ impl<D: Disk> SegmentLog<D> {
         tolerate: bool,
     ) -> Result<(Self, Recovered), LogError> {
         let found = recovery::open(&mut disk, identity, &options, tolerate)?;
-        let contents = found.contents;
-        let (log_start, term_runs) = contents.terms();
+        let metadata = found.metadata;
+        let (log_start, term_runs) = metadata.terms();
         let recovered = Recovered {
-            hard_state: contents.hard_state.clone(),
-            snapshot: contents.snapshot.clone(),
+            hard_state: metadata.hard_state.clone(),
+            snapshot: metadata.snapshot.clone(),
             log_start,
-            configurations: contents.configurations.clone(),
+            configurations: metadata.configurations.clone(),
             term_runs,
-            last_index: contents.last_index,
-            tear: found.tear,
+            last_index: metadata.last_index,
+            tear: found.torn_tail,
         };
         let zeros = Bytes::from(vec![0; options.zero_ahead_bytes as usize]);
         let log = SegmentLog {
             disk,
             identity,
             options,
-            last_index: contents.last_index,
+            last_index: metadata.last_index,
             first_readable: LogIndex(1),
-            appended_mark: contents.snapshot.index,
-            durable_mark: contents.snapshot.index,
-            opening_len: writer::opening_len(&contents),
-            contents,
+            appended_mark: metadata.snapshot.index,
+            durable_mark: metadata.snapshot.index,
+            opening_len: writer::opening_len(&metadata),
+            metadata,
             segments: found.segments,
             current: found.current,
-            next: Next::None,
+            next: PreparedSegment::None,
             largest_write: 0,
             queue: VecDeque::new(),
             queue_bytes: 0,
             tail: VecDeque::new(),
             active: None,
             allocation: None,
-            lane: Lane::default(),
+            background: BackgroundQueue::default(),
             snapshots: found.snapshots,
             is_damaged: found.is_damaged,
             repaired: BTreeMap::new(),
@@ -276,18 +276,18 @@ impl<D: Disk> SegmentLog<D> {
         }
         self.queue_bytes += bytes;
         self.largest_write = self.largest_write.max(bytes);
-        self.queue.push_back(Pending {
+        self.queue.push_back(PendingWrite {
             snapshot: persist.snapshot.clone(),
             discard_log: persist.discard_log,
             hard_state,
             truncate_from: persist.truncate_from,
             entries: persist.entries.clone(),
             bytes,
-            ..Pending::nothing(persist.seq)
+            ..PendingWrite::empty(persist.seq)
         });
     }
 
-    fn append_mark(&mut self, mark: &SnapshotMark, discard_log: bool) {
+    fn append_mark(&mut self, mark: &SnapshotMetadata, discard_log: bool) {
         let index = mark.index;
         assert!(
             self.snapshots.get(&index).is_some_and(|(term, _)| *term == mark.term),
@@ -337,7 +337,7 @@ impl<D: Disk> SegmentLog<D> {
 
     /// Requests the entries from `from` to `to`, limited to `max_bytes` of payload, but at least
     /// one entry. Requests are answered in order by [`LogEvent::Read`] or [`LogEvent::ReadFailed`],
-    /// at the earliest from the next [`poll`](Self::poll). The answer may contain entries that are
+    /// at the earliest from the next [`status_poll`](Self::poll). The answer may contain entries that are
     /// not durable yet, but never entries that were truncated in the meantime.
     pub fn read(&mut self, from: LogIndex, to: LogIndex, max_bytes: usize) {
         if self.reads.len() >= MAX_READS {
@@ -380,34 +380,34 @@ impl<D: Disk> SegmentLog<D> {
 
     fn completed(&mut self, completion: Completion) -> Result<(), LogError> {
         self.counts.syncs += u64::from(completion.times.sync.is_some());
-        if completion.times != Times::default() && self.times.len() < MAX_TIMES {
+        if completion.times != WriteTimings::default() && self.times.len() < MAX_TIMINGS {
             self.times.push(completion.times);
         }
         let id = completion.id;
         if self.reading.as_ref().is_some_and(|reading| reading.waits_for(id)) {
             return self.read_completed(completion.result);
         }
-        if self.lane.current.as_ref().is_some_and(|(_, script)| script.waits_for(id)) {
+        if self.background.current.as_ref().is_some_and(|(_, chain)| chain.waits_for(id)) {
             return self.background_completed(completion.result);
         }
         let slot = match &self.active {
-            Some(script) if script.waits_for(id) => &mut self.active,
+            Some(chain) if chain.waits_for(id) => &mut self.active,
             _ => &mut self.allocation,
         };
-        let Some(script) = slot.as_mut().filter(|script| script.waits_for(id)) else {
+        let Some(chain) = slot.as_mut().filter(|chain| chain.waits_for(id)) else {
             return Ok(());
         };
         match completion.result {
             Ok(_) => {
-                let done = script.advance(&mut self.disk);
-                let finished = if script.is_finished() { slot.take() } else { None };
+                let done = chain.advance(&mut self.disk);
+                let finished = if chain.is_finished() { slot.take() } else { None };
                 self.recycle(done);
-                if let Some(script) = finished {
-                    self.finished(script.purpose);
+                if let Some(chain) = finished {
+                    self.finished(chain.purpose);
                 }
             }
             Err(error) if error.kind == DiskErrorKind::NoSpace => {
-                script.wait(self.now + RETRY_AFTER);
+                chain.wait(self.now + RETRY_AFTER);
                 self.counts.full_reason = Some(error.to_string());
             }
             Err(error)
@@ -416,11 +416,11 @@ impl<D: Disk> SegmentLog<D> {
             {
                 // Reintroduced bug, common before "fsyncgate": the second sync succeeds and syncs
                 // nothing.
-                if let Some(file) = script.operation().and_then(Operation::file) {
+                if let Some(file) = chain.operation().and_then(Operation::file) {
                     let file = file.to_owned();
-                    script.replace(Operation::Sync { file });
+                    chain.replace(Operation::Sync { file });
                 }
-                script.wait(self.now + RETRY_AFTER);
+                chain.wait(self.now + RETRY_AFTER);
             }
             Err(error) => return Err(error.into()),
         }
@@ -428,16 +428,16 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     fn retry(&mut self) {
-        let background = self.lane.current.as_mut().map(|(_, script)| script);
+        let background = self.background.current.as_mut().map(|(_, chain)| chain);
         let own = [&mut self.active, &mut self.allocation].into_iter().flatten();
-        for script in own.chain(background) {
-            if script.retry_at().is_some_and(|at| at <= self.now) {
-                script.submit(&mut self.disk);
+        for chain in own.chain(background) {
+            if chain.retry_at().is_some_and(|at| at <= self.now) {
+                chain.submit(&mut self.disk);
             }
         }
     }
 
-    /// Returns the latest time at which [`poll`](Self::poll) must be called. A time in the past
+    /// Returns the latest time at which [`status_poll`](Self::poll) must be called. A time in the past
     /// means immediately.
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.failed.is_some() {
@@ -445,15 +445,15 @@ impl<D: Disk> SegmentLog<D> {
         }
         let ready = (!self.events.is_empty()).then_some(self.now);
         let idle = self.idle_at.filter(|_| self.active.is_none() && self.queue.is_empty());
-        let background = self.lane.current.as_ref().map(|(_, script)| script);
+        let background = self.background.current.as_ref().map(|(_, chain)| chain);
         let scripts = [&self.active, &self.allocation].into_iter().flatten().chain(background);
-        let retry = scripts.filter_map(Script::retry_at).min();
+        let retry = scripts.filter_map(IoChain::retry_at).min();
         [ready, idle, retry].into_iter().flatten().min()
     }
 
     /// Returns the durations of the writes since the last call, oldest first. Only about the first
     /// thousand are kept.
-    pub fn take_times(&mut self) -> Vec<Times> {
+    pub fn take_times(&mut self) -> Vec<WriteTimings> {
         std::mem::take(&mut self.times)
     }
 

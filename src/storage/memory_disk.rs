@@ -27,13 +27,14 @@ use bytes::Bytes;
 use crate::types::Random;
 
 mod content;
-mod names;
+mod directory;
 
 use content::Content;
-use names::NameChange;
+use directory::DirectoryChange;
 
 use super::disk::{
-    Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, Times,
+    Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome,
+    WriteTimings,
 };
 
 /// Number of bytes that a drive writes completely or not at all.
@@ -61,7 +62,7 @@ struct State {
     /// Names as of the last sync of the directory.
     durable_names: BTreeMap<FileName, u64>,
     /// Changes to the directory since then, oldest first.
-    name_changes: Vec<NameChange>,
+    name_changes: Vec<DirectoryChange>,
     next_file: u64,
     next_id: u64,
     queue: VecDeque<(OperationId, Operation)>,
@@ -80,7 +81,7 @@ struct State {
 }
 
 /// Counts down, and returns true for the call at which `countdown` was zero.
-fn is_the_one(countdown: &mut Option<u64>) -> bool {
+fn count_down(countdown: &mut Option<u64>) -> bool {
     let left = countdown.take();
     *countdown = left.and_then(|left| left.checked_sub(1));
     left == Some(0)
@@ -88,7 +89,7 @@ fn is_the_one(countdown: &mut Option<u64>) -> bool {
 
 #[derive(Clone, Default)]
 struct File {
-    now: Content,
+    current: Content,
     durable: Content,
     /// Writes since the last sync, oldest first.
     unsynced: Vec<(u64, Bytes)>,
@@ -116,7 +117,7 @@ impl MemoryDisk {
         MemoryDisk(Rc::new(RefCell::new(self.0.borrow().clone())))
     }
 
-    /// Sets step mode, in which operations wait for [`step`](Self::step).
+    /// Sets step mode, in which operations wait for [`effects`](Self::step).
     pub fn set_stepped(&self, stepped: bool) {
         self.0.borrow_mut().stepped = stepped;
     }
@@ -203,7 +204,7 @@ impl MemoryDisk {
         let mut state = self.0.borrow_mut();
         let id = state.names.get(file).copied();
         let Some(file) = id.and_then(|id| state.files.get_mut(&id)) else { return false };
-        file.now.write(offset, bytes);
+        file.current.write(offset, bytes);
         file.durable.write(offset, bytes);
         true
     }
@@ -227,7 +228,7 @@ impl MemoryDisk {
     /// Returns the names of the files and their current content.
     pub fn files(&self) -> BTreeMap<FileName, Vec<u8>> {
         let state = self.0.borrow();
-        let content = |id| state.files.get(id).map(|file| &file.now);
+        let content = |id| state.files.get(id).map(|file| &file.current);
         let names = state.names.iter();
         names
             .filter_map(|(name, id)| {
@@ -265,7 +266,7 @@ impl MemoryDisk {
         state.files.retain(|id, _| names.values().any(|named| named == id));
         for file in state.files.values_mut() {
             file.unsynced.clear();
-            file.now = file.durable.clone();
+            file.current = file.durable.clone();
         }
     }
 }
@@ -275,16 +276,16 @@ impl File {
         for (offset, bytes) in self.unsynced.drain(..) {
             self.durable.write(offset, &bytes);
         }
-        self.durable.length = self.durable.length.max(self.now.length);
+        self.durable.length = self.durable.length.max(self.current.length);
     }
 
     /// Lets some sectors of some unsynced writes reach the disk.
     fn keep_some(&mut self, random: &mut Random) {
-        if self.unsynced.is_empty() && self.durable.length == self.now.length {
+        if self.unsynced.is_empty() && self.durable.length == self.current.length {
             return;
         }
         if random.chance(0.5) {
-            self.durable.length = self.now.length;
+            self.durable.length = self.current.length;
         }
         let length = self.durable.length;
         for (offset, bytes) in std::mem::take(&mut self.unsynced) {
@@ -312,7 +313,7 @@ impl State {
         let result = self.perform(&operation);
         // Without power, no completion is delivered.
         if !self.is_off() {
-            self.completions.push_back(Completion { id, result, times: Times::default() });
+            self.completions.push_back(Completion { id, result, times: WriteTimings::default() });
         }
         true
     }
@@ -342,23 +343,23 @@ impl State {
     fn try_perform(&mut self, operation: &Operation) -> Result<Outcome, Failure> {
         match operation {
             Operation::List => {
-                let length = |id| self.files.get(id).map_or(0, |file| file.now.length);
+                let length = |id| self.files.get(id).map_or(0, |file| file.current.length);
                 let files = self.names.iter().map(|(name, id)| (name.clone(), length(id)));
                 return Ok(Outcome::Files(files.collect()));
             }
             Operation::Read { file, offset, length } => {
-                let bytes = self.file(file)?.now.read(*offset, *length);
+                let bytes = self.file(file)?.current.read(*offset, *length);
                 return Ok(Outcome::Bytes(bytes.into()));
             }
             Operation::FindData { file, offset } => {
-                return Ok(Outcome::Offset(self.file(file)?.now.find_data(*offset)));
+                return Ok(Outcome::Offset(self.file(file)?.current.find_data(*offset)));
             }
             Operation::Create { file, size } => self.create(file, *size)?,
             Operation::Allocate { file, size } => {
                 self.begin_step()?;
-                let length = self.file(file)?.now.length;
+                let length = self.file(file)?.current.length;
                 self.reserve(size.saturating_sub(length))?;
-                self.file(file)?.now.length = length.max(*size);
+                self.file(file)?.current.length = length.max(*size);
             }
             Operation::Write { file, offset, bytes, sync } => {
                 self.begin_step()?;
@@ -370,7 +371,7 @@ impl State {
             Operation::Sync { file } => self.sync(file)?,
             Operation::SyncDirectory => {
                 self.begin_step()?;
-                if is_the_one(&mut self.fail_one_sync) || self.fail_syncs {
+                if count_down(&mut self.fail_one_sync) || self.fail_syncs {
                     return Err(SYNC_FAILED);
                 }
                 if !self.ignore_syncs {
@@ -383,12 +384,12 @@ impl State {
                 let file = self.names.remove(from).ok_or(NOT_FOUND)?;
                 self.names.insert(to.clone(), file);
                 let (from, to) = (from.clone(), to.clone());
-                self.name_changes.push(NameChange::Renamed { from, to, file });
+                self.name_changes.push(DirectoryChange::Renamed { from, to, file });
             }
             Operation::Delete { file } => {
                 self.begin_step()?;
                 let (name, file) = (file.clone(), self.names.remove(file).ok_or(NOT_FOUND)?);
-                self.name_changes.push(NameChange::Deleted { name, file });
+                self.name_changes.push(DirectoryChange::Deleted { name, file });
             }
         }
         Ok(Outcome::Done)
@@ -409,19 +410,19 @@ impl State {
         self.next_file += 1;
         let mut now = Content::default();
         now.length = size;
-        self.files.insert(id, File { now, ..File::default() });
+        self.files.insert(id, File { current: now, ..File::default() });
         self.names.insert(name.to_owned(), id);
-        self.name_changes.push(NameChange::Created { name: name.to_owned(), file: id });
+        self.name_changes.push(DirectoryChange::Created { name: name.to_owned(), file: id });
         Ok(())
     }
 
     fn used(&self) -> u64 {
-        self.names.values().filter_map(|id| self.files.get(id)).map(|f| f.now.length).sum()
+        self.names.values().filter_map(|id| self.files.get(id)).map(|f| f.current.length).sum()
     }
 
     /// Fails if there is no space for `more` bytes.
     fn reserve(&mut self, more: u64) -> Result<(), Failure> {
-        if more > 0 && is_the_one(&mut self.refuse_one) {
+        if more > 0 && count_down(&mut self.refuse_one) {
             return Err(NO_SPACE);
         }
         match self.capacity {
@@ -435,17 +436,17 @@ impl State {
             return Err(NO_SPACE);
         }
         let end = offset + bytes.len() as u64;
-        let length = self.file(name)?.now.length;
+        let length = self.file(name)?.current.length;
         self.reserve(end.saturating_sub(length))?;
         let file = self.file(name)?;
-        file.now.write(offset, bytes);
+        file.current.write(offset, bytes);
         file.unsynced.push((offset, bytes.clone()));
         Ok(())
     }
 
     fn sync(&mut self, name: &str) -> Result<(), Failure> {
         self.begin_step()?;
-        let fail = is_the_one(&mut self.fail_one_sync) || self.fail_syncs;
+        let fail = count_down(&mut self.fail_one_sync) || self.fail_syncs;
         let ignore = self.ignore_syncs;
         let file = self.file(name)?;
         if fail {

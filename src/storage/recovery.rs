@@ -12,36 +12,36 @@ use std::collections::BTreeMap;
 use bytes::{Bytes, BytesMut};
 
 use crate::codec;
-use crate::consensus::{Configuration, SnapshotMark};
-use crate::museum::Bug;
+use crate::consensus::{Configuration, SnapshotMetadata};
+use crate::known_bugs::Bug;
 use crate::types::{LogIndex, Term};
 
-use super::contents::Contents;
+use super::api::{LogOptions, TornTail};
+use super::damage::{DamageReport, DamagedRegion};
 use super::disk::{Disk, Operation};
 use super::error::LogError;
 use super::format::{
     EntryKind, GroupEncoder, HEADER_LEN, Identity, Mark, NEXT_FILE, RecordKind, Salt,
     SegmentHeader, VERSION, parse_segment_name, segment_name,
 };
-use super::headers::{FoundSegment, Headers, read_headers};
-use super::inventory::{Inventory, newest_beyond};
-use super::replay::Source;
-use super::report::{LogOptions, Tear};
-use super::salvage::{Losses, Region};
-use super::scan::{Group, GroupError, Record, SegmentReader};
-use super::segments::{Segment, SegmentFile};
+use super::metadata::LogMetadata;
+use super::replay::RecordSource;
+use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
+use super::segment_reader::{Group, GroupError, Record, SegmentReader};
+use super::segments::{ActiveSegment, SegmentFile};
+use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
 use super::startup::{
-    delete_for_good, delete_temporary, grow, list, make_durable, sync_what_was_read,
+    delete_durably, delete_temporary, grow, list, sync_recovered, truncate_torn_tail_and_sync,
 };
 use super::writer::encode_opening_records;
 
 /// Recovered log.
-pub struct Found {
-    pub contents: Contents,
+pub struct RecoveredLog {
+    pub metadata: LogMetadata,
     pub segments: BTreeMap<u64, SegmentFile>,
     pub snapshots: BTreeMap<LogIndex, (Term, u64)>,
-    pub current: Segment,
-    pub tear: Option<Tear>,
+    pub current: ActiveSegment,
+    pub torn_tail: Option<TornTail>,
     /// True if anything was damaged, even if no entry was. In that case nothing was changed, and
     /// even a torn tail is still there.
     pub is_damaged: bool,
@@ -63,7 +63,7 @@ pub fn create<D: Disk>(
     let (sequence, first_index) = (1, LogIndex(1));
     let header =
         SegmentHeader { version: VERSION, identity, sequence, first_index, previous_end: 0 };
-    let empty = Contents::empty(first_index, 1);
+    let empty = LogMetadata::empty(first_index, 1);
     let mut buffer = BytesMut::from(&header.encode()[..]);
     let mut group =
         GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, Some(empty.summary()));
@@ -93,52 +93,53 @@ pub fn open<D: Disk>(
     identity: Identity,
     options: &LogOptions,
     tolerate: bool,
-) -> Result<Found, LogError> {
+) -> Result<RecoveredLog, LogError> {
     let files = list(disk)?;
-    let Headers { segments, void } = read_headers(disk, identity, &files)?;
+    let SegmentDiscovery { segments, obsolete } = read_headers(disk, identity, &files)?;
     let Some(oldest) = segments.first() else { return Err(LogError::NotInitialised) };
-    let mut contents = Contents::empty(oldest.header.first_index, options.index_spacing_bytes);
-    let mut losses = Losses::new(tolerate);
+    let mut metadata = LogMetadata::empty(oldest.header.first_index, options.index_spacing_bytes);
+    let mut damage = DamageReport::new(tolerate);
     let cut_corruption = options.bugs.has(Bug::CorruptionCut);
     let mut end = None;
     for (position, segment) in segments.iter().enumerate() {
         let previous_end = segments.get(position + 1).map(|next| next.header.previous_end);
         let sequence = segment.header.sequence;
         let reader = SegmentReader::new(disk, identity, sequence, &segment.file, segment.length);
-        let (contents, losses) = (&mut contents, &mut losses);
-        let mut recovery = SegmentRecovery { reader, segment, contents, losses, cut_corruption };
+        let (metadata, damage) = (&mut metadata, &mut damage);
+        let mut recovery = SegmentRecovery { reader, segment, metadata, damage, cut_corruption };
         end = Some(recovery.read(position == 0, previous_end)?);
     }
     let (Some(last), Some(end)) = (segments.last(), end) else {
         return Err(LogError::NotInitialised);
     };
-    losses.finish(&contents)?;
-    contents.forget_damage_that_is_covered();
-    let gap = check_beginning(&contents, oldest);
-    let inventory = gap.and_then(|()| Inventory::take(disk, identity, &files, &contents.snapshot));
-    let inventory = inventory.map_err(|gone| match newest_beyond(&files, &contents.snapshot) {
-        Some(snapshot) if is_a_hole(&gone) => LogError::Corrupt {
+    damage.finish(&metadata)?;
+    metadata.forget_covered_damage();
+    let gap = check_beginning(&metadata, oldest);
+    let discovery =
+        gap.and_then(|()| SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot));
+    let discovery = discovery.map_err(|error| match newest_beyond(&files, &metadata.snapshot) {
+        Some(snapshot) if is_missing_file(&error) => LogError::Corrupt {
             file: last.file.clone(),
             offset: end.offset,
-            index: contents.last_index.next(),
+            index: metadata.last_index.next(),
             what: format!(
                 "the record that names {snapshot} is missing; it was durable, because the data \
                  before that snapshot is already deleted"
             ),
         },
-        _ => gone,
+        _ => error,
     })?;
-    let (mut tear, mut capacity) = (None, last.length);
-    if losses.found {
-        sync_what_was_read(disk, last)?;
+    let (mut torn_tail, mut capacity) = (None, last.length);
+    if damage.found {
+        sync_recovered(disk, last)?;
     } else {
         delete_temporary(disk, &files)?;
-        tear = make_durable(disk, last, &end, &contents)?;
+        torn_tail = truncate_torn_tail_and_sync(disk, last, &end, &metadata)?;
         // Only after the data that replaces these files is durable under its name.
-        delete_for_good(disk, inventory.orphans.into_iter().chain(void).collect())?;
+        delete_durably(disk, discovery.orphans.into_iter().chain(obsolete).collect())?;
         capacity = grow(disk, last, options.segment_bytes)?;
     }
-    let current = Segment {
+    let current = ActiveSegment {
         sequence: last.header.sequence,
         name: last.file.clone(),
         version: last.header.version,
@@ -147,14 +148,14 @@ pub fn open<D: Disk>(
         zeroed_to: end.offset,
     };
     let segments = segment_files(&segments, capacity);
-    let (snapshots, is_damaged) = (inventory.snapshots, losses.found);
-    Ok(Found { contents, segments, snapshots, current, tear, is_damaged })
+    let (snapshots, is_damaged) = (discovery.snapshots, damage.found);
+    Ok(RecoveredLog { metadata, segments, snapshots, current, torn_tail, is_damaged })
 }
 
 /// Checks that there is no gap between the snapshot and the log.
-fn check_beginning(contents: &Contents, oldest: &FoundSegment) -> Result<(), LogError> {
-    let wanted = contents.snapshot.index.next();
-    if contents.first_index() <= wanted {
+fn check_beginning(metadata: &LogMetadata, oldest: &FoundSegment) -> Result<(), LogError> {
+    let wanted = metadata.snapshot.index.next();
+    if metadata.first_index() <= wanted {
         return Ok(());
     }
     Err(LogError::MissingSegment {
@@ -167,7 +168,7 @@ fn check_beginning(contents: &Contents, oldest: &FoundSegment) -> Result<(), Log
 /// Returns true if the error means that the marked snapshot, or a segment before its end, is
 /// missing. The log deletes those only after the mark of a newer snapshot. So if a newer snapshot
 /// exists, its mark was lost, in a last group that would otherwise look torn.
-fn is_a_hole(error: &LogError) -> bool {
+fn is_missing_file(error: &LogError) -> bool {
     matches!(error, LogError::MissingSegment { .. } | LogError::MissingSnapshot { .. })
 }
 
@@ -184,7 +185,7 @@ fn segment_files(segments: &[FoundSegment], capacity: u64) -> BTreeMap<u64, Segm
 }
 
 /// End of the groups in a segment.
-pub struct End {
+pub struct SegmentEnd {
     pub offset: u64,
     /// End of the torn tail that begins at `offset`, if there is one.
     pub torn_to: Option<u64>,
@@ -194,25 +195,25 @@ pub struct End {
 struct SegmentRecovery<'a, D: Disk> {
     reader: SegmentReader<'a, D>,
     segment: &'a FoundSegment,
-    contents: &'a mut Contents,
-    losses: &'a mut Losses,
+    metadata: &'a mut LogMetadata,
+    damage: &'a mut DamageReport,
     /// Reintroduced bug: cuts data even if it is proven to have been durable.
     cut_corruption: bool,
 }
 
 impl<D: Disk> SegmentRecovery<'_, D> {
     /// Reads the whole segment, up to `known_end` if the next segment states where this one ends.
-    fn read(&mut self, oldest: bool, known_end: Option<u64>) -> Result<End, LogError> {
+    fn read(&mut self, oldest: bool, known_end: Option<u64>) -> Result<SegmentEnd, LogError> {
         let opening = HEADER_LEN as u64;
         let mut offset = match self.reader.group(opening, self.segment.length)? {
             Ok(group) => {
                 self.apply_opening(&group, oldest)?;
                 group.end
             }
-            Err(error) if self.losses.tolerate && !oldest && !self.losses.is_pending() => {
-                match self.do_without_opening(known_end, &error)? {
+            Err(error) if self.damage.tolerate && !oldest && !self.damage.is_pending() => {
+                match self.skip_damaged_opening(known_end, &error)? {
                     Some(next) => next,
-                    None => return Ok(End { offset: opening, torn_to: None }),
+                    None => return Ok(SegmentEnd { offset: opening, torn_to: None }),
                 }
             }
             Err(GroupError { offset, what }) => return Err(self.corrupt(offset, &what)),
@@ -223,56 +224,56 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         }
         loop {
             if known_end == Some(offset) {
-                return Ok(End { offset, torn_to: None });
+                return Ok(SegmentEnd { offset, torn_to: None });
             }
             let limit = known_end.unwrap_or(self.segment.length);
             match self.reader.group(offset, limit)? {
                 Ok(group) => {
-                    self.meet(offset, &group.mark)?;
+                    self.check_mark(offset, &group.mark)?;
                     for record in &group.records {
                         self.apply(record)?;
                     }
                     offset = group.end;
                 }
                 Err(error) if self.cut_corruption && known_end.is_none() => {
-                    return self.tear_or_corruption(offset, &error);
+                    return self.torn_tail_or_corruption(offset, &error);
                 }
-                Err(error) if self.losses.tolerate => {
+                Err(error) if self.damage.tolerate => {
                     match self.salvage(offset, known_end, &error)? {
                         Some(next) => offset = next,
-                        None => return self.tear_or_corruption(offset, &error),
+                        None => return self.torn_tail_or_corruption(offset, &error),
                     }
                 }
                 Err(error) if known_end.is_some() => {
                     return Err(self.corrupt(error.offset, &error.what));
                 }
-                Err(error) => return self.tear_or_corruption(offset, &error),
+                Err(error) => return self.torn_tail_or_corruption(offset, &error),
             }
         }
     }
 
     /// Handles a valid mark: it must agree with the records before it.
-    fn meet(&mut self, offset: u64, mark: &Mark) -> Result<(), LogError> {
+    fn check_mark(&mut self, offset: u64, mark: &Mark) -> Result<(), LogError> {
         let segment = self.segment;
-        let source = Source { file: &segment.file, sequence: segment.header.sequence };
-        self.losses.meet(source, offset, self.contents, mark.summary)
+        let source = RecordSource { file: &segment.file, sequence: segment.header.sequence };
+        self.damage.check_mark(source, offset, self.metadata, mark.summary)
     }
 
     /// Skips a damaged opening group, which only repeats known data. Returns the offset at which to
     /// continue, or `None` if nothing follows.
-    fn do_without_opening(
+    fn skip_damaged_opening(
         &mut self,
         known_end: Option<u64>,
         error: &GroupError,
     ) -> Result<Option<u64>, LogError> {
         self.check_first_index()?;
-        self.contents.begin_segment();
-        self.losses.found = true;
+        self.metadata.begin_segment();
+        self.damage.found = true;
         let limit = known_end.unwrap_or(self.segment.length);
-        let behind = self.reader.look_behind(HEADER_LEN as u64, limit)?;
-        let next = behind.proof.map(|(_, group)| group).or(known_end);
+        let trailing = self.reader.scan_trailing(HEADER_LEN as u64, limit)?;
+        let next = trailing.proof.map(|(_, group)| group).or(known_end);
         if next.is_some() {
-            self.losses.add(Region {
+            self.damage.add(DamagedRegion {
                 file: self.segment.file.clone(),
                 sequence: self.segment.header.sequence,
                 offset: error.offset,
@@ -292,15 +293,15 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         error: &GroupError,
     ) -> Result<Option<u64>, LogError> {
         let limit = known_end.unwrap_or(self.segment.length);
-        let behind = self.reader.look_behind(offset, limit)?;
-        let Some(next) = behind.proof.map(|(_, group)| group).or(known_end) else {
+        let trailing = self.reader.scan_trailing(offset, limit)?;
+        let Some(next) = trailing.proof.map(|(_, group)| group).or(known_end) else {
             return Ok(None);
         };
         if let Ok(mark) = self.reader.mark(offset, limit)? {
-            self.meet(offset, &mark)?;
+            self.check_mark(offset, &mark)?;
         }
         let records = self.reader.salvage(offset, next)?;
-        self.losses.add(Region {
+        self.damage.add(DamagedRegion {
             file: self.segment.file.clone(),
             sequence: self.segment.header.sequence,
             offset: error.offset,
@@ -312,25 +313,29 @@ impl<D: Disk> SegmentRecovery<'_, D> {
 
     /// Handles an incomplete group at `offset`. The log ends there, complete or torn, unless
     /// something behind the group proves that it was durable.
-    fn tear_or_corruption(&mut self, offset: u64, error: &GroupError) -> Result<End, LogError> {
-        let behind = self.reader.look_behind(offset, self.segment.length)?;
-        if self.cut_corruption && behind.proof.is_some() {
-            return Ok(End { offset, torn_to: Some(self.segment.length) });
+    fn torn_tail_or_corruption(
+        &mut self,
+        offset: u64,
+        error: &GroupError,
+    ) -> Result<SegmentEnd, LogError> {
+        let trailing = self.reader.scan_trailing(offset, self.segment.length)?;
+        if self.cut_corruption && trailing.proof.is_some() {
+            return Ok(SegmentEnd { offset, torn_to: Some(self.segment.length) });
         }
-        if let Some((proof, _)) = behind.proof {
+        if let Some((proof, _)) = trailing.proof {
             let what =
                 format!("{} (the record at offset {proof} proves that it was durable)", error.what);
             return Err(self.corrupt(error.offset, &what));
         }
-        Ok(End { offset, torn_to: behind.last_data.filter(|end| *end > offset) })
+        Ok(SegmentEnd { offset, torn_to: trailing.last_data.filter(|end| *end > offset) })
     }
 
     fn check_first_index(&self) -> Result<(), LogError> {
         let first_index = self.segment.header.first_index;
-        if first_index != self.contents.last_index.next() {
+        if first_index != self.metadata.last_index.next() {
             let what = format!(
                 "the segment begins with entry {first_index}, but the previous one ends with {}",
-                self.contents.last_index
+                self.metadata.last_index
             );
             return Err(self.corrupt(0, &what));
         }
@@ -341,32 +346,32 @@ impl<D: Disk> SegmentRecovery<'_, D> {
     /// oldest segment provides that state; in all others it must be equal.
     fn apply_opening(&mut self, group: &Group, oldest: bool) -> Result<(), LogError> {
         if !oldest {
-            self.meet(HEADER_LEN as u64, &group.mark)?;
+            self.check_mark(HEADER_LEN as u64, &group.mark)?;
         }
-        self.contents.begin_segment();
+        self.metadata.begin_segment();
         self.check_first_index()?;
         let mut configurations = Vec::new();
         let mut seen = Vec::new();
         let mut records = group.records.iter().peekable();
-        while let Some(record) = records.next_if(|record| opens(record.kind)) {
+        while let Some(record) = records.next_if(|record| is_opening_record(record.kind)) {
             seen.push(record.kind);
             match record.kind {
-                RecordKind::HardState if !oldest && !self.losses.replaces_hard_state() => {
-                    if self.contents.hard_state != record.payload {
+                RecordKind::HardState if !oldest && !self.damage.replaces_hard_state() => {
+                    if self.metadata.hard_state != record.payload {
                         return Err(self.differs(record, "hard state"));
                     }
                 }
                 RecordKind::HardState => {
-                    self.contents.hard_state = Bytes::copy_from_slice(&record.payload);
+                    self.metadata.hard_state = Bytes::copy_from_slice(&record.payload);
                 }
                 RecordKind::SnapshotMark if !oldest => {
-                    if self.contents.snapshot != self.mark(record)? {
+                    if self.metadata.snapshot != self.mark(record)? {
                         return Err(self.differs(record, "snapshot mark"));
                     }
                 }
-                RecordKind::SnapshotMark => self.contents.snapshot = self.mark(record)?,
+                RecordKind::SnapshotMark => self.metadata.snapshot = self.mark(record)?,
                 _ => {
-                    let configuration = self.source().configuration(self.contents, record)?;
+                    let configuration = self.source().configuration(self.metadata, record)?;
                     configurations.push((record.index, configuration));
                 }
             }
@@ -383,32 +388,32 @@ impl<D: Disk> SegmentRecovery<'_, D> {
         if oldest {
             // Their entries were in segments that are deleted, and this snapshot mark does not
             // cover them.
-            let index = self.contents.snapshot.index;
+            let index = self.metadata.snapshot.index;
             let first = self.segment.header.first_index;
             configurations.retain(|(at, _)| *at > index && *at < first);
-            self.contents.configurations = configurations;
-        } else if !self.contents.damaged.is_empty() {
+            self.metadata.configurations = configurations;
+        } else if !self.metadata.damaged.is_empty() {
             // The damaged entries may have included configurations.
-            self.contents.configurations = configurations;
-        } else if version > 1 && self.contents.configurations != configurations {
+            self.metadata.configurations = configurations;
+        } else if version > 1 && self.metadata.configurations != configurations {
             let what = "its configurations differ from those at the end of the previous segment";
             return Err(self.corrupt(HEADER_LEN as u64, what));
         }
         records.try_for_each(|record| self.apply(record))
     }
 
-    fn source(&self) -> Source<'_> {
-        Source { file: &self.segment.file, sequence: self.segment.header.sequence }
+    fn source(&self) -> RecordSource<'_> {
+        RecordSource { file: &self.segment.file, sequence: self.segment.header.sequence }
     }
 
     fn apply(&mut self, record: &Record) -> Result<(), LogError> {
         let segment = self.segment;
-        let source = Source { file: &segment.file, sequence: segment.header.sequence };
-        source.apply(self.contents, record)
+        let source = RecordSource { file: &segment.file, sequence: segment.header.sequence };
+        source.apply(self.metadata, record)
     }
 
-    fn mark(&self, record: &Record) -> Result<SnapshotMark, LogError> {
-        self.source().mark(self.contents, record)
+    fn mark(&self, record: &Record) -> Result<SnapshotMetadata, LogError> {
+        self.source().mark(self.metadata, record)
     }
 
     fn differs(&self, record: &Record, what: &str) -> LogError {
@@ -419,11 +424,11 @@ impl<D: Disk> SegmentRecovery<'_, D> {
     }
 
     fn corrupt(&self, offset: u64, what: &str) -> LogError {
-        self.source().corrupt(self.contents, offset, what)
+        self.source().corrupt(self.metadata, offset, what)
     }
 }
 
 /// Returns true for the kinds of records with which a segment opens.
-fn opens(kind: RecordKind) -> bool {
+fn is_opening_record(kind: RecordKind) -> bool {
     matches!(kind, RecordKind::HardState | RecordKind::SnapshotMark | RecordKind::Configuration)
 }

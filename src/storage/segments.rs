@@ -11,7 +11,7 @@ pub struct SegmentFile {
 }
 
 /// Segment that is being written.
-pub struct Segment {
+pub struct ActiveSegment {
     pub sequence: u64,
     pub name: String,
     /// Format version. Only a seal is written into a segment of an older version.
@@ -25,7 +25,7 @@ pub struct Segment {
 }
 
 /// File of the next segment.
-pub enum Next {
+pub enum PreparedSegment {
     None,
     /// `next.tmp` exists and has this size.
     Ready {

@@ -36,7 +36,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::codec;
-use crate::consensus::SnapshotMark;
+use crate::consensus::SnapshotMetadata;
 use crate::types::{ClusterId, LogIndex, Term};
 
 /// Format version that is written, and the only one that is supported.
@@ -106,7 +106,7 @@ pub struct SnapshotEncoder {
 
 impl SnapshotEncoder {
     /// Begins a snapshot, and also returns its first bytes.
-    pub fn begin(cluster: ClusterId, mark: &SnapshotMark) -> (SnapshotEncoder, Bytes) {
+    pub fn begin(cluster: ClusterId, mark: &SnapshotMetadata) -> (SnapshotEncoder, Bytes) {
         let configuration = codec::encode_configuration(&mark.configuration);
         let length = FIXED_LEN + configuration.len() + 4;
         let mut out = BytesMut::with_capacity(length);
@@ -186,7 +186,7 @@ fn damage<T>(offset: u64, what: impl Into<String>) -> Result<T, SnapshotDamage> 
 pub fn decode_snapshot_header(
     bytes: &[u8],
     cluster: ClusterId,
-) -> Result<Option<(SnapshotMark, usize)>, SnapshotDamage> {
+) -> Result<Option<(SnapshotMetadata, usize)>, SnapshotDamage> {
     if bytes.len() < FIXED_LEN {
         return Ok(None);
     }
@@ -219,7 +219,7 @@ pub fn decode_snapshot_header(
         return damage(0, "the header's configuration has an impossible length");
     }
     match codec::decode_configuration(&bytes[FIXED_LEN..end]) {
-        Ok(configuration) => Ok(Some((SnapshotMark { index, term, configuration }, length))),
+        Ok(configuration) => Ok(Some((SnapshotMetadata { index, term, configuration }, length))),
         Err(error) => damage(0, format!("the header's configuration cannot be read ({error})")),
     }
 }
@@ -268,7 +268,7 @@ pub fn decode_piece(
 /// Decoded item of a snapshot that is read from its beginning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    Mark(SnapshotMark),
+    Mark(SnapshotMetadata),
     Part(Bytes),
 }
 

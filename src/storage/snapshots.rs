@@ -27,15 +27,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::consensus::{Chunk, SnapshotMark};
+use crate::consensus::{SnapshotChunk, SnapshotMetadata};
 use crate::types::{LogIndex, NodeId, Term};
 
-use super::background::Owner;
+use super::api::LogEvent;
+use super::background::JobOwner;
 use super::disk::{Disk, Operation};
 use super::error::LogError;
+use super::io_chain::Purpose;
 use super::log::SegmentLog;
-use super::report::LogEvent;
-use super::script::Purpose;
 use super::snapshot_format::{
     END_LEN, Item, MAX_PART, MAX_SNAPSHOT_HEADER, PART_HEADER_LEN, Piece, SnapshotDecoder,
     SnapshotEncoder, SnapshotSalt, TAKING_FILE, decode_piece, decode_snapshot_header,
@@ -48,20 +48,22 @@ pub const READ_CHUNK: usize = 1 << 20;
 const MAX_JOBS: usize = 1024;
 
 /// Snapshot that is being taken.
-pub struct Taking {
-    pub owner: Owner,
-    mark: SnapshotMark,
+pub struct SnapshotInProgress {
+    pub owner: JobOwner,
+    mark: SnapshotMetadata,
     encoder: SnapshotEncoder,
 }
 
 impl<D: Disk> SegmentLog<D> {
     /// Begins a snapshot of the state machine as of `mark`, and drops an unfinished one.
-    pub fn snapshot_begin(&mut self, mark: SnapshotMark) {
-        if let Some(Taking { owner: Owner::Taking(number, _), .. }) = self.taking.take() {
-            self.lane.dead_takes = self.lane.dead_takes.max(number);
+    pub fn snapshot_begin(&mut self, mark: SnapshotMetadata) {
+        if let Some(SnapshotInProgress { owner: JobOwner::Taking(number, _), .. }) =
+            self.taking.take()
+        {
+            self.background.aborted_takes = self.background.aborted_takes.max(number);
         }
         self.takes += 1;
-        let owner = Owner::Taking(self.takes, mark.index);
+        let owner = JobOwner::Taking(self.takes, mark.index);
         let (encoder, header) = SnapshotEncoder::begin(self.identity.cluster, &mark);
         let file = TAKING_FILE.to_owned();
         let operations = vec![
@@ -69,8 +71,8 @@ impl<D: Disk> SegmentLog<D> {
             Operation::Create { file: file.clone(), size: 0 },
             Operation::Write { file, offset: 0, bytes: header, sync: false },
         ];
-        self.lane.push(owner, operations, Purpose::Report(None));
-        self.taking = Some(Taking { owner, mark, encoder });
+        self.background.push(owner, operations, Purpose::Report(None));
+        self.taking = Some(SnapshotInProgress { owner, mark, encoder });
         self.start_background();
     }
 
@@ -86,7 +88,7 @@ impl<D: Disk> SegmentLog<D> {
         let bytes = taking.encoder.part(part);
         let operations = vec![Operation::Write { file, offset, bytes, sync: true }];
         let done = Purpose::Report(Some(LogEvent::SnapshotPartWritten));
-        self.lane.push(taking.owner, operations, done);
+        self.background.push(taking.owner, operations, done);
         self.start_background();
     }
 
@@ -107,24 +109,24 @@ impl<D: Disk> SegmentLog<D> {
     /// stop a snapshot after [`snapshot_finish`](Self::snapshot_finish).
     pub fn snapshot_abort(&mut self) {
         let Some(owner) = self.taking.as_ref().map(|taking| taking.owner) else { return };
-        self.give_up(owner, "it was aborted");
+        self.abort_jobs(owner, "it was aborted");
         self.start_background();
     }
 
     /// Gives the file `from` the name of `snapshot`, once the file is durable.
     pub(super) fn name_snapshot(
         &mut self,
-        owner: Owner,
+        owner: JobOwner,
         first: Option<Operation>,
         from: &str,
-        snapshot: SnapshotMark,
+        snapshot: SnapshotMetadata,
         bytes: u64,
         event: LogEvent,
     ) {
         let from = from.to_owned();
         let mut operations = Vec::from_iter(first);
-        let there = self.snapshots.get(&snapshot.index);
-        let purpose = if there.is_some_and(|(term, _)| *term == snapshot.term) {
+        let existing = self.snapshots.get(&snapshot.index);
+        let purpose = if existing.is_some_and(|(term, _)| *term == snapshot.term) {
             operations.push(Operation::Delete { file: from });
             Purpose::Report(Some(event))
         } else {
@@ -135,8 +137,10 @@ impl<D: Disk> SegmentLog<D> {
         // A snapshot taken here must wait for its parts in the queue. A received one has just been
         // verified, and continues first.
         match owner {
-            Owner::Receiving(..) => self.lane.push_front(owner, operations, purpose),
-            Owner::Taking(..) | Owner::None => self.lane.push(owner, operations, purpose),
+            JobOwner::Receiving(..) => self.background.push_front(owner, operations, purpose),
+            JobOwner::Taking(..) | JobOwner::None => {
+                self.background.push(owner, operations, purpose)
+            }
         }
     }
 
@@ -165,7 +169,7 @@ impl<D: Disk> SegmentLog<D> {
             let Some((term, _)) = self.snapshots.remove(&index) else { continue };
             let delete = Operation::Delete { file: snapshot_name(index, term) };
             let operations = vec![delete, Operation::SyncDirectory];
-            self.lane.push(Owner::None, operations, Purpose::Report(None));
+            self.background.push(JobOwner::None, operations, Purpose::Report(None));
         }
         self.start_background();
     }
@@ -174,14 +178,14 @@ impl<D: Disk> SegmentLog<D> {
     /// peer. Answered by [`LogEvent::SnapshotBytes`].
     pub fn read_snapshot(&mut self, to: NodeId, index: LogIndex, offset: u64, max_bytes: usize) {
         let found = self.snapshot_file(index).filter(|(_, total)| offset < *total);
-        let Some((file, total)) = found.filter(|_| self.lane.len() < MAX_JOBS) else {
+        let Some((file, total)) = found.filter(|_| self.background.len() < MAX_JOBS) else {
             let event = LogEvent::SnapshotBytes { to, index, offset, chunk: None };
-            self.lane.push(Owner::None, Vec::new(), Purpose::Report(Some(event)));
+            self.background.push(JobOwner::None, Vec::new(), Purpose::Report(Some(event)));
             return self.start_background();
         };
         let length = max_bytes.clamp(1, READ_CHUNK);
         let read = vec![Operation::Read { file, offset, length }];
-        self.lane.push(Owner::None, read, Purpose::Send { to, index, offset, total });
+        self.background.push(JobOwner::None, read, Purpose::Send { to, index, offset, total });
         self.start_background();
     }
 
@@ -195,7 +199,7 @@ impl<D: Disk> SegmentLog<D> {
     ) {
         let chunk = bytes.filter(|data| !data.is_empty()).map(|data| {
             let done = offset + data.len() as u64 >= total;
-            Chunk { data, done }
+            SnapshotChunk { data, done }
         });
         self.events.push(LogEvent::SnapshotBytes { to, index, offset, chunk });
     }
@@ -204,16 +208,17 @@ impl<D: Disk> SegmentLog<D> {
     /// part, and then the position from the previous answer. Answered by
     /// [`LogEvent::SnapshotPart`].
     pub fn read_part(&mut self, index: LogIndex, at: u64) {
-        let Some((file, _)) = self.snapshot_file(index).filter(|_| self.lane.len() < MAX_JOBS)
+        let Some((file, _)) =
+            self.snapshot_file(index).filter(|_| self.background.len() < MAX_JOBS)
         else {
             let event = LogEvent::SnapshotPart { index, at, part: None, next: None };
-            self.lane.push(Owner::None, Vec::new(), Purpose::Report(Some(event)));
+            self.background.push(JobOwner::None, Vec::new(), Purpose::Report(Some(event)));
             return self.start_background();
         };
         let header = if at == 0 { MAX_SNAPSHOT_HEADER } else { 0 };
         let length = header + PART_HEADER_LEN + MAX_PART + END_LEN;
         let read = vec![Operation::Read { file, offset: at, length }];
-        self.lane.push(Owner::None, read, Purpose::Part { index, at });
+        self.background.push(JobOwner::None, read, Purpose::Part { index, at });
         self.start_background();
     }
 
@@ -268,7 +273,7 @@ impl<D: Disk> SegmentLog<D> {
         &mut self,
         index: LogIndex,
         sink: &mut dyn FnMut(&[u8]) -> Result<(), String>,
-    ) -> Result<SnapshotMark, LogError> {
+    ) -> Result<SnapshotMetadata, LogError> {
         let Some((file, total)) = self.snapshot_file(index) else {
             return Err(LogError::MissingSnapshot {
                 index,

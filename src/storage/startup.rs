@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 
-use super::contents::Contents;
+use super::api::TornTail;
 use super::disk::{Disk, DiskErrorKind, Operation, Outcome};
 use super::error::LogError;
 use super::format::{HEALED_FILE, NEXT_FILE};
-use super::headers::FoundSegment;
-use super::recovery::End;
-use super::report::Tear;
+use super::metadata::LogMetadata;
+use super::recovery::SegmentEnd;
+use super::segment_discovery::FoundSegment;
 use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE};
 
 /// Maximum number of zeros written at a time over a torn tail.
@@ -19,17 +19,17 @@ const ZERO_CHUNK: usize = 1 << 20;
 
 /// Makes the recovered data durable, because the node relies on it from here on. Removes a torn
 /// tail permanently.
-pub fn make_durable<D: Disk>(
+pub fn truncate_torn_tail_and_sync<D: Disk>(
     disk: &mut D,
     last: &FoundSegment,
-    end: &End,
-    contents: &Contents,
-) -> Result<Option<Tear>, LogError> {
-    let tear = end.torn_to.map(|torn_to| Tear {
+    end: &SegmentEnd,
+    metadata: &LogMetadata,
+) -> Result<Option<TornTail>, LogError> {
+    let torn_tail = end.torn_to.map(|torn_to| TornTail {
         file: last.file.clone(),
         offset: end.offset,
         bytes: torn_to - end.offset,
-        index: contents.last_index.next(),
+        index: metadata.last_index.next(),
     });
     if let Some(torn_to) = end.torn_to {
         let zeros = Bytes::from(vec![0; ZERO_CHUNK.min((torn_to - end.offset) as usize)]);
@@ -41,8 +41,8 @@ pub fn make_durable<D: Disk>(
             offset += length;
         }
     }
-    sync_what_was_read(disk, last)?;
-    Ok(tear)
+    sync_recovered(disk, last)?;
+    Ok(torn_tail)
 }
 
 /// Makes the bytes and names that recovery has read durable. After a process has died, both may
@@ -54,7 +54,7 @@ pub fn make_durable<D: Disk>(
 ///    the header of segment 2 proves that the group was durable. The node begins to repair it.
 /// 3. The power fails. If the name of segment 2 was never synced, that proof is gone, and the next
 ///    start would mistake the damaged group for a torn tail and cut it.
-pub fn sync_what_was_read<D: Disk>(disk: &mut D, last: &FoundSegment) -> Result<(), LogError> {
+pub fn sync_recovered<D: Disk>(disk: &mut D, last: &FoundSegment) -> Result<(), LogError> {
     disk.execute(Operation::Sync { file: last.file.clone() })?;
     disk.execute(Operation::SyncDirectory)?;
     Ok(())
@@ -93,7 +93,7 @@ pub fn delete_temporary<D: Disk>(disk: &mut D, files: &[(String, u64)]) -> Resul
 }
 
 /// Deletes obsolete files, and makes their deletion durable.
-pub fn delete_for_good<D: Disk>(disk: &mut D, files: Vec<String>) -> Result<(), LogError> {
+pub fn delete_durably<D: Disk>(disk: &mut D, files: Vec<String>) -> Result<(), LogError> {
     if files.is_empty() {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! Write path of the log: groups, segment changes, and the allocation of segments ahead of need.
 //!
-//! Each of these is a [`Script`]: a sequence of operations, each submitted after the previous one
+//! Each of these is a [`IoChain`]: a sequence of operations, each submitted after the previous one
 //! has succeeded. Only one chain writes at a time, so a group is durable before the next one is
 //! submitted. The durable-offset rule of [`format`](super::format) relies on that. The allocation
 //! of the next segment touches no data of the log, and runs in parallel.
@@ -29,19 +29,19 @@ use bytes::{Bytes, BytesMut};
 
 use crate::codec;
 use crate::consensus::Payload;
-use crate::museum::Bug;
-use crate::types::{LogIndex, Seq, Term};
+use crate::known_bugs::Bug;
+use crate::types::{LogIndex, Term, WriteId};
 
-use super::contents::{Contents, Place};
+use super::api::LogEvent;
 use super::disk::{Disk, Operation};
 use super::format::{
     EntryKind, GroupEncoder, HEADER_LEN, Identity, MARK_LEN, NEXT_FILE, RESERVE, RecordKind,
     SEAL_LEN, Salt, SegmentHeader, Summary, VERSION, record_len, segment_name,
 };
-use super::log::{Pending, SegmentLog};
-use super::report::LogEvent;
-use super::script::{Purpose, Script};
-use super::segments::{Next, Segment, SegmentFile};
+use super::io_chain::{IoChain, Purpose};
+use super::log::{PendingWrite, SegmentLog};
+use super::metadata::{LogMetadata, RecordPosition};
+use super::segments::{ActiveSegment, PreparedSegment, SegmentFile};
 
 /// Minimum number of groups of the current size for which zeros are written ahead. Larger groups
 /// get no zeros.
@@ -80,7 +80,8 @@ impl<D: Disk> SegmentLog<D> {
         };
         if self.fits_here(needed) {
             self.start_group();
-        } else if matches!(self.next, Next::Ready { size } if size >= self.next_size(needed)) {
+        } else if matches!(self.next, PreparedSegment::Ready { size } if size >= self.next_size(needed))
+        {
             self.change_segment();
         }
     }
@@ -111,18 +112,20 @@ impl<D: Disk> SegmentLog<D> {
         let wanted = needed.max(usual).max(self.next_size(ahead).min(2 * usual));
         let file = NEXT_FILE.to_owned();
         let operation = match self.next {
-            Next::None if runs_out || waiting.is_some() => Operation::Create { file, size: wanted },
-            Next::Ready { size } if waiting.is_some() && size < wanted => {
+            PreparedSegment::None if runs_out || waiting.is_some() => {
+                Operation::Create { file, size: wanted }
+            }
+            PreparedSegment::Ready { size } if waiting.is_some() && size < wanted => {
                 Operation::Allocate { file, size: wanted }
             }
             _ => return,
         };
         let purpose = Purpose::Allocation { size: wanted };
-        self.allocation = Some(Script::start(&mut self.disk, vec![operation], purpose));
+        self.allocation = Some(IoChain::start(&mut self.disk, vec![operation], purpose));
     }
 
     fn purpose(&self) -> Option<&Purpose> {
-        self.active.as_ref().map(|script| &script.purpose)
+        self.active.as_ref().map(|chain| &chain.purpose)
     }
 
     /// Writes as much of the queue as fits into one group.
@@ -133,23 +136,23 @@ impl<D: Disk> SegmentLog<D> {
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.reserve(self.queue_bytes.min(budget) as usize);
         let salt = Salt::new(self.identity, sequence);
-        let summary = Some(self.contents.summary());
+        let summary = Some(self.metadata.summary());
         let mut group = GroupEncoder::begin(&mut buffer, salt, self.current.offset, summary);
-        let (mut seq, mut persists, mut opening_changed) = (Seq(0), 0, false);
+        let (mut seq, mut persists, mut opening_changed) = (WriteId(0), 0, false);
         let mut mark = None;
         while self.queue.front().is_some_and(|next| persists == 0 || next.bytes <= budget)
             && let Some(pending) = self.queue.pop_front()
         {
             budget = budget.saturating_sub(pending.bytes);
             self.queue_bytes -= pending.bytes;
-            opening_changed |= encode(&pending, &mut group, &mut self.contents, sequence);
+            opening_changed |= encode(&pending, &mut group, &mut self.metadata, sequence);
             seq = pending.seq;
             mark = pending.snapshot.map(|snapshot| snapshot.index).or(mark);
             persists += 1;
         }
         group.finish();
         if opening_changed {
-            self.opening_len = opening_len(&self.contents);
+            self.opening_len = opening_len(&self.metadata);
         }
         let bytes = buffer.len() as u64;
         self.write_group(buffer.freeze(), Purpose::Group { seq, persists, bytes, mark });
@@ -167,7 +170,7 @@ impl<D: Disk> SegmentLog<D> {
         }
         let mut buffer = std::mem::take(&mut self.buffer);
         let salt = Salt::new(self.identity, self.current.sequence);
-        let summary = Some(self.contents.summary());
+        let summary = Some(self.metadata.summary());
         GroupEncoder::begin(&mut buffer, salt, self.current.offset, summary).finish();
         self.write_group(buffer.freeze(), Purpose::IdleMark);
     }
@@ -181,8 +184,8 @@ impl<D: Disk> SegmentLog<D> {
         let mut operations = Vec::with_capacity(2);
         let end = segment.offset + group.len() as u64;
         if end > segment.zeroed_to {
-            let pays = group.len() * MIN_GROUPS_IN_ZEROS <= self.zeros.len();
-            let ahead = if pays { self.zeros.len() as u64 } else { 0 };
+            let is_worthwhile = group.len() * MIN_GROUPS_IN_ZEROS <= self.zeros.len();
+            let ahead = if is_worthwhile { self.zeros.len() as u64 } else { 0 };
             let ahead = ahead.min(segment.capacity - end);
             segment.zeroed_to = end + ahead;
             if ahead > 0 {
@@ -201,26 +204,30 @@ impl<D: Disk> SegmentLog<D> {
             sync: true,
         });
         segment.offset = end;
-        self.active = Some(Script::start(&mut self.disk, operations, purpose));
+        self.active = Some(IoChain::start(&mut self.disk, operations, purpose));
     }
 
     /// Opens the next segment and seals the current one.
     fn change_segment(&mut self) {
-        let Next::Ready { size } = std::mem::replace(&mut self.next, Next::None) else { return };
+        let PreparedSegment::Ready { size } =
+            std::mem::replace(&mut self.next, PreparedSegment::None)
+        else {
+            return;
+        };
         let old = &self.current;
-        let summary = (old.version > 1).then(|| self.contents.summary());
+        let summary = (old.version > 1).then(|| self.metadata.summary());
         let sequence = old.sequence + 1;
         let header = SegmentHeader {
             version: VERSION,
             identity: self.identity,
             sequence,
-            first_index: self.contents.last_index.next(),
+            first_index: self.metadata.last_index.next(),
             previous_end: old.offset,
         };
         let name = segment_name(sequence, header.first_index);
-        let opening = encode_opening(&header, &self.contents);
-        self.contents.begin_segment();
-        let segment = Segment {
+        let opening = encode_opening(&header, &self.metadata);
+        self.metadata.begin_segment();
+        let segment = ActiveSegment {
             sequence,
             name: name.clone(),
             version: VERSION,
@@ -243,7 +250,7 @@ impl<D: Disk> SegmentLog<D> {
             });
         }
         let purpose = Purpose::ChangeSegment(segment);
-        self.active = Some(Script::start(&mut self.disk, operations, purpose));
+        self.active = Some(IoChain::start(&mut self.disk, operations, purpose));
     }
 
     /// Handles the end of an I/O chain.
@@ -273,7 +280,7 @@ impl<D: Disk> SegmentLog<D> {
                 // The new header states where the old segment ends: nothing is left to prove.
                 self.idle_at = None;
             }
-            Purpose::Allocation { size } => self.next = Next::Ready { size },
+            Purpose::Allocation { size } => self.next = PreparedSegment::Ready { size },
             // Purposes of background jobs.
             Purpose::Report(_)
             | Purpose::Name { .. }
@@ -298,29 +305,29 @@ impl<D: Disk> SegmentLog<D> {
 /// Adds a write to a group and to the log metadata. Returns true if it changed the records with
 /// which a segment opens.
 pub fn encode(
-    pending: &Pending,
+    pending: &PendingWrite,
     group: &mut GroupEncoder<'_>,
-    contents: &mut Contents,
+    metadata: &mut LogMetadata,
     sequence: u64,
 ) -> bool {
     let mut opening_changed = false;
     if let Some(mark) = &pending.snapshot {
         let (kind, marked) = match pending.discard_log {
-            true => (RecordKind::SnapshotInstead, contents.discard(mark.clone())),
-            false => (RecordKind::SnapshotMark, contents.mark(mark.clone())),
+            true => (RecordKind::SnapshotInstead, metadata.discard(mark.clone())),
+            false => (RecordKind::SnapshotMark, metadata.mark(mark.clone())),
         };
-        keep_invariant(marked);
+        assert_invariant(marked);
         let configuration = codec::encode_configuration(&mark.configuration);
         group.record(kind, mark.term, mark.index, &configuration);
         opening_changed = true;
     }
     if let Some(from) = pending.truncate_from {
-        keep_invariant(contents.truncate(from));
+        assert_invariant(metadata.truncate(from));
         group.record(RecordKind::Truncation, Term(0), from, &[]);
         opening_changed = true;
     }
     for entry in &pending.entries {
-        let place = Place { sequence, offset: group.offset() };
+        let position = RecordPosition { sequence, offset: group.offset() };
         let (term, index) = (entry.term, entry.index);
         let configuration = match &entry.payload {
             Payload::Noop => {
@@ -338,59 +345,59 @@ pub fn encode(
                 Some(configuration.clone())
             }
         };
-        keep_invariant(contents.push(index, term, configuration, place));
+        assert_invariant(metadata.push(index, term, configuration, position));
     }
     if let Some(hard_state) = &pending.hard_state {
         group.record(RecordKind::HardState, Term(0), LogIndex(0), hard_state);
-        opening_changed |= hard_state.len() != contents.hard_state.len();
-        contents.hard_state = Bytes::copy_from_slice(hard_state);
+        opening_changed |= hard_state.len() != metadata.hard_state.len();
+        metadata.hard_state = Bytes::copy_from_slice(hard_state);
     }
     opening_changed
 }
 
 /// Panics on a write that could not be read back: one with a gap or with a decreasing term. Such a
 /// request is a bug in the core, and the node stops before it reaches the disk.
-fn keep_invariant(result: Result<(), String>) {
+fn assert_invariant(result: Result<(), String>) {
     if let Err(broken) = result {
         panic!("broken invariant: the core requested an invalid write: {broken}");
     }
 }
 
 /// Returns the length of header and opening group if a segment were opened now, in bytes.
-pub fn opening_len(contents: &Contents) -> u64 {
+pub fn opening_len(metadata: &LogMetadata) -> u64 {
     let configuration = |c| record_len(codec::encode_configuration(c).len());
     HEADER_LEN as u64
         + MARK_LEN
-        + record_len(contents.hard_state.len())
-        + configuration(&contents.snapshot.configuration)
-        + contents.configurations.iter().map(|(_, c)| configuration(c)).sum::<u64>()
+        + record_len(metadata.hard_state.len())
+        + configuration(&metadata.snapshot.configuration)
+        + metadata.configurations.iter().map(|(_, c)| configuration(c)).sum::<u64>()
 }
 
 /// Encodes the header and the opening group of a segment.
-pub fn encode_opening(header: &SegmentHeader, contents: &Contents) -> BytesMut {
-    let mut buffer = BytesMut::with_capacity(opening_len(contents) as usize);
+pub fn encode_opening(header: &SegmentHeader, metadata: &LogMetadata) -> BytesMut {
+    let mut buffer = BytesMut::with_capacity(opening_len(metadata) as usize);
     buffer.extend_from_slice(&header.encode());
     let salt = Salt::new(header.identity, header.sequence);
-    let mut group = GroupEncoder::begin(&mut buffer, salt, 0, Some(contents.summary()));
-    encode_opening_records(&mut group, contents);
+    let mut group = GroupEncoder::begin(&mut buffer, salt, 0, Some(metadata.summary()));
+    encode_opening_records(&mut group, metadata);
     group.finish();
     buffer
 }
 
 /// Encodes the records with which every segment opens.
-pub fn encode_opening_records(group: &mut GroupEncoder<'_>, contents: &Contents) {
-    group.record(RecordKind::HardState, Term(0), LogIndex(0), &contents.hard_state);
-    let mark = &contents.snapshot;
+pub fn encode_opening_records(group: &mut GroupEncoder<'_>, metadata: &LogMetadata) {
+    group.record(RecordKind::HardState, Term(0), LogIndex(0), &metadata.hard_state);
+    let mark = &metadata.snapshot;
     let configuration = codec::encode_configuration(&mark.configuration);
     group.record(RecordKind::SnapshotMark, mark.term, mark.index, &configuration);
-    for (index, configuration) in &contents.configurations {
+    for (index, configuration) in &metadata.configurations {
         let configuration = codec::encode_configuration(configuration);
         group.record(RecordKind::Configuration, Term(0), *index, &configuration);
     }
 }
 
 /// Encodes the group that seals a segment: it states that another segment follows.
-fn encode_seal(identity: Identity, segment: &Segment, summary: Option<Summary>) -> Bytes {
+fn encode_seal(identity: Identity, segment: &ActiveSegment, summary: Option<Summary>) -> Bytes {
     let mut buffer = BytesMut::with_capacity(SEAL_LEN as usize);
     let salt = Salt::new(identity, segment.sequence);
     let mut group = GroupEncoder::begin(&mut buffer, salt, segment.offset, summary);

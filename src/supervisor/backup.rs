@@ -27,13 +27,13 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::launch::removal;
-use super::offline::{self, OfflineError};
+use super::offline_log::{self, OfflineError};
 use super::run::lock;
 use super::state::{Mode, StateError, StateFile};
 use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, Home, LayoutError, create_file};
-use crate::consensus::SnapshotMark;
-use crate::grpc::snapshot::{self, Unwrapping};
-use crate::kv::Machine;
+use crate::consensus::SnapshotMetadata;
+use crate::grpc::snapshot::{self, UnwrapError};
+use crate::kv::StateMachine;
 use crate::storage::Identity;
 use crate::storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -42,7 +42,7 @@ use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 const CHUNK: usize = 1 << 20;
 
 /// Position of the cluster id in the header of a snapshot.
-const CLUSTER_AT: std::ops::Range<usize> = 16..24;
+const CLUSTER_ID_RANGE: std::ops::Range<usize> = 16..24;
 
 /// Subdirectory in which a cluster is created if its directory already exists.
 const RESTORING: &str = ".restoring";
@@ -75,7 +75,7 @@ fn io_error(what: &'static str, path: &Path) -> impl Fn(io::Error) -> BackupErro
 
 /// Description of a snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Facts {
+pub struct BackupInfo {
     pub bytes: u64,
     pub format_version: u32,
     /// Cluster that the snapshot was taken from.
@@ -95,14 +95,14 @@ pub struct Facts {
 
 /// Incremental check of a snapshot of any cluster.
 #[derive(Default)]
-pub struct Check {
+pub struct SnapshotVerifier {
     /// Beginning of the file, buffered until it contains the cluster id.
     head: Vec<u8>,
     decoder: Option<SnapshotDecoder>,
     cluster: ClusterId,
 }
 
-impl Check {
+impl SnapshotVerifier {
     /// Checks the next bytes and passes their contents to `sink`.
     ///
     /// # Errors
@@ -119,7 +119,7 @@ impl Check {
             }
             None => {
                 self.head.extend_from_slice(bytes);
-                let Some(cluster) = self.head.get(CLUSTER_AT) else { return Ok(()) };
+                let Some(cluster) = self.head.get(CLUSTER_ID_RANGE) else { return Ok(()) };
                 let cluster = cluster.try_into().map(u64::from_le_bytes).unwrap_or_default();
                 self.cluster = ClusterId(cluster);
                 let decoder = self.decoder.insert(SnapshotDecoder::new(self.cluster));
@@ -147,7 +147,7 @@ fn open(path: &Path) -> Result<io::Take<File>, BackupError> {
     let file = File::open(path).map_err(io_error("read", path))?;
     match snapshot::unwrap(&file) {
         Ok(length) => Ok(file.take(length.unwrap_or(u64::MAX))),
-        Err(Unwrapping::Io(error)) => Err(io_error("read", path)(error)),
+        Err(UnwrapError::Io(error)) => Err(io_error("read", path)(error)),
         Err(error) => {
             let (path, what) = (path.to_owned(), error.to_string());
             Err(BackupError::Damaged { path, what })
@@ -177,16 +177,16 @@ fn read(
 }
 
 /// Reads and checks the whole file at `path`, and returns its description.
-pub fn inspect(path: &Path) -> Result<Facts, BackupError> {
-    load(path).map(|(facts, _)| facts)
+pub fn inspect(path: &Path) -> Result<BackupInfo, BackupError> {
+    load(path).map(|(info, _)| info)
 }
 
 /// Like [`inspect`], but also returns the state.
-pub fn load(path: &Path) -> Result<(Facts, Machine), BackupError> {
+pub fn load(path: &Path) -> Result<(BackupInfo, StateMachine), BackupError> {
     let damaged = |what: String| BackupError::Damaged { path: path.to_owned(), what };
-    let mut check = Check::default();
+    let mut check = SnapshotVerifier::default();
     let mut mark = None;
-    let mut restore = Machine::new().restore();
+    let mut restore = StateMachine::new().restore();
     let mut sink = |item| match item {
         Item::Mark(found) => {
             mark = Some(found);
@@ -197,13 +197,13 @@ pub fn load(path: &Path) -> Result<(Facts, Machine), BackupError> {
     let bytes = read(path, |bytes| check.push(bytes, &mut sink).map_err(damaged))?;
     check.finish().map_err(damaged)?;
     let machine = restore.finish().map_err(|error| damaged(error.to_string()))?;
-    let SnapshotMark { index, term, configuration } =
+    let SnapshotMetadata { index, term, configuration } =
         mark.ok_or_else(|| damaged("it has no header".into()))?;
     if machine.applied_index() != index {
         let applied = machine.applied_index();
         return Err(damaged(format!("its state is at entry {applied} instead of {index}")));
     }
-    let facts = Facts {
+    let info = BackupInfo {
         bytes,
         format_version: SNAPSHOT_VERSION,
         cluster: check.cluster,
@@ -216,22 +216,22 @@ pub fn load(path: &Path) -> Result<(Facts, Machine), BackupError> {
         sessions: machine.sessions(),
         state_hash: format!("{:032x}", machine.state_hash()),
     };
-    Ok((facts, machine))
+    Ok((info, machine))
 }
 
 /// Parts of a snapshot file, read one after the other.
-struct Parts {
+struct PartReader {
     path: PathBuf,
     file: io::Take<File>,
-    check: Check,
+    check: SnapshotVerifier,
     ready: std::collections::VecDeque<Bytes>,
 }
 
-impl Parts {
-    fn of(path: &Path, facts: &Facts) -> Result<Parts, BackupError> {
-        let file = File::open(path).map_err(io_error("read", path))?.take(facts.bytes);
+impl PartReader {
+    fn of(path: &Path, info: &BackupInfo) -> Result<PartReader, BackupError> {
+        let file = File::open(path).map_err(io_error("read", path))?.take(info.bytes);
         let (check, ready) = Default::default();
-        Ok(Parts { path: path.to_owned(), file, check, ready })
+        Ok(PartReader { path: path.to_owned(), file, check, ready })
     }
 
     fn next(&mut self) -> Result<Option<Bytes>, String> {
@@ -255,13 +255,13 @@ impl Parts {
 }
 
 /// Creates the cluster that `config` describes from the snapshot at `path`, without starting it.
-/// `told` receives progress messages.
+/// `progress` receives progress messages.
 pub fn restore(
     home: &Home,
     config: &ClusterConfig,
     path: &Path,
-    told: &mut dyn FnMut(String),
-) -> Result<Facts, BackupError> {
+    progress: &mut dyn FnMut(String),
+) -> Result<BackupInfo, BackupError> {
     let directory = home.cluster(&config.name);
     directory.check_owner()?;
     if directory.cluster_toml().exists() {
@@ -272,38 +272,40 @@ pub fn restore(
         return Err(BackupError::Occupied { path: directory.path().to_owned() });
     }
     config.validate().map_err(|message| ConfigError::wrong(&directory.cluster_toml(), message))?;
-    told(format!("reading and checking {}", path.display()));
-    let facts = inspect(path)?;
-    let mut make = |beside: &ClusterDirectory| make(&directory, beside, config, path, &facts, told);
+    progress(format!("reading and checking {}", path.display()));
+    let info = inspect(path)?;
+    let mut make = |staging: &ClusterDirectory| {
+        write_files(&directory, staging, config, path, &info, progress)
+    };
     match is_there {
         true => fill(&directory, &mut make)?,
         false => create(home, &directory, config, &mut make)?,
     }
-    Ok(facts)
+    Ok(info)
 }
 
-type Make<'a> = &'a mut dyn FnMut(&ClusterDirectory) -> Result<(), BackupError>;
+type WriteFiles<'a> = &'a mut dyn FnMut(&ClusterDirectory) -> Result<(), BackupError>;
 
 /// Creates the cluster's directory atomically: other processes see either all of it or nothing.
 fn create(
     home: &Home,
     directory: &ClusterDirectory,
     config: &ClusterConfig,
-    make: Make<'_>,
+    make: WriteFiles<'_>,
 ) -> Result<(), BackupError> {
-    let beside = format!(".{}.restoring-{}", config.name, std::process::id());
-    let beside = ClusterDirectory::at(home.path().join(beside))?;
-    let made = make(&beside).and_then(|()| {
-        fs::rename(beside.path(), directory.path()).map_err(|error| match error.kind() {
+    let staging = format!(".{}.restoring-{}", config.name, std::process::id());
+    let staging = ClusterDirectory::at(home.path().join(staging))?;
+    let made = make(&staging).and_then(|()| {
+        fs::rename(staging.path(), directory.path()).map_err(|error| match error.kind() {
             io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::AlreadyExists => {
                 BackupError::Exists { path: directory.path().to_owned() }
             }
             _ => io_error("create", directory.path())(error),
         })?;
-        make_durable(home.path())
+        sync_directory(home.path())
     });
     if made.is_err() {
-        let _ = fs::remove_dir_all(beside.path());
+        let _ = fs::remove_dir_all(staging.path());
     }
     made
 }
@@ -329,7 +331,7 @@ fn remove_remains(directory: &ClusterDirectory) -> io::Result<()> {
 }
 
 /// Creates a cluster in an existing directory. See the [module](self).
-fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError> {
+fn fill(directory: &ClusterDirectory, make: WriteFiles<'_>) -> Result<(), BackupError> {
     let path = directory.path();
     let occupied = || BackupError::Occupied { path: path.to_owned() };
     let _lock = lock(directory).map_err(|_| occupied())?;
@@ -347,62 +349,65 @@ fn fill(directory: &ClusterDirectory, make: Make<'_>) -> Result<(), BackupError>
                 fs::rename(entry.path(), path.join(entry.file_name())).map_err(&failed)?;
             }
         }
-        make_durable(path)?;
+        sync_directory(path)?;
         // Use a link, because a rename would replace a `cluster.toml` that another process created
         // meanwhile.
         fs::hard_link(inside.cluster_toml(), directory.cluster_toml()).map_err(&failed)
     });
     made.inspect_err(|_| drop(remove_remains(directory)))?;
     fs::remove_dir_all(inside.path()).map_err(io_error("remove", inside.path()))?;
-    make_durable(path)
+    sync_directory(path)
 }
 
-fn make_durable(directory: &Path) -> Result<(), BackupError> {
+fn sync_directory(directory: &Path) -> Result<(), BackupError> {
     let synced = File::open(directory).and_then(|directory| directory.sync_all());
     synced.map_err(io_error("sync", directory))
 }
 
-/// Writes all files of the cluster in `directory` into `beside`.
-fn make(
+/// Writes all files of the cluster in `directory` into `staging`.
+fn write_files(
     directory: &ClusterDirectory,
-    beside: &ClusterDirectory,
+    staging: &ClusterDirectory,
     config: &ClusterConfig,
     path: &Path,
-    facts: &Facts,
-    told: &mut dyn FnMut(String),
+    info: &BackupInfo,
+    progress: &mut dyn FnMut(String),
 ) -> Result<(), BackupError> {
-    beside.create()?;
+    staging.create()?;
     let write = |path: PathBuf, text: String| {
         create_file(&path, text.as_bytes()).map_err(io_error("write", &path))
     };
-    write(beside.cluster_toml(), config.to_commented_toml())?;
+    write(staging.cluster_toml(), config.to_commented_toml())?;
     let mut state = StateFile::new(config, directory)?;
     state.mode = Mode::Down;
     let members = state.members();
-    write(beside.members_toml(), members.to_commented_toml())?;
-    let mark = SnapshotMark {
-        index: facts.index,
-        term: facts.term,
+    write(staging.members_toml(), members.to_commented_toml())?;
+    let mark = SnapshotMetadata {
+        index: info.index,
+        term: info.term,
         configuration: members.configuration(),
     };
     for (id, record) in &mut state.nodes {
-        told(format!("writing the log of node {id}"));
-        let place = beside.node(*id);
-        place.create()?;
+        progress(format!("writing the log of node {id}"));
+        let node_directory = staging.node(*id);
+        node_directory.create()?;
         let identity = Identity { cluster: config.id, node: *id };
-        let segment_bytes = config.tuned(*id).segment_bytes;
-        let mut parts = Parts::of(path, facts)?;
-        let machine =
-            offline::seed(&place.log_directory(), identity, segment_bytes, &mark, &mut || {
-                parts.next()
-            })?;
-        if format!("{:032x}", machine.state_hash()) != facts.state_hash {
+        let segment_bytes = config.node_settings(*id).segment_bytes;
+        let mut parts = PartReader::of(path, info)?;
+        let machine = offline_log::seed(
+            &node_directory.log_directory(),
+            identity,
+            segment_bytes,
+            &mark,
+            &mut || parts.next(),
+        )?;
+        if format!("{:032x}", machine.state_hash()) != info.state_hash {
             let what = "it changed while it was being read".into();
             return Err(BackupError::Damaged { path: path.to_owned(), what });
         }
         record.initialised = true;
     }
-    Ok(state.write(&beside.supervisor_json())?)
+    Ok(state.write(&staging.supervisor_json())?)
 }
 
 #[cfg(test)]
@@ -411,9 +416,9 @@ mod tests {
     use crate::storage::snapshot_format::SnapshotEncoder;
 
     fn file(directory: &Path) -> PathBuf {
-        let mut machine = Machine::new();
+        let mut machine = StateMachine::new();
         (1..=9).for_each(|index| machine.skip(LogIndex(index)));
-        let mark = SnapshotMark { index: LogIndex(9), term: Term(4), ..Default::default() };
+        let mark = SnapshotMetadata { index: LogIndex(9), term: Term(4), ..Default::default() };
         let (mut encoder, mut bytes) = SnapshotEncoder::begin(ClusterId(3), &mark);
         let mut all = std::mem::take(&mut bytes).to_vec();
         machine.snapshot().for_each(|part| all.extend(encoder.part(&part)));
@@ -430,14 +435,14 @@ mod tests {
         let home = Home::at(temporary.path().join("home")).unwrap();
         fs::create_dir(home.path()).unwrap();
         let config = ClusterConfig::new("new".parse().unwrap(), 3);
-        let facts = restore(&home, &config, &path, &mut |_| {}).unwrap();
-        assert_eq!((facts.index, facts.term, facts.cluster), (LogIndex(9), Term(4), ClusterId(3)));
+        let info = restore(&home, &config, &path, &mut |_| {}).unwrap();
+        assert_eq!((info.index, info.term, info.cluster), (LogIndex(9), Term(4), ClusterId(3)));
         let directory = home.cluster(&config.name);
         let state = StateFile::read(&directory).unwrap().unwrap();
         assert!(state.nodes.values().all(|node| node.initialised && node.founder));
         for id in config.node_ids() {
             let identity = Identity { cluster: config.id, node: id };
-            let held = offline::look(&directory.node(id).log_directory(), identity).unwrap();
+            let held = offline_log::inspect(&directory.node(id).log_directory(), identity).unwrap();
             assert_eq!((held.last_index, held.last_term), (LogIndex(9), Term(4)));
             assert_eq!(held.configuration, state.members().configuration());
         }

@@ -38,11 +38,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::daemon::{Daemon, Inner, Phase};
+use super::daemon::{Inner, Phase, Supervisor};
 use super::process::Identity;
 use super::refused::Refused;
 use crate::chaos::{
-    Directed, Fault, FaultId, Healed, Injection, NodeFault, Standing, Table, View, Wish,
+    ClusterProgress, ClusterView, DirectedLink, Fault, FaultId, FaultSpec, FaultTable, Healed,
+    Injection, NodeFault,
 };
 use crate::config::{Address, replace_file};
 use crate::control::{Action, NodeClient, NodeState, State, unix_millis};
@@ -55,25 +56,25 @@ const MAX_FAULTS: usize = 256;
 const MAX_ENDED: usize = 64;
 
 /// Timeout for a node to confirm its list of faults.
-const PATIENCE: Duration = Duration::from_secs(1);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum wait, before healing, for a fault that is still being applied.
-const BEGINNING_PATIENCE: Duration = Duration::from_secs(30);
+const INJECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum time that a notification waits in the socket of a paused node. After that, the node gets
 /// its list when it reports its status.
-const LONG_PATIENCE: Duration = Duration::from_secs(600);
+const PAUSED_NODE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Faults in the state file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Chaos {
+pub(super) struct ChaosState {
     /// Id of the latest fault.
     pub last: FaultId,
     /// Version of the nodes' list of faults. It grows with every change.
     pub version: u64,
     pub faults: Vec<Fault>,
-    pub guards: Vec<Guard>,
+    pub guards: Vec<GuardRecord>,
     /// Number of node starts so far. The difference of two values is the number of starts in
     /// between.
     pub starts: u64,
@@ -81,7 +82,7 @@ pub(super) struct Chaos {
 
 /// Guard that resumes a node for a fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Guard {
+pub(super) struct GuardRecord {
     pub fault: FaultId,
     pub node: NodeId,
     pub process: Identity,
@@ -89,7 +90,7 @@ pub(super) struct Guard {
 
 /// Fault that has ended.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Ended {
+pub(super) struct EndedFault {
     #[serde(flatten)]
     pub healed: Healed,
     /// Reason for the end, unless the fault was healed.
@@ -97,23 +98,23 @@ pub(super) struct Ended {
 }
 
 /// Fault that was injected.
-pub(super) struct Begun {
+pub(super) struct StartedFault {
     pub fault: Fault,
     /// Warning for the operator.
     pub warning: String,
     /// Nodes that have not confirmed the fault.
-    pub unheard: Vec<NodeId>,
+    pub unconfirmed: Vec<NodeId>,
 }
 
 /// Describes what the cluster did during the fault.
-impl fmt::Display for Ended {
+impl fmt::Display for EndedFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.healed.fmt(f)
     }
 }
 
 impl Inner {
-    fn remember(&mut self, ended: Ended) {
+    fn record_ended_fault(&mut self, ended: EndedFault) {
         self.ended.push_back(ended);
         if self.ended.len() > MAX_ENDED {
             self.ended.pop_front();
@@ -121,30 +122,30 @@ impl Inner {
     }
 }
 
-impl Daemon {
+impl Supervisor {
     /// Injects a fault. The error contains the reason if that is not possible.
     pub(super) async fn inject(
         self: &Rc<Self>,
         injection: Injection,
         yes: bool,
-    ) -> Result<Begun, Refused> {
+    ) -> Result<StartedFault, Refused> {
         let (fault, warning) = self.prepare(injection, yes)?;
-        self.touch();
-        self.is_saved().await;
-        let harmed = self.harm(&fault).await;
-        self.inner.borrow_mut().beginning.remove(&fault.id);
-        if let Err(why) = harmed {
-            self.touch();
-            self.is_saved().await;
+        self.mark_dirty();
+        self.wait_until_saved().await;
+        let applied = self.apply_fault(&fault).await;
+        self.inner.borrow_mut().pending_faults.remove(&fault.id);
+        if let Err(why) = applied {
+            self.mark_dirty();
+            self.wait_until_saved().await;
             return Err(why.into());
         }
-        self.keep_harming(std::slice::from_ref(&fault));
+        self.start_recurring_faults(std::slice::from_ref(&fault));
         let shown = fault.shown();
         self.metrics.injected(&shown);
-        self.tell_fault(&shown, "fault-began", &words(&shown));
-        self.is_saved().await;
-        let unheard = self.tell_faults().await;
-        Ok(Begun { fault, warning, unheard })
+        self.record_fault_event(&shown, "fault-began", &describe(&shown));
+        self.wait_until_saved().await;
+        let unconfirmed = self.broadcast_faults().await;
+        Ok(StartedFault { fault, warning, unconfirmed })
     }
 
     /// Adds the requested fault to the state. Returns it with a warning for the operator.
@@ -162,9 +163,9 @@ impl Daemon {
         let id = FaultId(chaos.last.0 + 1);
         let fault = injection.begin(id, &view, unix_millis())?;
         let before = cut(&chaos.faults);
-        let after: BTreeSet<Directed> = before.iter().copied().chain(cut([&fault])).collect();
-        let go_on: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
-        let loses = view.has_quorum(&runs, &before) && !view.has_quorum(&go_on, &after);
+        let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([&fault])).collect();
+        let remaining: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
+        let loses = view.has_quorum(&runs, &before) && !view.has_quorum(&remaining, &after);
         if loses && self.config.protected && !yes {
             return Err(protected());
         }
@@ -172,13 +173,13 @@ impl Daemon {
         chaos.last = id;
         chaos.version += 1;
         chaos.faults.push(fault.clone());
-        inner.beginning.insert(id, BTreeSet::new());
+        inner.pending_faults.insert(id, BTreeSet::new());
         Ok((fault, warning))
     }
 
     /// Checks whether an operator may perform `action` on a node, or on the leader. On a protected
     /// cluster, an action that would cost the quorum requires `yes`.
-    pub(super) async fn may_act(
+    pub(super) async fn check_quorum_protection(
         &self,
         node: Option<NodeId>,
         action: Action,
@@ -195,8 +196,8 @@ impl Daemon {
         };
         let (view, runs) = self.view();
         let cut = cut(&self.inner.borrow().state.chaos.faults);
-        let go_on = runs.iter().copied().filter(|id| *id != node).collect();
-        match view.has_quorum(&runs, &cut) && !view.has_quorum(&go_on, &cut) {
+        let remaining = runs.iter().copied().filter(|id| *id != node).collect();
+        match view.has_quorum(&runs, &cut) && !view.has_quorum(&remaining, &cut) {
             true => Err(protected()),
             false => Ok(()),
         }
@@ -204,21 +205,21 @@ impl Daemon {
 
     /// Records that an operator stopped `id`: it stays down even after the end of a fault that also
     /// keeps it down.
-    pub(super) fn stopped_by_hand(&self, id: NodeId) {
+    pub(super) fn record_operator_stop(&self, id: NodeId) {
         for fault in &mut self.inner.borrow_mut().state.chaos.faults {
             if fault.on(id).is_some_and(NodeFault::keeps_down) {
                 fault.spent.insert(id);
             }
         }
-        self.touch();
+        self.mark_dirty();
     }
 
     /// Removes the faults that are over: their time has passed, or the nodes that they paused or
     /// stopped run again. Returns the reasons.
-    fn take_over(&self) -> Vec<(Fault, &'static str)> {
+    fn remove_ended_faults(&self) -> Vec<(Fault, &'static str)> {
         let now = unix_millis();
         let mut inner = self.inner.borrow_mut();
-        let Inner { state, nodes, beginning, .. } = &mut *inner;
+        let Inner { state, nodes, pending_faults: beginning, .. } = &mut *inner;
         let is = |id: &NodeId| nodes.get(id).map(|node| node.lifecycle.state());
         let goes_on = |id: &NodeId| match is(id) {
             Some(state) => !matches!(state, State::Paused | State::Starting | State::Unresponsive),
@@ -230,10 +231,10 @@ impl Daemon {
         };
         let why = |fault: &Fault| match &fault.wish {
             _ if fault.is_over(now) => Some("it expired"),
-            Wish::Node { fault: NodeFault::Pause, .. } => {
+            FaultSpec::Node { fault: NodeFault::Pause, .. } => {
                 fault.nodes.iter().all(goes_on).then_some("the paused nodes are running again")
             }
-            Wish::Node { fault: kind, .. } if kind.keeps_down() => {
+            FaultSpec::Node { fault: kind, .. } if kind.keeps_down() => {
                 fault.nodes.iter().all(runs).then_some("the stopped nodes are running again")
             }
             _ => None,
@@ -250,8 +251,8 @@ impl Daemon {
         ids: &[FaultId],
     ) -> Result<(Vec<Healed>, Vec<NodeId>), String> {
         let is_meant = |id: &FaultId| ids.is_empty() || ids.contains(id);
-        let begins = || self.inner.borrow().beginning.keys().any(is_meant);
-        self.wait_until(BEGINNING_PATIENCE, || !begins()).await;
+        let begins = || self.inner.borrow().pending_faults.keys().any(is_meant);
+        self.wait_until(INJECTION_TIMEOUT, || !begins()).await;
         if begins() {
             return Err("a fault is still being injected: try again once it is active".to_owned());
         }
@@ -268,19 +269,21 @@ impl Daemon {
             chaos.version += 1;
             chaos.faults.extract_if(.., |fault| is_meant(&fault.id)).collect()
         };
-        let standing = self.standing();
-        let healed: Vec<Healed> = ended.iter().map(|fault| fault.healed(now, standing)).collect();
+        let progress = self.cluster_progress();
+        let healed: Vec<Healed> = ended.iter().map(|fault| fault.healed(now, progress)).collect();
         for (it, fault) in healed.iter().zip(&ended) {
-            self.inner.borrow_mut().remember(Ended { healed: it.clone(), why: None });
+            self.inner
+                .borrow_mut()
+                .record_ended_fault(EndedFault { healed: it.clone(), why: None });
             let lasted = Duration::from_millis(it.lasted_millis);
-            let words = format!("fault {}: {}, healed after {lasted:?}: {it}", it.id, it.what);
-            self.tell_fault(fault, "fault-ended", &words);
+            let detail = format!("fault {}: {}, healed after {lasted:?}: {it}", it.id, it.what);
+            self.record_fault_event(fault, "fault-ended", &detail);
         }
-        self.undo(&ended).await;
-        let unheard = self.tell_faults().await;
-        self.touch();
-        self.is_saved().await;
-        Ok((healed, unheard))
+        self.undo_faults(&ended).await;
+        let unconfirmed = self.broadcast_faults().await;
+        self.mark_dirty();
+        self.wait_until_saved().await;
+        Ok((healed, unconfirmed))
     }
 
     /// Resumes the nodes that an operator paused, and returns them.
@@ -303,49 +306,51 @@ impl Daemon {
 
     /// Removes faults that are over and their files. Runs forever. The nodes end such faults
     /// themselves.
-    pub(super) async fn keep_faults(self: Rc<Self>) {
-        let mut news = self.news();
+    pub(super) async fn expire_faults(self: Rc<Self>) {
+        let mut updates = self.updates();
         self.watch_guards();
-        self.finish_beginning();
-        self.keep_harming(&self.faults());
+        self.apply_recorded_faults();
+        self.start_recurring_faults(&self.faults());
         loop {
-            news.borrow_and_update();
+            updates.borrow_and_update();
             let now = unix_millis();
-            let over = self.take_over();
+            let over = self.remove_ended_faults();
             for (fault, why) in &over {
-                let did = fault.healed(now, self.standing());
-                let words = format!("fault {}: {fault}, {why}: {did}", fault.id);
-                self.inner.borrow_mut().remember(Ended { healed: did, why: Some(why) });
-                self.tell_fault(fault, "fault-ended", &words);
+                let did = fault.healed(now, self.cluster_progress());
+                let detail = format!("fault {}: {fault}, {why}: {did}", fault.id);
+                self.inner
+                    .borrow_mut()
+                    .record_ended_fault(EndedFault { healed: did, why: Some(why) });
+                self.record_fault_event(fault, "fault-ended", &detail);
             }
             if !over.is_empty() {
                 let over: Vec<Fault> = over.into_iter().map(|(fault, _)| fault).collect();
-                self.undo(&over).await;
+                self.undo_faults(&over).await;
                 self.inner.borrow_mut().state.chaos.version += 1;
-                self.tell_faults().await;
+                self.broadcast_faults().await;
             }
             let next = {
                 let inner = self.inner.borrow();
                 inner.state.chaos.faults.iter().filter_map(|fault| fault.until_millis).min()
             };
-            let nap = async {
+            let timer = async {
                 match next {
                     Some(next) => {
                         let left = Duration::from_millis(next.saturating_sub(now).max(1));
-                        tokio::time::sleep(left.min(PATIENCE)).await;
+                        tokio::time::sleep(left.min(CONFIRM_TIMEOUT)).await;
                     }
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                () = nap => {}
-                _ = news.changed() => {}
+                () = timer => {}
+                _ = updates.changed() => {}
             }
         }
     }
 
     /// Ends all faults because the cluster is going down.
-    pub(super) fn forget_faults(&self) {
+    pub(super) fn clear_faults(&self) {
         let ended = {
             let chaos = &mut self.inner.borrow_mut().state.chaos;
             chaos.version += u64::from(!chaos.faults.is_empty());
@@ -354,43 +359,44 @@ impl Daemon {
             std::mem::take(&mut chaos.faults)
         };
         for fault in &ended {
-            let words = format!("fault {}: {fault}, ended with the cluster", fault.id);
-            self.tell_fault(fault, "fault-ended", &words);
+            let detail = format!("fault {}: {fault}, ended with the cluster", fault.id);
+            self.record_fault_event(fault, "fault-ended", &detail);
         }
         let ids: Vec<NodeId> = self.inner.borrow().nodes.keys().copied().collect();
         ids.into_iter().for_each(|id| self.write_faults(id));
     }
 
     /// Sends every node its part of the faults. Returns the nodes that have not confirmed it.
-    async fn tell_faults(self: &Rc<Self>) -> Vec<NodeId> {
+    async fn broadcast_faults(self: &Rc<Self>) -> Vec<NodeId> {
         let ids: Vec<NodeId> = self.inner.borrow().nodes.keys().copied().collect();
         ids.iter().for_each(|id| self.write_faults(*id));
-        let told = join_all(ids.into_iter().map(|id| async move { (id, self.tell_one(id).await) }));
-        told.await.into_iter().filter_map(|(id, heard)| (!heard).then_some(id)).collect()
+        let sent =
+            join_all(ids.into_iter().map(|id| async move { (id, self.send_faults(id).await) }));
+        sent.await.into_iter().filter_map(|(id, heard)| (!heard).then_some(id)).collect()
     }
 
     /// Sends `id` its part of the faults. Returns false if the node is alive but has not confirmed
     /// it.
-    async fn tell_one(self: &Rc<Self>, id: NodeId) -> bool {
+    async fn send_faults(self: &Rc<Self>, id: NodeId) -> bool {
         let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
         let Some(state) = state.filter(|state| state.is_alive()) else { return true };
         let (this, table) = (self.clone(), self.table_of(id).to_json());
-        let told = tokio::task::spawn_local(async move {
+        let sent = tokio::task::spawn_local(async move {
             let address = Address::Unix(this.directory.node(id).socket("control"));
             let client = NodeClient::connect(id, &address).await?;
-            client.set_faults(&table, LONG_PATIENCE).await
+            client.set_faults(&table, PAUSED_NODE_TIMEOUT).await
         });
         match state {
             // The node reads the file before it opens its sockets.
             State::Starting => true,
             // The message waits in the node's socket.
             State::Paused => false,
-            _ => matches!(tokio::time::timeout(PATIENCE, told).await, Ok(Ok(Ok(())))),
+            _ => matches!(tokio::time::timeout(CONFIRM_TIMEOUT, sent).await, Ok(Ok(Ok(())))),
         }
     }
 
     /// Sends `id` its list again if its status reports an older version.
-    pub(super) fn remind_of_faults(self: &Rc<Self>, id: NodeId) {
+    pub(super) fn resend_faults_if_stale(self: &Rc<Self>, id: NodeId) {
         let behind = {
             let inner = self.inner.borrow();
             let report = inner.nodes.get(&id).and_then(|node| node.report.as_ref());
@@ -398,11 +404,11 @@ impl Daemon {
         };
         if behind {
             let this = self.clone();
-            tokio::task::spawn_local(async move { this.tell_one(id).await });
+            tokio::task::spawn_local(async move { this.send_faults(id).await });
         }
     }
 
-    fn table_of(&self, id: NodeId) -> Table {
+    fn table_of(&self, id: NodeId) -> FaultTable {
         let inner = self.inner.borrow();
         let chaos = &inner.state.chaos;
         Fault::table(chaos.version, &chaos.faults, id)
@@ -423,7 +429,7 @@ impl Daemon {
     }
 
     /// Returns the nodes, voters and leader, and the set of running nodes.
-    fn view(&self) -> (View, BTreeSet<NodeId>) {
+    fn view(&self) -> (ClusterView, BTreeSet<NodeId>) {
         let inner = self.inner.borrow();
         let all: BTreeSet<NodeId> = inner.nodes.keys().copied().collect();
         let reports = inner.nodes.values().filter_map(|node| node.report.as_ref());
@@ -434,15 +440,15 @@ impl Daemon {
         let runs = runs.map(|(id, _)| *id).collect();
         let leader = inner.leader;
         drop(inner);
-        (View { all, voters, leader, standing: self.standing() }, runs)
+        (ClusterView { all, voters, leader, standing: self.cluster_progress() }, runs)
     }
 
     /// Returns the latest known term, leader and commit index.
-    fn standing(&self) -> Standing {
+    fn cluster_progress(&self) -> ClusterProgress {
         let inner = self.inner.borrow();
         let reports = inner.nodes.values().filter_map(|node| node.report.as_ref());
         let commit_index = reports.map(|(report, _)| report.commit_index).max();
-        Standing {
+        ClusterProgress {
             term: inner.term,
             leader: inner.leader,
             commit_index: commit_index.unwrap_or_default(),
@@ -460,13 +466,13 @@ fn protected() -> Refused {
 }
 
 /// Returns the links on which `faults` block all messages.
-fn cut<'f>(faults: impl IntoIterator<Item = &'f Fault>) -> BTreeSet<Directed> {
+fn cut<'f>(faults: impl IntoIterator<Item = &'f Fault>) -> BTreeSet<DirectedLink> {
     let cuts = |fault: &&Fault| fault.policy.cut || fault.policy.stall || fault.policy.loss >= 1.0;
     faults.into_iter().filter(cuts).flat_map(|fault| fault.links.iter().copied()).collect()
 }
 
 /// Describes a fault for the history.
-fn words(fault: &Fault) -> String {
+fn describe(fault: &Fault) -> String {
     let span = fault.until_millis.map(|until| until.saturating_sub(fault.since_millis));
     let span = span.map_or_else(
         || "until healed".to_owned(),

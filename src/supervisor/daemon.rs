@@ -1,6 +1,6 @@
 //! State of the supervisor, and execution of the decisions of each [`Lifecycle`].
 //!
-//! All work runs on one thread, as local tasks around one [`Daemon`]:
+//! All work runs on one thread, as local tasks around one [`Supervisor`]:
 //!
 //! ```text
 //!   control.capnp ───────► act, down, status, events
@@ -23,21 +23,21 @@ use std::rc::Rc;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant as Moment;
 
-use super::chaos::Ended;
+use super::chaos::EndedFault;
 use super::events::{EventLog, KINDS};
-use super::lifecycle::{Do, Lifecycle};
+use super::lifecycle::{Lifecycle, LifecycleAction};
 use super::metrics::Metrics;
-use super::ops::{Beside, SideCar};
+use super::monitoring::{Sidecar, SidecarRuntime};
 use super::process::Process;
 use super::state::{NodeRecord, StateFile};
-use super::throughput::History;
+use super::throughput::ThroughputHistory;
 use crate::chaos::{Fault, FaultId};
 use crate::config::{ClusterConfig, ClusterDirectory};
 use crate::control::{NodeStatus, Role, State, Stopped, unix_millis};
 use crate::types::{Instant, NodeId, Term};
 
 /// Supervisor of one cluster.
-pub struct Daemon {
+pub struct Supervisor {
     pub(super) directory: ClusterDirectory,
     pub(super) config: ClusterConfig,
     pub(super) foreground: bool,
@@ -48,12 +48,12 @@ pub struct Daemon {
     /// Lock for membership changes, which run one at a time.
     pub(super) membership: Mutex<()>,
     /// Recent throughput of the cluster.
-    pub(super) throughput: RefCell<History>,
+    pub(super) throughput: RefCell<ThroughputHistory>,
     origin: Moment,
     /// Signals a change of a node's state.
     changed: watch::Sender<u64>,
     /// Signals any visible change.
-    news: watch::Sender<u64>,
+    updates: watch::Sender<u64>,
     /// Latest version of the state that is on disk.
     saved: watch::Sender<u64>,
     version: Cell<u64>,
@@ -62,21 +62,21 @@ pub struct Daemon {
 /// Mutable state of the supervisor.
 pub(super) struct Inner {
     pub state: StateFile,
-    pub nodes: BTreeMap<NodeId, Node>,
+    pub nodes: BTreeMap<NodeId, SupervisedNode>,
     /// Faults whose effects on processes are still being applied. The set contains the nodes that
     /// the end of another fault left paused or down for this one.
-    pub beginning: BTreeMap<FaultId, BTreeSet<NodeId>>,
+    pub pending_faults: BTreeMap<FaultId, BTreeSet<NodeId>>,
     /// Recently ended faults for the console, oldest first.
-    pub ended: VecDeque<Ended>,
+    pub ended: VecDeque<EndedFault>,
     /// Sidecars that are running or are being stopped.
-    pub side_cars: BTreeMap<SideCar, Beside>,
+    pub sidecars: BTreeMap<Sidecar, SidecarRuntime>,
     pub leader: Option<NodeId>,
     pub term: Term,
     pub events: EventLog,
     pub phase: Phase,
     /// Time of the last change of any node's state. Nodes are polled more often for a while
     /// afterwards.
-    pub unsettled: Instant,
+    pub last_change: Instant,
 }
 
 /// Phase of the cluster.
@@ -88,13 +88,13 @@ pub(super) enum Phase {
 }
 
 /// State of one node.
-pub(super) struct Node {
+pub(super) struct SupervisedNode {
     pub lifecycle: Lifecycle,
     pub process: Option<Rc<Process>>,
     /// Last status that the node reported since its start, and its Unix time.
     pub report: Option<(NodeStatus, u64)>,
     /// Time of the last response, or of the start.
-    pub answered: Instant,
+    pub last_response: Instant,
     /// Unix time of the last change of state.
     pub since_millis: u64,
     pub adopted: bool,
@@ -106,15 +106,19 @@ pub(super) struct Node {
     pub progress: Option<String>,
 }
 
-impl Node {
+impl SupervisedNode {
     /// Returns the state of a node that is not known to run.
-    pub(super) fn of(record: &NodeRecord, config: &ClusterConfig, since_millis: u64) -> Node {
+    pub(super) fn of(
+        record: &NodeRecord,
+        config: &ClusterConfig,
+        since_millis: u64,
+    ) -> SupervisedNode {
         let (restarts, last_exit) = (record.restarts, record.last_exit.clone());
-        Node {
+        SupervisedNode {
             lifecycle: Lifecycle::new(config.supervisor.clone(), restarts, last_exit),
             process: None,
             report: None,
-            answered: Instant::default(),
+            last_response: Instant::default(),
             since_millis,
             adopted: false,
             starting: Rc::default(),
@@ -124,7 +128,7 @@ impl Node {
     }
 }
 
-impl Daemon {
+impl Supervisor {
     /// Creates a supervisor that knows of no running node.
     pub(super) fn new(
         directory: ClusterDirectory,
@@ -134,23 +138,23 @@ impl Daemon {
         kvnode: PathBuf,
         foreground: bool,
         metrics: Metrics,
-    ) -> Rc<Daemon> {
+    ) -> Rc<Supervisor> {
         let since_millis = unix_millis();
-        let node = |(id, record)| (id, Node::of(record, &config, since_millis));
+        let node = |(id, record)| (id, SupervisedNode::of(record, &config, since_millis));
         let nodes = state.live().map(node);
         let inner = Inner {
             nodes: nodes.collect(),
             state,
-            beginning: BTreeMap::new(),
+            pending_faults: BTreeMap::new(),
             ended: VecDeque::new(),
-            side_cars: BTreeMap::new(),
+            sidecars: BTreeMap::new(),
             leader: None,
             term: Term(0),
             events,
             phase: Phase::Up,
-            unsettled: Instant::default(),
+            last_change: Instant::default(),
         };
-        Rc::new(Daemon {
+        Rc::new(Supervisor {
             directory,
             config,
             foreground,
@@ -162,7 +166,7 @@ impl Daemon {
             throughput: RefCell::default(),
             origin: Moment::now(),
             changed: watch::Sender::new(0),
-            news: watch::Sender::new(0),
+            updates: watch::Sender::new(0),
             saved: watch::Sender::new(0),
             version: Cell::new(0),
         })
@@ -174,7 +178,7 @@ impl Daemon {
     }
 
     /// Converts a lifecycle's time to a runtime instant.
-    pub(super) fn moment(&self, instant: Instant) -> Moment {
+    pub(super) fn runtime_instant(&self, instant: Instant) -> Moment {
         self.origin + instant.0
     }
 
@@ -190,96 +194,98 @@ impl Daemon {
     }
 
     /// Returns a receiver that is notified of every visible change.
-    pub(super) fn news(&self) -> watch::Receiver<u64> {
-        self.news.subscribe()
+    pub(super) fn updates(&self) -> watch::Receiver<u64> {
+        self.updates.subscribe()
     }
 
     /// Appends an event to the history.
-    pub(super) fn tell(&self, node: Option<NodeId>, kind: &str, detail: &str) {
-        self.write_down(node, kind, detail, None);
+    pub(super) fn record_event(&self, node: Option<NodeId>, kind: &str, detail: &str) {
+        self.append_event(node, kind, detail, None);
     }
 
     /// Appends the beginning or end of a fault to the history.
-    pub(super) fn tell_fault(&self, fault: &Fault, kind: &str, detail: &str) {
-        self.write_down(None, kind, detail, Some(fault));
+    pub(super) fn record_fault_event(&self, fault: &Fault, kind: &str, detail: &str) {
+        self.append_event(None, kind, detail, Some(fault));
     }
 
-    fn write_down(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
+    fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
         debug_assert!(KINDS.contains(&kind), "{kind} is not a known event kind");
         tracing::info!(node = node.map(|node| node.0), kind, "{detail}");
-        self.inner.borrow_mut().events.tell(unix_millis(), node, kind, detail, fault);
+        self.inner.borrow_mut().events.record(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);
-        self.touch();
+        self.mark_dirty();
     }
 
     /// Signals a change of the persistent state, which is then written to disk.
-    pub(super) fn touch(&self) {
+    pub(super) fn mark_dirty(&self) {
         self.version.set(self.version.get() + 1);
-        self.look();
+        self.notify_update();
     }
 
     /// Signals a visible change that is not part of the persistent state.
-    pub(super) fn look(&self) {
-        self.news.send_modify(|news| *news += 1);
+    pub(super) fn notify_update(&self) {
+        self.updates.send_modify(|updates| *updates += 1);
     }
 
-    /// Calls `judge` with the lifecycle of `node` and carries out the returned actions. Does
+    /// Calls `step` with the lifecycle of `node` and carries out the returned actions. Does
     /// nothing if the node does not exist.
-    pub(super) fn judge<T>(
+    pub(super) fn try_transition<T>(
         self: &Rc<Self>,
         id: NodeId,
-        judge: impl FnOnce(&mut Lifecycle, Instant) -> Result<Vec<Do>, T>,
+        step: impl FnOnce(&mut Lifecycle, Instant) -> Result<Vec<LifecycleAction>, T>,
     ) -> Result<(), T> {
         let now = self.now();
-        let (todo, process, moved) = {
+        let (actions, process, moved) = {
             let mut inner = self.inner.borrow_mut();
             let Some(node) = inner.nodes.get_mut(&id) else { return Ok(()) };
             let before = node.lifecycle.state();
-            let todo = judge(&mut node.lifecycle, now)?;
+            let actions = step(&mut node.lifecycle, now)?;
             let moved = node.lifecycle.state() != before;
             if moved {
                 node.since_millis = unix_millis();
             }
             let process = node.process.clone();
-            inner.unsettled = if moved { now } else { inner.unsettled };
-            (todo, process, moved)
+            inner.last_change = if moved { now } else { inner.last_change };
+            (actions, process, moved)
         };
-        self.record(id);
-        let spoke = !todo.is_empty();
-        for deed in todo {
-            match deed {
-                Do::Tell { kind, detail } => self.tell(Some(id), kind, &detail),
-                Do::Send(signal) => {
+        self.update_node_record(id);
+        let has_actions = !actions.is_empty();
+        for action in actions {
+            match action {
+                LifecycleAction::Tell { kind, detail } => {
+                    self.record_event(Some(id), kind, &detail)
+                }
+                LifecycleAction::Send(signal) => {
                     let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));
                     if let Err(error) = sent {
                         tracing::error!(node = %id, ?signal, %error, "cannot send a signal");
                     }
                 }
-                Do::Spawn(reason) => self.spawn(id, reason),
+                LifecycleAction::Spawn(reason) => self.spawn(id, reason),
             }
         }
-        if moved || spoke {
-            self.touch();
+        if moved || has_actions {
+            self.mark_dirty();
             self.changed.send_modify(|changed| *changed += 1);
         }
         Ok(())
     }
 
-    /// Like [`judge`](Self::judge), for calls that cannot fail.
-    pub(super) fn note(
+    /// Like [`derive_plan`](Self::try_transition), for calls that cannot fail.
+    pub(super) fn transition(
         self: &Rc<Self>,
         id: NodeId,
-        note: impl FnOnce(&mut Lifecycle, Instant) -> Vec<Do>,
+        step: impl FnOnce(&mut Lifecycle, Instant) -> Vec<LifecycleAction>,
     ) {
         let done: Result<(), std::convert::Infallible> =
-            self.judge(id, |lifecycle, now| Ok(note(lifecycle, now)));
+            self.try_transition(id, |lifecycle, now| Ok(step(lifecycle, now)));
         match done {
             Ok(()) => {}
         }
     }
 
     /// Copies the node's persistent data into the state file.
-    fn record(&self, id: NodeId) {
+    fn update_node_record(&self, id: NodeId) {
         let mut inner = self.inner.borrow_mut();
         let Inner { state, nodes, phase, .. } = &mut *inner;
         let (Some(node), Some(record)) = (nodes.get(&id), state.nodes.get_mut(&id)) else { return };
@@ -300,11 +306,12 @@ impl Daemon {
     /// Determines the leader: of the responding nodes that report to be leader, the one with the
     /// latest term. Reports of other nodes do not count: followers name a killed leader until they
     /// elect the next one, and by then it may be running again as a follower.
-    pub(super) fn judge_leader(&self) {
+    pub(super) fn update_leader(&self) {
         let (before, after, term) = {
             let mut inner = self.inner.borrow_mut();
-            let answers =
-                |node: &&Node| matches!(node.lifecycle.state(), State::Running | State::Stopping);
+            let answers = |node: &&SupervisedNode| {
+                matches!(node.lifecycle.state(), State::Running | State::Stopping)
+            };
             let reports = || {
                 let live = inner.nodes.values().filter(answers);
                 live.filter_map(|node| node.report.as_ref()).map(|(report, _)| report)
@@ -324,16 +331,18 @@ impl Daemon {
         match after {
             Some(leader) => {
                 self.metrics.leader_changed();
-                self.tell(Some(leader), "leader-changed", &format!("leads in term {term}"));
+                self.record_event(Some(leader), "leader-changed", &format!("leads in term {term}"));
             }
-            None if before.0.is_some() => self.tell(before.0, "leader-lost", "no longer leads"),
+            None if before.0.is_some() => {
+                self.record_event(before.0, "leader-lost", "no longer leads")
+            }
             None => {}
         }
-        self.touch();
+        self.mark_dirty();
     }
 
     /// Notifies lifecycles when their deadlines expire. Runs forever.
-    pub(super) async fn keep_time(self: Rc<Self>) {
+    pub(super) async fn run_timers(self: Rc<Self>) {
         let mut changes = self.changes();
         loop {
             changes.borrow_and_update();
@@ -344,7 +353,7 @@ impl Daemon {
             let next = deadlines.iter().filter_map(|(_, deadline)| *deadline).min();
             let wait = async {
                 match next {
-                    Some(next) => tokio::time::sleep_until(self.moment(next)).await,
+                    Some(next) => tokio::time::sleep_until(self.runtime_instant(next)).await,
                     None => std::future::pending().await,
                 }
             };
@@ -353,16 +362,16 @@ impl Daemon {
                 _ = changes.changed() => continue,
             }
             for (id, _) in deadlines {
-                self.note(id, |node, now| node.elapsed(now));
+                self.transition(id, |node, now| node.elapsed(now));
             }
         }
     }
 
     /// Writes `supervisor.json` after each change. Runs forever.
-    pub(super) async fn keep_state(self: Rc<Self>) {
-        let mut news = self.news();
+    pub(super) async fn persist_state(self: Rc<Self>) {
+        let mut updates = self.updates();
         loop {
-            news.borrow_and_update();
+            updates.borrow_and_update();
             let version = self.version.get();
             if version != *self.saved.borrow() {
                 let (state, events) = {
@@ -384,7 +393,7 @@ impl Daemon {
                 self.saved.send_replace(version);
                 continue;
             }
-            if news.changed().await.is_err() {
+            if updates.changed().await.is_err() {
                 return;
             }
         }
@@ -392,7 +401,7 @@ impl Daemon {
 
     /// Waits until the current state is written. If the write fails, the error is logged and the
     /// wait ends too.
-    pub(super) async fn is_saved(&self) {
+    pub(super) async fn wait_until_saved(&self) {
         let version = self.version.get();
         // The sender belongs to `self`, so it cannot be closed.
         let _ = self.saved.subscribe().wait_for(|saved| *saved >= version).await;

@@ -20,7 +20,7 @@ use crate::control::Event;
 use crate::types::NodeId;
 
 /// Number of events kept in memory.
-const KEPT: usize = 4096;
+const MAX_RECENT_EVENTS: usize = 4096;
 
 /// Size of a file after which the next one begins.
 const FILE_BYTES: u64 = 1 << 20;
@@ -103,7 +103,7 @@ impl EventLog {
             for line in text.split(|byte| *byte == b'\n') {
                 if let Ok(event) = serde_json::from_slice::<Event>(line) {
                     log.last = log.last.max(event.sequence);
-                    log.keep(event);
+                    log.push_recent(event);
                 }
             }
             log.bytes = text.len() as u64;
@@ -123,8 +123,8 @@ impl EventLog {
         Ok(())
     }
 
-    fn keep(&mut self, event: Event) {
-        if self.recent.len() == KEPT {
+    fn push_recent(&mut self, event: Event) {
+        if self.recent.len() == MAX_RECENT_EVENTS {
             self.recent.pop_front();
         }
         self.recent.push_back(event);
@@ -142,7 +142,7 @@ impl EventLog {
 
     /// Appends an event of `node`, or of the whole cluster. `fault` is the fault that began or
     /// ended, if the event is about one.
-    pub fn tell(
+    pub fn record(
         &mut self,
         time_millis: u64,
         node: Option<NodeId>,
@@ -173,7 +173,7 @@ impl EventLog {
             line.push(b'\n');
             self.append(&line);
         }
-        self.keep(event);
+        self.push_recent(event);
     }
 
     /// Returns the sequence number of the latest event, or 0 if there is none.
@@ -216,7 +216,7 @@ mod tests {
         let directory = ClusterDirectory::at(temporary.path()).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         for n in 1..=3 {
-            log.tell(n, Some(NodeId(n)), "node-started", &"é".repeat(2000), None);
+            log.record(n, Some(NodeId(n)), "node-started", &"é".repeat(2000), None);
         }
         drop(log);
         let mut text = fs::read(directory.events()).unwrap();
@@ -224,7 +224,7 @@ mod tests {
         fs::write(directory.events(), text).unwrap();
         let mut log = EventLog::open(&directory).unwrap();
         assert_eq!(log.last(), 2, "the third was torn");
-        log.tell(4, None, "cluster-up", "", None);
+        log.record(4, None, "cluster-up", "", None);
         drop(log);
         let log = EventLog::open(&directory).unwrap();
         assert_eq!(sequences(&log.after(0, 100)), [1, 2, 3]);
@@ -238,7 +238,7 @@ mod tests {
         let mut log = EventLog::open(&directory).unwrap();
         log.rotate_at = 1000;
         for n in 1..=100 {
-            log.tell(n, None, "kind", "detail", None);
+            log.record(n, None, "kind", "detail", None);
         }
         assert_eq!(sequences(&log.after(0, 2)), [99, 100]);
         assert_eq!(sequences(&log.after(98, 10)), [99, 100]);

@@ -17,31 +17,35 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::leak_check;
 use super::process::{self, Process};
-use super::receipt;
-use super::spawn::{NoProgram, detached, last_lines, last_lines_from, program, words_file};
+use super::spawn::{
+    ProgramNotFound, detached, last_lines, last_lines_from, open_stderr_file, program,
+};
 use super::state::{Mode, StateError, StateFile};
 use crate::config::{Address, ClusterDirectory, ConfigError, LayoutError};
 use crate::control::{ClusterStatus, ControlError, State, SupervisorClient};
 
 mod create;
-mod moved;
-mod newer;
+mod disk_reserve;
 pub(super) mod port_holder;
 mod ports;
+mod relocation;
 pub(super) mod removal;
-mod reserve;
 mod take_down;
+mod version_check;
 
-pub use create::{DEFAULT_NODES, Wanted, create};
+pub use create::{DEFAULT_NODES, RequestedSettings, create};
 pub use ports::{PortList, Ports, check_ports};
-pub use take_down::{Receipt, down, end_stopped_supervisor, look_until_clean, purge, remove};
+pub use take_down::{
+    ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
+};
 
 /// Polling interval for conditions without a notification.
-const GLANCE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Maximum wait for a supervisor to respond after its start.
-const START_PATIENCE: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Error of creating, reaching, starting or stopping a cluster.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +93,7 @@ pub enum LaunchError {
     #[error(transparent)]
     State(#[from] StateError),
     #[error(transparent)]
-    Program(#[from] NoProgram),
+    Program(#[from] ProgramNotFound),
     #[error(transparent)]
     Control(#[from] ControlError),
     #[error("cannot {what}: {source}")]
@@ -128,14 +132,14 @@ pub async fn connect(directory: &ClusterDirectory) -> Result<SupervisorClient, L
 /// supervisor, which adopts them. The second value is true if it was started.
 pub async fn connect_or_adopt(
     directory: &ClusterDirectory,
-    how: &Start,
+    options: &StartOptions,
 ) -> Result<(SupervisorClient, bool), LaunchError> {
     // Another command may be starting the supervisor at this moment.
     let may = || {
         let has_nodes = is_meant_to_run(directory)? && has_nodes(directory)?;
-        Ok(has_nodes || receipt_supervisor(directory)?.is_some())
+        Ok(has_nodes || find_supervisor(directory)?.is_some())
     };
-    connect_or_start(directory, how, may).await
+    connect_or_start(directory, options, may).await
 }
 
 /// Like [`connect_or_adopt`], but starts a supervisor whenever the cluster was not taken down. This
@@ -143,31 +147,29 @@ pub async fn connect_or_adopt(
 /// node, so that none is left to adopt.
 pub async fn connect_or_resume(
     directory: &ClusterDirectory,
-    how: &Start,
+    options: &StartOptions,
 ) -> Result<(SupervisorClient, bool), LaunchError> {
-    connect_or_start(directory, how, || is_meant_to_run(directory)).await
+    connect_or_start(directory, options, || is_meant_to_run(directory)).await
 }
 
 async fn connect_or_start(
     directory: &ClusterDirectory,
-    how: &Start,
+    options: &StartOptions,
     may_start: impl FnOnce() -> Result<bool, LaunchError>,
 ) -> Result<(SupervisorClient, bool), LaunchError> {
     let connected = connect(directory).await;
     if matches!(connected, Err(LaunchError::NotRunning { .. })) {
-        newer::check(directory)?;
-        moved::settle(directory)?;
+        version_check::check(directory)?;
+        relocation::update_paths(directory)?;
         if may_start()? {
-            return Ok((start(directory, how).await?, true));
+            return Ok((start(directory, options).await?, true));
         }
     }
     Ok((connected?, false))
 }
 
-fn receipt_supervisor(
-    directory: &ClusterDirectory,
-) -> Result<Option<process::Identity>, LaunchError> {
-    receipt::supervisor_of(directory).map_err(failed("look for a supervisor"))
+fn find_supervisor(directory: &ClusterDirectory) -> Result<Option<process::Identity>, LaunchError> {
+    leak_check::supervisor_of(directory).map_err(failed("look for a supervisor"))
 }
 
 /// True if nodes of the cluster run.
@@ -189,7 +191,7 @@ fn is_meant_to_run(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
 
 /// Options for starting a supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Start {
+pub struct StartOptions {
     /// Process whose exit takes the cluster down and ends the supervisor.
     pub until_exit_of: Option<u32>,
     /// If true, the cluster's directory is removed afterwards.
@@ -198,7 +200,7 @@ pub struct Start {
 
 /// Returns the directory by the path that its state file contains. Several paths may lead to it
 /// through symbolic links, and must not be treated as different clusters.
-fn known_as(directory: &ClusterDirectory) -> ClusterDirectory {
+fn recorded_directory(directory: &ClusterDirectory) -> ClusterDirectory {
     let state = StateFile::read(directory).ok().flatten();
     let known = state.iter().flat_map(StateFile::live).find_map(|(_, node)| match &node.client {
         // `<directory>/nodes/<id>/client.sock`
@@ -216,32 +218,32 @@ fn known_as(directory: &ClusterDirectory) -> ClusterDirectory {
 /// is none, starts one that is detached from this process and logs to `supervisor.log`.
 pub async fn start(
     directory: &ClusterDirectory,
-    how: &Start,
+    options: &StartOptions,
 ) -> Result<SupervisorClient, LaunchError> {
     if let Ok(client) = connect(directory).await {
         return Ok(client);
     }
-    reserve::settle(directory);
-    newer::check(directory)?;
-    moved::settle(directory)?;
+    disk_reserve::maintain(directory);
+    version_check::check(directory)?;
+    relocation::update_paths(directory)?;
     ports::apply(directory)?;
     let name = name_of(directory);
     let log = directory.supervisor_log();
-    let logged = words_file(&log)
+    let logged = open_stderr_file(&log)
         .and_then(|file| Ok(file.metadata()?.len()))
         .map_err(failed(format!("write {}", log.display())))?;
     let mut command = Command::new(program("kvsupd")?);
-    let known = known_as(directory);
+    let known = recorded_directory(directory);
     command.arg("--directory").arg(known.path()).current_dir(known.path());
-    if let Some(pid) = how.until_exit_of {
+    if let Some(pid) = options.until_exit_of {
         command.arg("--until-exit-of").arg(pid.to_string());
-        command.args(how.throw_away.then_some("--throw-away"));
+        command.args(options.throw_away.then_some("--throw-away"));
     }
     let child = detached(command, &log).map_err(failed("start kvsupd"))?;
     let process = Process::of_child(child).map_err(failed("watch kvsupd"))?;
     // Watch the process in any case, so that it is reaped while this process lives.
     let mut end = tokio::task::spawn_local(async move { process.ended().await });
-    let deadline = Instant::now() + START_PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     let mut exit = None;
     loop {
         match connect(directory).await {
@@ -251,23 +253,23 @@ pub async fn start(
         let why = match exit {
             // A supervisor that lost the race for the lock exits at once, and the other one may
             // need more time.
-            Some(exit) if receipt_supervisor(directory)?.is_none() => {
-                let words = last_lines_from(&log, logged, 5);
-                Some(format!("it exited ({exit}): {words} (its log: {})", log.display()))
+            Some(exit) if find_supervisor(directory)?.is_none() => {
+                let output = last_lines_from(&log, logged, 5);
+                Some(format!("it exited ({exit}): {output} (its log: {})", log.display()))
             }
             _ if Instant::now() >= deadline => {
-                Some(format!("no answer within {START_PATIENCE:?} (its log: {})", log.display()))
+                Some(format!("no answer within {START_TIMEOUT:?} (its log: {})", log.display()))
             }
             _ => None,
         };
         if let Some(why) = why {
             return Err(LaunchError::NotStarted { name, why });
         }
-        let glance = Instant::now() + GLANCE;
+        let next_poll = Instant::now() + POLL_INTERVAL;
         match exit {
-            Some(_) => tokio::time::sleep_until(glance).await,
+            Some(_) => tokio::time::sleep_until(next_poll).await,
             None => {
-                if let Ok(Ok(Ok(ended))) = timeout_at(glance, &mut end).await {
+                if let Ok(Ok(Ok(ended))) = timeout_at(next_poll, &mut end).await {
                     exit = Some(ended);
                 }
             }
@@ -305,22 +307,22 @@ pub async fn wait(
         let name = status.name.clone();
         let lost = status.nodes.iter().find(|node| node.state == State::CrashLooping);
         if let (Until::Ready, Some(lost)) = (until, lost) {
-            let words = last_lines(&lost.log, 5);
+            let output = last_lines(&lost.log, 5);
             let problem = lost.problem.as_deref().unwrap_or("it is not running");
             let log = lost.log.display();
             let why =
-                format!("node {} failed: {problem}\nlast lines of {log}:\n{words}", lost.node);
+                format!("node {} failed: {problem}\nlast lines of {log}:\n{output}", lost.node);
             return Err(LaunchError::NodeFailed { name, why });
         }
         if Instant::now() >= end {
-            return Err(LaunchError::NotReady { name, patience, why: what_is_missing(&status) });
+            return Err(LaunchError::NotReady { name, patience, why: describe_not_ready(&status) });
         }
-        sleep(GLANCE * 2).await;
+        sleep(POLL_INTERVAL * 2).await;
     }
 }
 
 /// Describes which nodes keep a cluster from being ready, and why.
-pub fn what_is_missing(status: &ClusterStatus) -> String {
+pub fn describe_not_ready(status: &ClusterStatus) -> String {
     let mut missing = Vec::new();
     if status.leader.is_none() {
         missing.push("there is no leader".to_owned());

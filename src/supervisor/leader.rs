@@ -4,7 +4,7 @@
 //! the request. The response is then "refused", which means no effect, or "unknown": the change may
 //! take effect at once, later or never.
 //!
-//! So the supervisor does not rely on responses. It pursues a [`Goal`] and repeats these steps:
+//! So the supervisor does not rely on responses. It pursues a [`MembershipGoal`] and repeats these steps:
 //!
 //! 1. Read the leader's configuration.
 //! 2. If the goal is reached there and committed, stop. It does not matter who made the change.
@@ -23,34 +23,34 @@ use std::time::Duration;
 
 use tokio::time::Instant as Moment;
 
-use super::daemon::{Daemon, Phase};
+use super::daemon::{Phase, Supervisor};
 use crate::config::Address;
-use crate::consensus::Change;
+use crate::consensus::MembershipChange;
 use crate::control::{
-    ControlError, Handover, NodeClient, NodeStatus, Role, State, Taken, unix_millis,
+    ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State, unix_millis,
 };
-use crate::replica::{Order, OrderResult};
+use crate::replica::{AdminRequest, AdminResult};
 use crate::types::NodeId;
 
 /// Polling interval.
-const GLANCE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Polling interval while waiting for a new leader. The reported time without a leader is only this
 /// precise.
-const BRIEF: Duration = Duration::from_millis(2);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Timeout of a status request.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout of one request. A request may be sent several times.
-const ORDER: Duration = Duration::from_secs(5);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay after a refusal.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Reason why a goal was not reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Unmet {
+pub(super) enum GoalError {
     /// The request is impossible in the current state.
     Refused(String),
     /// The request did not finish in time. The text names what is missing.
@@ -59,7 +59,7 @@ pub(super) enum Unmet {
 
 /// Intended membership of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum MembershipGoal {
     /// The node receives the log, with or without a vote.
     Member { node: NodeId, address: Address },
     /// The node has a vote.
@@ -68,72 +68,76 @@ pub(super) enum Goal {
     Gone { node: NodeId },
 }
 
-impl Goal {
+impl MembershipGoal {
     /// True if the goal is reached in the latest configuration of `leader`.
     fn holds(&self, leader: &NodeStatus) -> bool {
         leader.outgoing.is_empty()
             && match self {
-                Goal::Member { node, .. } => leader.is_member(*node),
-                Goal::Voter { node } => leader.voters.contains(node),
-                Goal::Gone { node } => !leader.is_member(*node),
+                MembershipGoal::Member { node, .. } => leader.is_member(*node),
+                MembershipGoal::Voter { node } => leader.voters.contains(node),
+                MembershipGoal::Gone { node } => !leader.is_member(*node),
             }
     }
 
-    fn order(&self) -> Order {
+    fn request(&self) -> AdminRequest {
         let change = match self {
-            Goal::Member { node, address } => {
-                Change::AddLearner { node: *node, address: address.to_string() }
+            MembershipGoal::Member { node, address } => {
+                MembershipChange::AddLearner { node: *node, address: address.to_string() }
             }
-            Goal::Voter { node } => Change::Promote { node: *node },
-            Goal::Gone { node } => Change::Remove { node: *node },
+            MembershipGoal::Voter { node } => MembershipChange::Promote { node: *node },
+            MembershipGoal::Gone { node } => MembershipChange::Remove { node: *node },
         };
-        Order::ChangeMembership { changes: vec![change] }
+        AdminRequest::ChangeMembership { changes: vec![change] }
     }
 }
 
-/// Returns the time left until `end`.
-fn left(end: Moment) -> Duration {
-    end.saturating_duration_since(Moment::now())
+/// Returns the time left until `deadline`.
+fn time_left(deadline: Moment) -> Duration {
+    deadline.saturating_duration_since(Moment::now())
 }
 
-impl Daemon {
+impl Supervisor {
     /// Requests the current status of a node.
-    async fn fresh(&self, id: NodeId, patience: Duration) -> Result<NodeStatus, ControlError> {
+    async fn fetch_status(
+        &self,
+        id: NodeId,
+        time_limit: Duration,
+    ) -> Result<NodeStatus, ControlError> {
         let address = Address::Unix(self.directory.node(id).socket("control"));
-        NodeClient::connect(id, &address).await?.status(patience).await
+        NodeClient::connect(id, &address).await?.status(time_limit).await
     }
 
     /// Returns the leader's current status, or `None` if there is no leader.
-    pub(super) async fn leader_view(&self) -> Option<NodeStatus> {
+    pub(super) async fn leader_status(&self) -> Option<NodeStatus> {
         let id = self.inner.borrow().leader?;
-        let status = self.fresh(id, PATIENCE).await.ok()?;
+        let status = self.fetch_status(id, STATUS_TIMEOUT).await.ok()?;
         (status.role == Role::Leader).then_some(status)
     }
 
     /// Waits for a leader.
-    pub(super) async fn some_leader(&self, end: Moment) -> Result<NodeStatus, Unmet> {
+    pub(super) async fn wait_for_leader(&self, deadline: Moment) -> Result<NodeStatus, GoalError> {
         loop {
-            if let Some(view) = self.leader_view().await {
+            if let Some(view) = self.leader_status().await {
                 return Ok(view);
             }
-            if Moment::now() >= end {
-                return Err(Unmet::Unfinished("there is no leader".into()));
+            if Moment::now() >= deadline {
+                return Err(GoalError::Unfinished("there is no leader".into()));
             }
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Sends a request to `node`.
-    async fn order(
+    async fn send_admin_request(
         &self,
         node: NodeId,
-        order: &Order,
-        patience: Duration,
-    ) -> Result<OrderResult, ControlError> {
+        request: &AdminRequest,
+        time_limit: Duration,
+    ) -> Result<AdminResult, ControlError> {
         let address = Address::Unix(self.directory.node(node).socket("control"));
-        match NodeClient::connect(node, &address).await?.order(order, patience).await {
+        match NodeClient::connect(node, &address).await?.order(request, time_limit).await {
             Err(error @ (ControlError::Broken { .. } | ControlError::Timeout { .. })) => {
-                Ok(OrderResult::Unknown(error.to_string()))
+                Ok(AdminResult::Unknown(error.to_string()))
             }
             other => other,
         }
@@ -142,38 +146,42 @@ impl Daemon {
     /// Waits until the node of `view` has committed every entry that it had in `view`, still as the
     /// leader of the same term. Returns its status then, or `None` if it lost leadership or the
     /// time is up.
-    pub(super) async fn has_committed(&self, view: &NodeStatus, end: Moment) -> Option<NodeStatus> {
+    pub(super) async fn wait_for_commit(
+        &self,
+        view: &NodeStatus,
+        deadline: Moment,
+    ) -> Option<NodeStatus> {
         loop {
-            match self.fresh(view.node, PATIENCE).await {
+            match self.fetch_status(view.node, STATUS_TIMEOUT).await {
                 Ok(now) if now.term != view.term || now.role != Role::Leader => return None,
                 Ok(now) if now.commit_index >= view.last_index => return Some(now),
-                _ if Moment::now() >= end => return None,
-                _ => tokio::time::sleep(GLANCE).await,
+                _ if Moment::now() >= deadline => return None,
+                _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Sends requests until `goal` is reached. Passes the reason for each delay to `told`.
-    pub(super) async fn reach(
+    /// Sends requests until `goal` is reached. Passes the reason for each delay to `on_delay`.
+    pub(super) async fn reach_goal(
         self: &Rc<Self>,
-        goal: &Goal,
-        end: Moment,
-        told: impl Fn(&NodeStatus, &str),
-    ) -> Result<NodeStatus, Unmet> {
+        goal: &MembershipGoal,
+        deadline: Moment,
+        on_delay: impl Fn(&NodeStatus, &str),
+    ) -> Result<NodeStatus, GoalError> {
         let mut missing = "there is no leader".to_owned();
         loop {
-            if Moment::now() >= end {
-                return Err(Unmet::Unfinished(missing));
+            if Moment::now() >= deadline {
+                return Err(GoalError::Unfinished(missing));
             }
             self.check_up()?;
-            let Some(view) = self.leader_view().await else {
-                tokio::time::sleep(GLANCE).await;
+            let Some(view) = self.leader_status().await else {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             };
             if goal.holds(&view) {
-                if let Some(now) = self.has_committed(&view, end).await {
+                if let Some(now) = self.wait_for_commit(&view, deadline).await {
                     // The next request for the members must include the change.
-                    self.seen_leading(&now);
+                    self.record_leader_status(&now);
                     return Ok(view);
                 }
                 missing = format!("node {}, the leader, has not committed the change", view.node);
@@ -181,18 +189,25 @@ impl Daemon {
             }
             if !view.outgoing.is_empty() {
                 missing = "another membership change is in progress".into();
-                told(&view, &missing);
-                tokio::time::sleep(GLANCE).await;
+                on_delay(&view, &missing);
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }
-            match self.order(view.node, &goal.order(), left(end).min(ORDER)).await {
-                Ok(OrderResult::Done(_)) => {}
-                Ok(OrderResult::Refused { message, .. }) => {
+            match self
+                .send_admin_request(
+                    view.node,
+                    &goal.request(),
+                    time_left(deadline).min(ADMIN_TIMEOUT),
+                )
+                .await
+            {
+                Ok(AdminResult::Done(_)) => {}
+                Ok(AdminResult::Refused { message, .. }) => {
                     missing = message;
-                    told(&view, &missing);
-                    tokio::time::sleep(PAUSE.min(left(end))).await;
+                    on_delay(&view, &missing);
+                    tokio::time::sleep(RETRY_DELAY.min(time_left(deadline))).await;
                 }
-                Ok(OrderResult::Unknown(why)) => {
+                Ok(AdminResult::Unknown(why)) => {
                     missing = format!(
                         "node {}, the leader, has not finished the change: {why}",
                         view.node
@@ -200,7 +215,7 @@ impl Daemon {
                 }
                 Err(error) => {
                     missing = error.to_string();
-                    tokio::time::sleep(GLANCE).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
         }
@@ -211,22 +226,28 @@ impl Daemon {
         self: &Rc<Self>,
         to: Option<NodeId>,
         timeout: Duration,
-    ) -> Result<Handover, Unmet> {
-        let end = Moment::now() + timeout;
-        let first = self.some_leader(end).await?;
-        self.may_lead(to, &first)?;
+    ) -> Result<LeaderTransfer, GoalError> {
+        let deadline = Moment::now() + timeout;
+        let first = self.wait_for_leader(deadline).await?;
+        self.check_transfer_target(to, &first)?;
         let began = Moment::now();
         let mut view = first.clone();
         let mut missing = String::new();
         loop {
-            let asked = self.order(view.node, &Order::Transfer { to }, left(end).min(ORDER)).await;
-            let refused = match asked {
-                Ok(OrderResult::Done(_)) => false,
-                Ok(OrderResult::Unknown(why)) => {
+            let response = self
+                .send_admin_request(
+                    view.node,
+                    &AdminRequest::Transfer { to },
+                    time_left(deadline).min(ADMIN_TIMEOUT),
+                )
+                .await;
+            let refused = match response {
+                Ok(AdminResult::Done(_)) => false,
+                Ok(AdminResult::Unknown(why)) => {
                     missing = why;
                     false
                 }
-                Ok(OrderResult::Refused { message, .. }) => {
+                Ok(AdminResult::Refused { message, .. }) => {
                     missing = message;
                     true
                 }
@@ -236,30 +257,34 @@ impl Daemon {
                 }
             };
             // After a refusal, the leader may still have changed. Otherwise a change is imminent.
-            let patience = if refused { PAUSE } else { PATIENCE };
-            let next = self.next_leader(&view, end.min(Moment::now() + patience)).await;
+            let time_limit = if refused { RETRY_DELAY } else { STATUS_TIMEOUT };
+            let next = self.next_leader(&view, deadline.min(Moment::now() + time_limit)).await;
             if let Some(next) = next {
                 if to.is_none_or(|to| to == next.node) {
-                    return Ok(self.handed_over(first.node, &next, began.elapsed()));
+                    return Ok(self.record_transfer(first.node, &next, began.elapsed()));
                 }
                 view = next;
             }
-            if Moment::now() >= end {
+            if Moment::now() >= deadline {
                 let whom = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
                 let why = format!("node {} still leads instead of {whom}: {missing}", view.node);
-                return Err(Unmet::Unfinished(why));
+                return Err(GoalError::Unfinished(why));
             }
-            view = self.some_leader(end).await?;
+            view = self.wait_for_leader(deadline).await?;
             if to == Some(view.node) {
-                return Ok(self.handed_over(first.node, &view, began.elapsed()));
+                return Ok(self.record_transfer(first.node, &view, began.elapsed()));
             }
         }
     }
 
     /// Checks whether `to` could take over from `leader`.
-    fn may_lead(&self, to: Option<NodeId>, leader: &NodeStatus) -> Result<(), Unmet> {
+    fn check_transfer_target(
+        &self,
+        to: Option<NodeId>,
+        leader: &NodeStatus,
+    ) -> Result<(), GoalError> {
         let inner = self.inner.borrow();
-        let refuse = |why| Err(Unmet::Refused(why));
+        let refuse = |why| Err(GoalError::Refused(why));
         let Some(to) = to else {
             return match leader.voters.iter().any(|voter| *voter != leader.node) {
                 true => Ok(()),
@@ -281,38 +306,38 @@ impl Daemon {
     }
 
     /// Waits for a leader of a later term than that of `before`.
-    async fn next_leader(&self, before: &NodeStatus, end: Moment) -> Option<NodeStatus> {
+    async fn next_leader(&self, before: &NodeStatus, deadline: Moment) -> Option<NodeStatus> {
         loop {
             for voter in &before.voters {
-                match self.fresh(*voter, PATIENCE).await {
+                match self.fetch_status(*voter, STATUS_TIMEOUT).await {
                     Ok(now) if now.role == Role::Leader && now.term > before.term => {
                         return Some(now);
                     }
                     _ => {}
                 }
             }
-            if Moment::now() >= end {
+            if Moment::now() >= deadline {
                 return None;
             }
-            tokio::time::sleep(BRIEF).await;
+            tokio::time::sleep(FAST_POLL_INTERVAL).await;
         }
     }
 
-    fn handed_over(&self, from: NodeId, to: &NodeStatus, took: Duration) -> Handover {
+    fn record_transfer(&self, from: NodeId, to: &NodeStatus, took: Duration) -> LeaderTransfer {
         let took_millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        self.seen_leading(to);
+        self.record_leader_status(to);
         let detail = format!("from node {from}, in {took_millis} ms, term {}", to.term);
-        self.tell(Some(to.node), "leadership-transferred", &detail);
-        Handover { from, to: to.node, term: to.term, took_millis }
+        self.record_event(Some(to.node), "leadership-transferred", &detail);
+        LeaderTransfer { from, to: to.node, term: to.term, took_millis }
     }
 
     /// Records a leader that the regular polling has not seen yet, so that the next request for the
     /// leader uses it.
-    pub(super) fn seen_leading(&self, status: &NodeStatus) {
+    pub(super) fn record_leader_status(&self, status: &NodeStatus) {
         if let Some(node) = self.inner.borrow_mut().nodes.get_mut(&status.node) {
             node.report = Some((status.clone(), unix_millis()));
         }
-        self.judge_leader();
+        self.update_leader();
     }
 
     /// Takes snapshots on one node after the other, so that never all nodes are busy with it.
@@ -320,8 +345,8 @@ impl Daemon {
         &self,
         node: Option<NodeId>,
         timeout: Duration,
-    ) -> Result<Vec<Taken>, Unmet> {
-        let end = Moment::now() + timeout;
+    ) -> Result<Vec<SnapshotResult>, GoalError> {
+        let deadline = Moment::now() + timeout;
         let running = |id: &NodeId| {
             let inner = self.inner.borrow();
             inner.nodes.get(id).map(|node| node.lifecycle.state())
@@ -329,8 +354,8 @@ impl Daemon {
         let ids: Vec<NodeId> = match node {
             Some(id) => match running(&id) {
                 Some(State::Running) => vec![id],
-                Some(state) => return Err(Unmet::Refused(format!("node {id} is {state}"))),
-                None => return Err(Unmet::Refused(self.no_such_node(id))),
+                Some(state) => return Err(GoalError::Refused(format!("node {id} is {state}"))),
+                None => return Err(GoalError::Refused(self.no_such_node(id))),
             },
             None => {
                 let all: Vec<NodeId> = self.inner.borrow().nodes.keys().copied().collect();
@@ -338,29 +363,32 @@ impl Daemon {
             }
         };
         if ids.is_empty() {
-            return Err(Unmet::Refused("no node is running".into()));
+            return Err(GoalError::Refused("no node is running".into()));
         }
         let mut taken = Vec::new();
         for id in ids {
-            let (done, message) = match self.order(id, &Order::TakeSnapshot, left(end)).await {
-                Ok(OrderResult::Done(message)) => (true, message),
-                Ok(OrderResult::Refused { message, .. } | OrderResult::Unknown(message)) => {
+            let (done, message) = match self
+                .send_admin_request(id, &AdminRequest::TakeSnapshot, time_left(deadline))
+                .await
+            {
+                Ok(AdminResult::Done(message)) => (true, message),
+                Ok(AdminResult::Refused { message, .. } | AdminResult::Unknown(message)) => {
                     (false, message)
                 }
                 Err(error) => (false, error.to_string()),
             };
             if done {
-                self.tell(Some(id), "snapshot-taken", &message);
+                self.record_event(Some(id), "snapshot-taken", &message);
             }
-            taken.push(Taken { node: id, done, message });
+            taken.push(SnapshotResult { node: id, done, message });
         }
         Ok(taken)
     }
 
-    pub(super) fn check_up(&self) -> Result<(), Unmet> {
+    pub(super) fn check_up(&self) -> Result<(), GoalError> {
         match self.inner.borrow().phase {
             Phase::Up => Ok(()),
-            _ => Err(Unmet::Refused("the cluster is going down".into())),
+            _ => Err(GoalError::Refused("the cluster is going down".into())),
         }
     }
 }
@@ -387,8 +415,8 @@ mod tests {
     #[test]
     fn a_goal_holds_only_once_the_change_is_over() {
         let node = NodeId(4);
-        let member = Goal::Member { node, address: "unix:/4".parse().unwrap() };
-        let (voter, gone) = (Goal::Voter { node }, Goal::Gone { node });
+        let member = MembershipGoal::Member { node, address: "unix:/4".parse().unwrap() };
+        let (voter, gone) = (MembershipGoal::Voter { node }, MembershipGoal::Gone { node });
         let learns = leader(&[1, 2, 3], &[4], &[]);
         assert_eq!([&member, &voter, &gone].map(|it| it.holds(&learns)), [true, false, false]);
         let joint = leader(&[1, 2, 3, 4], &[], &[1, 2, 3]);

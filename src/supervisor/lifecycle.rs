@@ -2,7 +2,7 @@
 //!
 //! Many decisions come at awkward moments: a node dies while it is being stopped, or an operator
 //! starts it during a backoff. To make such cases testable, a [`Lifecycle`] holds no process and no
-//! clock. It is given events and the time, and returns the actions to take ([`Do`]).
+//! clock. It is given events and the time, and returns the actions to take ([`LifecycleAction`]).
 //!
 //! ```text
 //!            Spawn            answered             silent
@@ -69,7 +69,7 @@ pub enum Signal {
 
 /// Reason for a start. It is a label in the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum StartReason {
     /// The cluster is starting.
     Up,
     /// An operator requested it.
@@ -80,36 +80,36 @@ pub enum Reason {
     Died,
 }
 
-impl Reason {
+impl StartReason {
     /// Returns the word used in metrics and events.
     pub fn as_str(self) -> &'static str {
         match self {
-            Reason::Up => "up",
-            Reason::Asked => "asked",
-            Reason::Killed => "killed",
-            Reason::Died => "died",
+            StartReason::Up => "up",
+            StartReason::Asked => "asked",
+            StartReason::Killed => "killed",
+            StartReason::Died => "died",
         }
     }
 }
 
 /// Action that the supervisor must take.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Do {
+pub enum LifecycleAction {
     /// Start a process, then call [`Lifecycle::spawned`] or [`Lifecycle::spawn_failed`].
-    Spawn(Reason),
+    Spawn(StartReason),
     /// Send a signal to the process.
     Send(Signal),
     /// Append an event to the history.
     Tell { kind: &'static str, detail: String },
 }
 
-fn tell(kind: &'static str, detail: impl Into<String>) -> Do {
-    Do::Tell { kind, detail: detail.into() }
+fn event(kind: &'static str, detail: impl Into<String>) -> LifecycleAction {
+    LifecycleAction::Tell { kind, detail: detail.into() }
 }
 
 /// Action after the exit of a node that is being stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
+enum AfterStop {
     StayDown,
     StartAgain,
 }
@@ -122,15 +122,15 @@ pub struct Lifecycle {
     /// True if a process exists. Always true in the states `unresponsive`, `paused`, `running` and
     /// `stopping`; in `starting`, only after the spawn.
     process: bool,
-    then: Then,
+    after_stop: AfterStop,
     /// True if the process was sent SIGKILL on request.
     killed_on_purpose: bool,
     /// Grace period that expired before the process was sent SIGKILL, if it did not stop in time.
-    out_of_patience: Option<Duration>,
+    expired_grace: Option<Duration>,
     /// Time between SIGTERM and SIGKILL for the stop in progress.
     grace: Duration,
     /// Times of the recent crashes, at most as many as the limit.
-    deaths: VecDeque<Instant>,
+    crashes: VecDeque<Instant>,
     /// While stopping, the time of the SIGKILL. While backing off, the time of the next start.
     deadline: Option<Instant>,
     restarts: u32,
@@ -145,11 +145,11 @@ impl Lifecycle {
             policy,
             state: State::Stopped,
             process: false,
-            then: Then::StayDown,
+            after_stop: AfterStop::StayDown,
             killed_on_purpose: false,
-            out_of_patience: None,
+            expired_grace: None,
             grace: Duration::ZERO,
-            deaths: VecDeque::new(),
+            crashes: VecDeque::new(),
             deadline: None,
             restarts,
             last_exit,
@@ -183,15 +183,15 @@ impl Lifecycle {
     }
 
     /// Grace period that expired before SIGKILL, if the node did not stop in time.
-    pub fn out_of_patience(&self) -> Option<Duration> {
-        self.out_of_patience
+    pub fn expired_grace(&self) -> Option<Duration> {
+        self.expired_grace
     }
 
     /// True if an operator wants the node to stay down.
     pub fn stays_down(&self) -> bool {
         match self.state {
             State::Stopped => true,
-            State::Stopping => self.then == Then::StayDown,
+            State::Stopping => self.after_stop == AfterStop::StayDown,
             _ => false,
         }
     }
@@ -207,8 +207,8 @@ impl Lifecycle {
     }
 
     /// Starts the node because the cluster is starting.
-    pub fn up(&mut self) -> Vec<Do> {
-        self.start(Reason::Up)
+    pub fn up(&mut self) -> Vec<LifecycleAction> {
+        self.start(StartReason::Up)
     }
 
     /// Restores the state of a node that an earlier supervisor gave up.
@@ -218,11 +218,11 @@ impl Lifecycle {
     }
 
     /// Handles a node that was found running. `paused` is true if it is suspended by SIGSTOP.
-    pub fn adopted(&mut self, paused: bool) -> Vec<Do> {
+    pub fn adopted(&mut self, paused: bool) -> Vec<LifecycleAction> {
         self.process = true;
         self.state = if paused { State::Paused } else { State::Running };
         let detail = if paused { "found running, paused" } else { "found running" };
-        vec![tell("node-adopted", detail)]
+        vec![event("node-adopted", detail)]
     }
 
     /// Handles a requested action. `grace` is the time between SIGTERM and SIGKILL. An error
@@ -232,33 +232,39 @@ impl Lifecycle {
         now: Instant,
         action: Action,
         grace: Duration,
-    ) -> Result<Vec<Do>, String> {
+    ) -> Result<Vec<LifecycleAction>, String> {
         match action {
-            Action::Start => Ok(self.start(Reason::Asked)),
-            Action::Stop => Ok(self.stop(now, Then::StayDown, grace)),
+            Action::Start => Ok(self.start(StartReason::Asked)),
+            Action::Stop => Ok(self.stop(now, AfterStop::StayDown, grace)),
             Action::Restart => match self.process {
-                true => Ok(self.stop(now, Then::StartAgain, grace)),
-                false => Ok(self.start(Reason::Asked)),
+                true => Ok(self.stop(now, AfterStop::StartAgain, grace)),
+                false => Ok(self.start(StartReason::Asked)),
             },
             _ if !self.process => {
                 Err(format!("it has no process to {action} now: it is {}", self.state))
             }
             Action::Kill => {
                 self.killed_on_purpose = true;
-                Ok(vec![Do::Send(Signal::Kill), tell("node-killed", "on request")])
+                Ok(vec![LifecycleAction::Send(Signal::Kill), event("node-killed", "on request")])
             }
             Action::Pause => match self.state {
                 State::Paused => Ok(Vec::new()),
                 State::Stopping => Err("it is being stopped".into()),
                 _ => {
                     self.state = State::Paused;
-                    Ok(vec![Do::Send(Signal::Pause), tell("node-paused", "on request")])
+                    Ok(vec![
+                        LifecycleAction::Send(Signal::Pause),
+                        event("node-paused", "on request"),
+                    ])
                 }
             },
             Action::Resume => match self.state {
                 State::Paused => {
                     self.state = State::Running;
-                    Ok(vec![Do::Send(Signal::Continue), tell("node-resumed", "on request")])
+                    Ok(vec![
+                        LifecycleAction::Send(Signal::Continue),
+                        event("node-resumed", "on request"),
+                    ])
                 }
                 _ => Ok(Vec::new()),
             },
@@ -266,131 +272,141 @@ impl Lifecycle {
     }
 
     /// Kills the node for a fault that keeps it down.
-    pub fn kill_and_keep(&mut self) -> Result<Vec<Do>, String> {
+    pub fn kill_and_keep(&mut self) -> Result<Vec<LifecycleAction>, String> {
         if !self.process {
             return Err(format!("it has no process to kill now: it is {}", self.state));
         }
         self.state = State::Stopping;
-        self.then = Then::StayDown;
+        self.after_stop = AfterStop::StayDown;
         self.deadline = None;
-        self.out_of_patience = None;
-        Ok(vec![Do::Send(Signal::Kill), tell("node-killed", "stays down")])
+        self.expired_grace = None;
+        Ok(vec![LifecycleAction::Send(Signal::Kill), event("node-killed", "stays down")])
     }
 
-    fn start(&mut self, reason: Reason) -> Vec<Do> {
+    fn start(&mut self, reason: StartReason) -> Vec<LifecycleAction> {
         match self.state {
             State::Stopping => {
-                self.then = Then::StartAgain;
+                self.after_stop = AfterStop::StartAgain;
                 Vec::new()
             }
             state if state.is_alive() => Vec::new(),
             _ => {
-                self.deaths.clear();
+                self.crashes.clear();
                 self.problem = None;
                 self.spawn(reason)
             }
         }
     }
 
-    fn spawn(&mut self, reason: Reason) -> Vec<Do> {
+    fn spawn(&mut self, reason: StartReason) -> Vec<LifecycleAction> {
         self.state = State::Starting;
         self.deadline = None;
         self.killed_on_purpose = false;
-        self.out_of_patience = None;
-        vec![Do::Spawn(reason)]
+        self.expired_grace = None;
+        vec![LifecycleAction::Spawn(reason)]
     }
 
-    fn stop(&mut self, now: Instant, then: Then, grace: Duration) -> Vec<Do> {
+    fn stop(
+        &mut self,
+        now: Instant,
+        after_stop: AfterStop,
+        grace: Duration,
+    ) -> Vec<LifecycleAction> {
         if !self.process {
-            let told = match self.state {
+            let report = match self.state {
                 State::Stopped => Vec::new(),
-                _ => vec![tell("node-stopped", "it had no process")],
+                _ => vec![event("node-stopped", "it had no process")],
             };
             self.state = State::Stopped;
             self.deadline = None;
             self.problem = None;
-            return told;
+            return report;
         }
         if self.state == State::Stopping {
-            self.then = then;
+            self.after_stop = after_stop;
             // Without a deadline, SIGKILL has already been sent.
             self.deadline = self.deadline.map(|deadline| deadline.min(now + grace));
             return Vec::new();
         }
         let paused = self.state == State::Paused;
         self.state = State::Stopping;
-        self.then = then;
+        self.after_stop = after_stop;
         self.grace = grace;
         self.deadline = Some(now + grace);
-        self.out_of_patience = None;
-        let mut todo = vec![Do::Send(Signal::Terminate)];
+        self.expired_grace = None;
+        let mut actions = vec![LifecycleAction::Send(Signal::Terminate)];
         if paused {
             // A suspended process handles the SIGTERM only after it resumes.
-            todo.push(Do::Send(Signal::Continue));
+            actions.push(LifecycleAction::Send(Signal::Continue));
         }
-        todo
+        actions
     }
 
     /// Handles the start of a process.
-    pub fn spawned(&mut self, pid: u32, reason: Reason) -> Vec<Do> {
+    pub fn spawned(&mut self, pid: u32, reason: StartReason) -> Vec<LifecycleAction> {
         self.process = true;
-        vec![tell("node-started", format!("pid {pid} ({})", reason.as_str()))]
+        vec![event("node-started", format!("pid {pid} ({})", reason.as_str()))]
     }
 
-    /// Handles a failed start. `hopeless` is true if a retry cannot help.
-    pub fn spawn_failed(&mut self, now: Instant, why: &str, hopeless: bool) -> Vec<Do> {
+    /// Handles a failed start. `permanent` is true if a retry cannot help.
+    pub fn spawn_failed(
+        &mut self,
+        now: Instant,
+        why: &str,
+        permanent: bool,
+    ) -> Vec<LifecycleAction> {
         if self.state != State::Starting {
             return Vec::new();
         }
-        let mut todo = vec![tell("node-not-started", why)];
-        match hopeless {
-            true => todo.extend(self.give_up(why.to_owned())),
-            false => todo.extend(self.died(now, why)),
+        let mut actions = vec![event("node-not-started", why)];
+        match permanent {
+            true => actions.extend(self.give_up(why.to_owned())),
+            false => actions.extend(self.crashed(now, why)),
         }
-        todo
+        actions
     }
 
-    /// Handles the exit of the process. `last_words` is the end of its output.
-    pub fn exited(&mut self, now: Instant, exit: Exit, last_words: &str) -> Vec<Do> {
+    /// Handles the exit of the process. `last_output` is the end of its output.
+    pub fn exited(&mut self, now: Instant, exit: Exit, last_output: &str) -> Vec<LifecycleAction> {
         let was = self.state;
         self.process = false;
         self.last_exit = Some(exit.to_string());
         self.deadline = None;
         if was == State::Stopping {
-            let how = match self.out_of_patience {
+            let how = match self.expired_grace {
                 Some(grace) => format!("killed because it did not exit within {grace:?}"),
                 None => exit.to_string(),
             };
             self.state = State::Stopped;
-            let mut todo = vec![tell("node-stopped", how)];
-            if self.then == Then::StartAgain {
-                todo.extend(self.start(Reason::Asked));
+            let mut actions = vec![event("node-stopped", how)];
+            if self.after_stop == AfterStop::StartAgain {
+                actions.extend(self.start(StartReason::Asked));
             }
-            return todo;
+            return actions;
         }
-        let mut todo = vec![tell("node-exited", exit.to_string())];
+        let mut actions = vec![event("node-exited", exit.to_string())];
         if self.killed_on_purpose {
-            todo.extend(self.restart(Reason::Killed));
+            actions.extend(self.restart(StartReason::Killed));
         } else if exit == Exit::Code(EXIT_REFUSED) {
-            todo.extend(self.give_up(with_words("it refuses to run", last_words)));
+            actions.extend(self.give_up(with_output("it refuses to run", last_output)));
         } else {
-            let why = with_words(&format!("it exited unexpectedly ({exit})"), last_words);
-            todo.extend(self.died(now, &why));
+            let why = with_output(&format!("it exited unexpectedly ({exit})"), last_output);
+            actions.extend(self.crashed(now, &why));
         }
-        todo
+        actions
     }
 
-    fn died(&mut self, now: Instant, why: &str) -> Vec<Do> {
+    fn crashed(&mut self, now: Instant, why: &str) -> Vec<LifecycleAction> {
         let window = Duration::from_millis(self.policy.crash_loop_within_millis);
-        self.deaths.push_back(now);
-        self.deaths.retain(|death| now.since(*death) <= window);
-        let deaths = self.deaths.len() as u32;
-        if deaths >= self.policy.crash_loop_deaths {
-            return self.give_up(format!("{deaths} crashes within {window:?}; the last: {why}"));
+        self.crashes.push_back(now);
+        self.crashes.retain(|death| now.since(*death) <= window);
+        let crashes = self.crashes.len() as u32;
+        if crashes >= self.policy.crash_loop_deaths {
+            return self.give_up(format!("{crashes} crashes within {window:?}; the last: {why}"));
         }
         self.problem = Some(why.to_owned());
-        match backoff(&self.policy, deaths) {
-            Duration::ZERO => self.restart(Reason::Died),
+        match backoff(&self.policy, crashes) {
+            Duration::ZERO => self.restart(StartReason::Died),
             delay => {
                 self.state = State::BackingOff;
                 self.deadline = Some(now + delay);
@@ -399,27 +415,27 @@ impl Lifecycle {
         }
     }
 
-    fn restart(&mut self, reason: Reason) -> Vec<Do> {
-        if reason == Reason::Died {
+    fn restart(&mut self, reason: StartReason) -> Vec<LifecycleAction> {
+        if reason == StartReason::Died {
             self.restarts = self.restarts.saturating_add(1);
         }
         self.spawn(reason)
     }
 
-    fn give_up(&mut self, problem: String) -> Vec<Do> {
+    fn give_up(&mut self, problem: String) -> Vec<LifecycleAction> {
         self.state = State::CrashLooping;
         self.deadline = None;
         self.problem = Some(problem.clone());
-        vec![tell("node-crash-looping", problem)]
+        vec![event("node-crash-looping", problem)]
     }
 
     /// Handles a response of the node.
-    pub fn answered(&mut self) -> Vec<Do> {
+    pub fn answered(&mut self) -> Vec<LifecycleAction> {
         let before = self.state;
-        let told = match before {
-            State::Starting => tell("node-running", "it answers"),
-            State::Unresponsive => tell("node-responsive", "it answers again"),
-            State::Paused => tell("node-resumed", "by another process"),
+        let report = match before {
+            State::Starting => event("node-running", "it answers"),
+            State::Unresponsive => event("node-responsive", "it answers again"),
+            State::Paused => event("node-resumed", "by another process"),
             _ => return Vec::new(),
         };
         if !self.process {
@@ -427,41 +443,41 @@ impl Lifecycle {
         }
         self.state = State::Running;
         self.problem = None;
-        vec![told]
+        vec![report]
     }
 
     /// Handles a process that is alive but has not responded for too long.
-    pub fn silent(&mut self, silence: Duration) -> Vec<Do> {
+    pub fn silent(&mut self, silence: Duration) -> Vec<LifecycleAction> {
         if self.state != State::Running {
             return Vec::new();
         }
         self.state = State::Unresponsive;
         self.problem = Some(format!("alive, but has not answered for over {silence:?}"));
-        vec![tell("node-unresponsive", format!("no answer for over {silence:?}"))]
+        vec![event("node-unresponsive", format!("no answer for over {silence:?}"))]
     }
 
     /// Handles a process that was suspended without a request to the supervisor.
-    pub fn seen_paused(&mut self) -> Vec<Do> {
+    pub fn seen_paused(&mut self) -> Vec<LifecycleAction> {
         match self.state {
             State::Starting | State::Running | State::Unresponsive if self.process => {
                 self.state = State::Paused;
-                vec![tell("node-paused", "by another process")]
+                vec![event("node-paused", "by another process")]
             }
             _ => Vec::new(),
         }
     }
 
     /// Handles the passing of time. Acts if the deadline has expired.
-    pub fn elapsed(&mut self, now: Instant) -> Vec<Do> {
+    pub fn elapsed(&mut self, now: Instant) -> Vec<LifecycleAction> {
         if self.deadline.is_none_or(|deadline| deadline > now) {
             return Vec::new();
         }
         match self.state {
-            State::BackingOff => self.restart(Reason::Died),
+            State::BackingOff => self.restart(StartReason::Died),
             State::Stopping => {
                 self.deadline = None;
-                self.out_of_patience = Some(self.grace);
-                vec![Do::Send(Signal::Kill)]
+                self.expired_grace = Some(self.grace);
+                vec![LifecycleAction::Send(Signal::Kill)]
             }
             _ => {
                 self.deadline = None;
@@ -471,9 +487,9 @@ impl Lifecycle {
     }
 }
 
-/// Returns the delay before the restart after `deaths` recent crashes.
-fn backoff(policy: &Supervision, deaths: u32) -> Duration {
-    match deaths {
+/// Returns the delay before the restart after `crashes` recent crashes.
+fn backoff(policy: &Supervision, crashes: u32) -> Duration {
+    match crashes {
         0 | 1 => Duration::ZERO,
         n => {
             let factor = 1u64.checked_shl(n - 2).unwrap_or(u64::MAX);
@@ -483,10 +499,10 @@ fn backoff(policy: &Supervision, deaths: u32) -> Duration {
     }
 }
 
-fn with_words(what: &str, last_words: &str) -> String {
-    match last_words.trim() {
+fn with_output(what: &str, last_output: &str) -> String {
+    match last_output.trim() {
         "" => what.to_owned(),
-        words => format!("{what}: {words}"),
+        output => format!("{what}: {output}"),
     }
 }
 

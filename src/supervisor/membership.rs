@@ -7,7 +7,7 @@
 //!
 //! # Design
 //!
-//! - The supervisor records the intended membership first ([`Standing`]) and then carries it out.
+//! - The supervisor records the intended membership first ([`MembershipIntent`]) and then carries it out.
 //!   The actual membership is in the log. The status shows both. A repeated request skips the steps
 //!   that are already done.
 //! - Ids are never reused. A node that failed to join keeps its id, and so does a removed node.
@@ -24,59 +24,62 @@ use std::{fs, io};
 
 use tokio::time::Instant as Moment;
 
-use super::act::{START_PATIENCE, remove_sockets};
-use super::daemon::{Daemon, Node};
+use super::daemon::{SupervisedNode, Supervisor};
 use super::launch::removal;
-use super::leader::{Goal, Unmet};
+use super::leader::{GoalError, MembershipGoal};
+use super::node_actions::{START_TIMEOUT, remove_sockets};
 use super::state::Retirement;
 use crate::config::MAX_NODES;
-use crate::control::{NodeStatus, Standing, State, unix_millis};
+use crate::control::{MembershipIntent, NodeStatus, State, unix_millis};
 use crate::types::NodeId;
 
 /// Maximum wait for a leader before anything is created for a new node.
-const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum time for a leader that is being removed to transfer its leadership.
-const HANDOVER: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Interval between checks of a node's progress.
-const GLANCE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Progress message of a node. It is cleared when this is dropped.
-struct Progress<'a> {
-    daemon: &'a Daemon,
+struct ProgressMessage<'a> {
+    supervisor: &'a Supervisor,
     node: NodeId,
 }
 
-impl Progress<'_> {
-    fn say(&self, what: impl Into<String>) {
-        self.put(Some(what.into()));
+impl ProgressMessage<'_> {
+    fn report(&self, what: impl Into<String>) {
+        self.set(Some(what.into()));
     }
 
-    fn put(&self, what: Option<String>) {
-        if let Some(node) = self.daemon.inner.borrow_mut().nodes.get_mut(&self.node) {
+    fn set(&self, what: Option<String>) {
+        if let Some(node) = self.supervisor.inner.borrow_mut().nodes.get_mut(&self.node) {
             node.progress = what;
         }
-        self.daemon.look();
+        self.supervisor.notify_update();
     }
 }
 
-impl Drop for Progress<'_> {
+impl Drop for ProgressMessage<'_> {
     fn drop(&mut self) {
-        self.put(None);
+        self.set(None);
     }
 }
 
-impl Daemon {
+impl Supervisor {
     /// Returns the maximum wait for a leader. Elections take longer in slow motion.
-    fn leader_patience(&self) -> Duration {
-        LEADER_PATIENCE * self.config.timings.slow.0
+    fn leader_timeout(&self) -> Duration {
+        LEADER_TIMEOUT * self.config.timings.slow.0
     }
 
     /// Waits until no other membership change is under way.
-    async fn turn(&self, end: Moment) -> Result<tokio::sync::MutexGuard<'_, ()>, Unmet> {
-        let turn = tokio::time::timeout_at(end, self.membership.lock()).await;
-        turn.map_err(|_| Unmet::Refused("another membership change is in progress".into()))
+    async fn lock_membership(
+        &self,
+        deadline: Moment,
+    ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
+        let turn = tokio::time::timeout_at(deadline, self.membership.lock()).await;
+        turn.map_err(|_| GoalError::Refused("another membership change is in progress".into()))
     }
 
     /// Adds a new node, or finishes adding `node`. Returns its id.
@@ -85,29 +88,29 @@ impl Daemon {
         node: Option<NodeId>,
         learner: bool,
         timeout: Duration,
-    ) -> Result<NodeId, Unmet> {
-        let end = Moment::now() + timeout;
-        let _turn = self.turn(end).await?;
+    ) -> Result<NodeId, GoalError> {
+        let deadline = Moment::now() + timeout;
+        let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         let id = match node {
-            Some(id) => self.joining(id)?,
-            None => self.newcomer(end).await?,
+            Some(id) => self.check_joining(id)?,
+            None => self.find_or_create_joining_node(deadline).await?,
         };
-        let progress = Progress { daemon: self, node: id };
-        self.run_newcomer(id, end, &progress).await?;
+        let progress = ProgressMessage { supervisor: self, node: id };
+        self.start_joining_node(id, deadline, &progress).await?;
         let address = self.inner.borrow().state.nodes.get(&id).map(|record| record.peer.clone());
-        let address = address.ok_or_else(|| Unmet::Refused(self.no_such_node(id)))?;
-        progress.say("is being added as a learner");
-        let goal = Goal::Member { node: id, address };
-        let view = self.reach(&goal, end, |_, missing| progress.say(missing)).await?;
+        let address = address.ok_or_else(|| GoalError::Refused(self.no_such_node(id)))?;
+        progress.report("is being added as a learner");
+        let goal = MembershipGoal::Member { node: id, address };
+        let view = self.reach_goal(&goal, deadline, |_, missing| progress.report(missing)).await?;
         if !view.voters.contains(&id) {
-            self.tell(Some(id), "member-added", "as a learner");
-            self.caught_up(&view, id, end, &progress).await?;
+            self.record_event(Some(id), "member-added", "as a learner");
+            self.wait_until_caught_up(&view, id, deadline, &progress).await?;
             if !learner {
-                self.promote(id, end, &progress).await?;
+                self.promote(id, deadline, &progress).await?;
             }
         }
-        self.stand(id, Standing::Member).await;
+        self.set_membership_intent(id, MembershipIntent::Member).await;
         Ok(id)
     }
 
@@ -116,36 +119,41 @@ impl Daemon {
         self: &Rc<Self>,
         id: NodeId,
         timeout: Duration,
-    ) -> Result<(), Unmet> {
-        let end = Moment::now() + timeout;
-        let _turn = self.turn(end).await?;
+    ) -> Result<(), GoalError> {
+        let deadline = Moment::now() + timeout;
+        let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         if !self.inner.borrow().nodes.contains_key(&id) {
-            return Err(Unmet::Refused(self.no_such_node(id)));
+            return Err(GoalError::Refused(self.no_such_node(id)));
         }
-        let view = self.some_leader(end).await?;
+        let view = self.wait_for_leader(deadline).await?;
         if view.voters.contains(&id) && view.outgoing.is_empty() {
-            return Err(Unmet::Refused(format!("node {id} is already a voter")));
+            return Err(GoalError::Refused(format!("node {id} is already a voter")));
         }
         if !view.is_member(id) {
-            return Err(Unmet::Refused(format!("node {id} is not a member yet: finish adding it")));
+            return Err(GoalError::Refused(format!(
+                "node {id} is not a member yet: finish adding it"
+            )));
         }
-        let progress = Progress { daemon: self, node: id };
-        self.caught_up(&view, id, end, &progress).await?;
-        self.promote(id, end, &progress).await?;
-        self.stand(id, Standing::Member).await;
+        let progress = ProgressMessage { supervisor: self, node: id };
+        self.wait_until_caught_up(&view, id, deadline, &progress).await?;
+        self.promote(id, deadline, &progress).await?;
+        self.set_membership_intent(id, MembershipIntent::Member).await;
         Ok(())
     }
 
     async fn promote(
         self: &Rc<Self>,
         id: NodeId,
-        end: Moment,
-        progress: &Progress<'_>,
-    ) -> Result<(), Unmet> {
-        progress.say("is being promoted to a voter");
-        self.reach(&Goal::Voter { node: id }, end, |_, missing| progress.say(missing)).await?;
-        self.tell(Some(id), "member-promoted", "now a voter");
+        deadline: Moment,
+        progress: &ProgressMessage<'_>,
+    ) -> Result<(), GoalError> {
+        progress.report("is being promoted to a voter");
+        self.reach_goal(&MembershipGoal::Voter { node: id }, deadline, |_, missing| {
+            progress.report(missing)
+        })
+        .await?;
+        self.record_event(Some(id), "member-promoted", "now a voter");
         Ok(())
     }
 
@@ -155,55 +163,63 @@ impl Daemon {
         id: NodeId,
         purge: bool,
         timeout: Duration,
-    ) -> Result<(), Unmet> {
-        let end = Moment::now() + timeout;
-        let _turn = self.turn(end).await?;
+    ) -> Result<(), GoalError> {
+        let deadline = Moment::now() + timeout;
+        let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         if !self.inner.borrow().nodes.contains_key(&id) {
             return self.purge_retired(id, purge).await;
         }
-        let view = self.some_leader(end).await?;
-        self.can_spare(id, &view)?;
-        self.stand(id, Standing::Leaving).await;
-        let progress = Progress { daemon: self, node: id };
+        let view = self.wait_for_leader(deadline).await?;
+        self.check_quorum_without(id, &view)?;
+        self.set_membership_intent(id, MembershipIntent::Leaving).await;
+        let progress = ProgressMessage { supervisor: self, node: id };
         if view.node == id {
-            progress.say("is transferring its leadership");
+            progress.report("is transferring its leadership");
             // If the transfer fails, the cluster is without a leader for one election timeout. That
             // is acceptable.
-            let patience = HANDOVER.min(end.saturating_duration_since(Moment::now()));
-            let _ = self.transfer(None, patience).await;
+            let time_limit =
+                TRANSFER_TIMEOUT.min(deadline.saturating_duration_since(Moment::now()));
+            let _ = self.transfer(None, time_limit).await;
         }
-        progress.say("is being removed");
-        self.reach(&Goal::Gone { node: id }, end, |_, missing| progress.say(missing)).await?;
-        progress.say("is stopping");
+        progress.report("is being removed");
+        self.reach_goal(&MembershipGoal::Gone { node: id }, deadline, |_, missing| {
+            progress.report(missing)
+        })
+        .await?;
+        progress.report("is stopping");
         self.retire(id).await?;
         if purge {
             self.purge_data(id)?;
         }
-        self.tell(Some(id), "member-removed", if purge { "with its data" } else { "" });
-        self.is_saved().await;
+        self.record_event(Some(id), "member-removed", if purge { "with its data" } else { "" });
+        self.wait_until_saved().await;
         Ok(())
     }
 
     /// Checks that `id` is a node that has not finished joining.
-    fn joining(&self, id: NodeId) -> Result<NodeId, Unmet> {
+    fn check_joining(&self, id: NodeId) -> Result<NodeId, GoalError> {
         let inner = self.inner.borrow();
         let record = inner.state.nodes.get(&id).filter(|record| record.retired.is_none());
         let standing = record.map(|record| record.standing);
         drop(inner);
-        Err(Unmet::Refused(match standing {
-            Some(Standing::Joining) => return Ok(id),
-            Some(Standing::Leaving) => format!("node {id} is being removed"),
-            Some(Standing::Member) => format!("node {id} has already been added"),
+        Err(GoalError::Refused(match standing {
+            Some(MembershipIntent::Joining) => return Ok(id),
+            Some(MembershipIntent::Leaving) => format!("node {id} is being removed"),
+            Some(MembershipIntent::Member) => format!("node {id} has already been added"),
             None => self.no_such_node(id),
         }))
     }
 
     /// Returns a node that has not finished joining, or creates a new one.
-    async fn newcomer(self: &Rc<Self>, end: Moment) -> Result<NodeId, Unmet> {
+    async fn find_or_create_joining_node(
+        self: &Rc<Self>,
+        deadline: Moment,
+    ) -> Result<NodeId, GoalError> {
         let unfinished = {
             let inner = self.inner.borrow();
-            let joins = |record: &super::state::NodeRecord| record.standing == Standing::Joining;
+            let joins =
+                |record: &super::state::NodeRecord| record.standing == MembershipIntent::Joining;
             let found = inner.state.live().find(|(_, record)| joins(record));
             found.map(|(id, _)| id)
         };
@@ -212,49 +228,50 @@ impl Daemon {
         }
         if self.inner.borrow().nodes.len() >= MAX_NODES as usize {
             let why = format!("the cluster already has the maximum of {MAX_NODES} nodes");
-            return Err(Unmet::Refused(why));
+            return Err(GoalError::Refused(why));
         }
         // Without a leader, the node could not join, so nothing is created.
-        let view = self.some_leader(end.min(Moment::now() + self.leader_patience())).await?;
+        let view =
+            self.wait_for_leader(deadline.min(Moment::now() + self.leader_timeout())).await?;
         // Clients of the etcd API can add members too. The supervisor's records do not contain
         // those.
         let members = [&view.voters, &view.learners, &view.outgoing].into_iter().flatten();
         let above = members.copied().max().unwrap_or_default().max(view.last_member);
-        let refused = |error: &dyn std::fmt::Display| Unmet::Refused(error.to_string());
+        let refused = |error: &dyn std::fmt::Display| GoalError::Refused(error.to_string());
         let id = {
             let mut inner = self.inner.borrow_mut();
             let id =
                 inner.state.reserve(&self.directory, above).map_err(|error| refused(&error))?;
             let record = inner.state.nodes.get(&id);
-            let node = record.map(|record| Node::of(record, &self.config, unix_millis()));
+            let node = record.map(|record| SupervisedNode::of(record, &self.config, unix_millis()));
             inner.nodes.extend(node.map(|node| (id, node)));
             id
         };
-        self.tell(Some(id), "member-joining", "a new node");
+        self.record_event(Some(id), "member-joining", "a new node");
         // From here on the id is taken, even if the next steps fail.
-        self.is_saved().await;
+        self.wait_until_saved().await;
         self.directory.node(id).create().map_err(|error| refused(&error))?;
-        self.begin_asking(id);
+        self.start_polling(id);
         Ok(id)
     }
 
     /// Starts a node that joins, and waits until it responds.
-    async fn run_newcomer(
+    async fn start_joining_node(
         self: &Rc<Self>,
         id: NodeId,
-        end: Moment,
-        progress: &Progress<'_>,
-    ) -> Result<(), Unmet> {
-        progress.say("is starting");
-        let refused = |error: &dyn std::fmt::Display| Unmet::Refused(error.to_string());
+        deadline: Moment,
+        progress: &ProgressMessage<'_>,
+    ) -> Result<(), GoalError> {
+        progress.report("is starting");
+        let refused = |error: &dyn std::fmt::Display| GoalError::Refused(error.to_string());
         self.directory.node(id).create().map_err(|error| refused(&error))?;
         let state = || self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
         if !state().is_some_and(State::is_alive) {
-            self.note(id, |node, _| node.up());
+            self.transition(id, |node, _| node.up());
         }
         let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
-        let patience = START_PATIENCE.min(end.saturating_duration_since(Moment::now()));
-        self.wait_until(patience, settled).await;
+        let time_limit = START_TIMEOUT.min(deadline.saturating_duration_since(Moment::now()));
+        self.wait_until(time_limit, settled).await;
         match state() {
             Some(State::Running) => Ok(()),
             state => {
@@ -262,47 +279,47 @@ impl Daemon {
                 let problem = inner.nodes.get(&id).and_then(|node| node.lifecycle.problem());
                 let problem = problem.map_or(String::new(), |problem| format!(": {problem}"));
                 let state = state.map_or("gone", State::as_str);
-                Err(Unmet::Unfinished(format!("node {id} is {state}{problem}")))
+                Err(GoalError::Unfinished(format!("node {id} is {state}{problem}")))
             }
         }
     }
 
     /// Waits until `id` has every entry that the leader had in `view`.
-    async fn caught_up(
+    async fn wait_until_caught_up(
         &self,
         view: &NodeStatus,
         id: NodeId,
-        end: Moment,
-        progress: &Progress<'_>,
-    ) -> Result<(), Unmet> {
+        deadline: Moment,
+        progress: &ProgressMessage<'_>,
+    ) -> Result<(), GoalError> {
         let target = view.last_index;
         let mut missing = format!("node {id} has not caught up");
         loop {
-            if let Some(now) = self.leader_view().await
+            if let Some(now) = self.leader_status().await
                 && let Some(peer) = now.peers.iter().find(|peer| peer.node == id)
             {
                 if peer.match_index >= target {
-                    self.seen_leading(&now);
+                    self.record_leader_status(&now);
                     return Ok(());
                 }
                 let (has, of) = (peer.match_index, now.last_index);
-                progress.say(format!("is catching up: {has} of {of} entries ({})", peer.state));
+                progress.report(format!("is catching up: {has} of {of} entries ({})", peer.state));
                 missing = format!("node {id} has caught up with {has} of {of} entries");
             }
-            if Moment::now() >= end {
-                return Err(Unmet::Unfinished(missing));
+            if Moment::now() >= deadline {
+                return Err(GoalError::Unfinished(missing));
             }
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Checks that the other voters have a running majority without `id`.
-    fn can_spare(&self, id: NodeId, view: &NodeStatus) -> Result<(), Unmet> {
+    fn check_quorum_without(&self, id: NodeId, view: &NodeStatus) -> Result<(), GoalError> {
         let rest: Vec<NodeId> = view.voters.iter().copied().filter(|it| *it != id).collect();
         if rest.is_empty() {
             let why =
                 format!("node {id} is the last voter: `kvctl cluster down` stops the cluster");
-            return Err(Unmet::Refused(why));
+            return Err(GoalError::Refused(why));
         }
         let inner = self.inner.borrow();
         let down: Vec<String> = rest
@@ -316,7 +333,7 @@ impl Daemon {
         if (rest.len() - down.len()) * 2 > rest.len() {
             return Ok(());
         }
-        Err(Unmet::Refused(format!(
+        Err(GoalError::Refused(format!(
             "without node {id} there would be {} voters with only {} running, so no majority: \
              start or remove node {} first",
             rest.len(),
@@ -326,25 +343,24 @@ impl Daemon {
     }
 
     /// Records the intended membership of a node.
-    async fn stand(&self, id: NodeId, standing: Standing) {
+    async fn set_membership_intent(&self, id: NodeId, standing: MembershipIntent) {
         if let Some(record) = self.inner.borrow_mut().state.nodes.get_mut(&id) {
             record.standing = standing;
         }
-        self.touch();
-        self.is_saved().await;
+        self.mark_dirty();
+        self.wait_until_saved().await;
     }
 
     /// Looks for running nodes that are not members. A client of the etcd API may have removed
     /// them, and only the supervisor can stop them.
-    pub(super) fn look_for_the_removed(self: &Rc<Self>, leader: &NodeStatus) {
+    pub(super) fn detect_removed_nodes(self: &Rc<Self>, leader: &NodeStatus) {
         if !leader.outgoing.is_empty() {
             return;
         }
         let inner = self.inner.borrow();
-        let removed = inner
-            .state
-            .live()
-            .find(|(id, record)| record.standing == Standing::Member && !leader.is_member(*id));
+        let removed = inner.state.live().find(|(id, record)| {
+            record.standing == MembershipIntent::Member && !leader.is_member(*id)
+        });
         if let Some((id, _)) = removed {
             tokio::task::spawn_local(self.clone().retire_removed(id));
         }
@@ -355,8 +371,8 @@ impl Daemon {
     /// committed.
     async fn retire_removed(self: Rc<Self>, id: NodeId) {
         // If another change is under way, that change handles the node.
-        let Ok(_turn) = self.membership.try_lock() else { return };
-        let Some(view) = self.leader_view().await else { return };
+        let Ok(_guard) = self.membership.try_lock() else { return };
+        let Some(view) = self.leader_status().await else { return };
         let is_followed = {
             let inner = self.inner.borrow();
             let follows = |id: &&NodeId| {
@@ -367,38 +383,38 @@ impl Daemon {
             };
             view.voters.iter().filter(follows).count() * 2 > view.voters.len()
         };
-        let end = Moment::now() + self.leader_patience();
+        let deadline = Moment::now() + self.leader_timeout();
         let stands = |inner: &super::daemon::Inner| {
-            inner.state.nodes.get(&id).is_some_and(|it| it.standing == Standing::Member)
+            inner.state.nodes.get(&id).is_some_and(|it| it.standing == MembershipIntent::Member)
         };
         if !is_followed
             || !view.outgoing.is_empty()
             || view.is_member(id)
             || !stands(&self.inner.borrow())
-            || self.has_committed(&view, end).await.is_none()
+            || self.wait_for_commit(&view, deadline).await.is_none()
         {
             return;
         }
-        self.stand(id, Standing::Leaving).await;
-        self.tell(Some(id), "member-removed", "by a client of etcd's API");
+        self.set_membership_intent(id, MembershipIntent::Leaving).await;
+        self.record_event(Some(id), "member-removed", "by a client of etcd's API");
         if let Err(unmet) = self.retire(id).await {
             tracing::warn!(node = %id, ?unmet, "cannot stop a removed node");
         }
     }
 
     /// Stops the process of a removed node and removes the node from the state.
-    async fn retire(self: &Rc<Self>, id: NodeId) -> Result<(), Unmet> {
+    async fn retire(self: &Rc<Self>, id: NodeId) -> Result<(), GoalError> {
         let grace = self.config.supervisor.stop_grace();
         for stopped in self.stop_all(&[id], grace).await {
             if self.inner.borrow().nodes.get(&id).is_some_and(|node| node.process.is_some()) {
-                return Err(Unmet::Unfinished(format!("node {id} is {}", stopped.how)));
+                return Err(GoalError::Unfinished(format!("node {id} is {}", stopped.how)));
             }
         }
-        let place = self.directory.node(id);
-        remove_sockets(&place);
+        let node_directory = self.directory.node(id);
+        remove_sockets(&node_directory);
         // Commands that search the directory for the cluster's nodes must not find this one.
-        let retired = place.path().join("retired.toml");
-        match fs::rename(place.node_toml(), &retired) {
+        let retired = node_directory.path().join("retired.toml");
+        match fs::rename(node_directory.node_toml(), &retired) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, "cannot write {}", retired.display());
             }
@@ -412,14 +428,14 @@ impl Daemon {
                 record.retired = Some(Retirement { since_millis: unix_millis(), purged: false });
             }
         }
-        self.judge_leader();
-        self.touch();
-        self.is_saved().await;
+        self.update_leader();
+        self.mark_dirty();
+        self.wait_until_saved().await;
         Ok(())
     }
 
     /// Handles the removal of a node that was removed before. Only its data may be left.
-    async fn purge_retired(&self, id: NodeId, purge: bool) -> Result<(), Unmet> {
+    async fn purge_retired(&self, id: NodeId, purge: bool) -> Result<(), GoalError> {
         let retired = {
             let inner = self.inner.borrow();
             inner.state.nodes.get(&id).and_then(|record| record.retired.clone())
@@ -427,20 +443,20 @@ impl Daemon {
         match retired {
             Some(retired) if purge && !retired.purged => {
                 self.purge_data(id)?;
-                self.is_saved().await;
+                self.wait_until_saved().await;
                 Ok(())
             }
             Some(_) => Ok(()),
-            None => Err(Unmet::Refused(self.no_such_node(id))),
+            None => Err(GoalError::Refused(self.no_such_node(id))),
         }
     }
 
-    fn purge_data(&self, id: NodeId) -> Result<(), Unmet> {
+    fn purge_data(&self, id: NodeId) -> Result<(), GoalError> {
         let path = self.directory.node(id).path().to_owned();
         if let Err(error) = removal::remove(&path, None) {
             let path = path.display();
             let why = format!("node {id} was removed, but its data remains in {path}: {error}");
-            return Err(Unmet::Unfinished(why));
+            return Err(GoalError::Unfinished(why));
         }
         let mut inner = self.inner.borrow_mut();
         let record = inner.state.nodes.get_mut(&id);
@@ -448,7 +464,7 @@ impl Daemon {
             retired.purged = true;
         }
         drop(inner);
-        self.touch();
+        self.mark_dirty();
         Ok(())
     }
 }

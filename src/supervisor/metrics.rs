@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::events::KINDS;
-use super::lifecycle::Reason;
+use super::lifecycle::StartReason;
 use crate::chaos::{Fault, HIDDEN, LINK_KINDS, NODE_KINDS};
-use crate::control::{ClusterStatus, Judged, State};
+use crate::control::{ClusterStatus, State, VerdictReport};
 use crate::observe::{MetricError, Registry};
 use crate::types::NodeId;
 use crate::verify::judge::Property;
@@ -90,11 +90,11 @@ impl Metrics {
                 &["property"],
             )?,
         };
-        metrics.begin_with_zeros();
+        metrics.initialise_series();
         Ok(metrics)
     }
 
-    fn begin_with_zeros(&self) {
+    fn initialise_series(&self) {
         KINDS.iter().for_each(|kind| drop(self.events.with_label_values(&[kind])));
         VERDICTS.iter().for_each(|verdict| drop(self.trials.with_label_values(&[verdict])));
         let properties = Property::ALL.iter().map(|property| property.name());
@@ -107,8 +107,8 @@ impl Metrics {
     }
 
     /// Counts the start of a node.
-    pub fn started(&self, node: NodeId, reason: Reason) {
-        if reason != Reason::Up {
+    pub fn started(&self, node: NodeId, reason: StartReason) {
+        if reason != StartReason::Up {
             self.restarts.with_label_values(&[node.to_string().as_str(), reason.as_str()]).inc();
         }
     }
@@ -129,9 +129,9 @@ impl Metrics {
     }
 
     /// Counts a trial and its violations. Unknown names count as expectations.
-    pub fn judged(&self, judged: &Judged) {
-        self.trials.with_label_values(&[judged.verdict.as_str()]).inc();
-        for (name, count) in &judged.violations {
+    pub fn record_verdict(&self, report: &VerdictReport) {
+        self.trials.with_label_values(&[report.verdict.as_str()]).inc();
+        for (name, count) in &report.violations {
             let known = Property::ALL.iter().map(|property| property.name());
             let name = known.into_iter().find(|it| it == name).unwrap_or(EXPECTATION);
             self.violations.with_label_values(&[name]).inc_by(*count);
@@ -150,7 +150,7 @@ impl Metrics {
                 let gauge = self.node_state.with_label_values(&[id.as_str(), state.as_str()]);
                 gauge.set(i64::from(node.state == *state));
             }
-            for reason in [Reason::Asked, Reason::Killed, Reason::Died] {
+            for reason in [StartReason::Asked, StartReason::Killed, StartReason::Died] {
                 self.restarts.with_label_values(&[id.as_str(), reason.as_str()]);
             }
         }

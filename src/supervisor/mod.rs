@@ -14,43 +14,43 @@
 //!   that carries them out is thin.
 //! - Actions are recorded in the history ([`events`]).
 //! - Taking a cluster down ends with a check for leftover processes, sockets, ports and locks
-//!   ([`receipt`]).
+//!   ([`leak_check`]).
 //!
 //! # Reading order
 //!
 //! Start with [`lifecycle`], then [`process`] and [`state`]. `daemon` carries out the decisions,
 //! and `run` is the supervisor's main function. [`launch`] starts a supervisor and connects to it.
-//! `leader` and `membership` act on the cluster as a whole. [`ops`] runs Prometheus and Grafana
+//! `leader` and `membership` act on the cluster as a whole. [`monitoring`] runs Prometheus and Grafana
 //! beside the cluster, and [`console`] serves the web page.
 
-mod act;
 pub mod backup;
+mod bit_flip;
 mod chaos;
 pub mod console;
 mod daemon;
 pub mod events;
-mod guard;
 pub mod launch;
 mod leader;
+pub mod leak_check;
 pub mod lifecycle;
 mod membership;
 mod metrics;
-mod node_faults;
-pub mod offline;
-pub mod ops;
-mod poll;
+pub mod monitoring;
+mod node_actions;
+mod node_process;
+pub mod offline_log;
+mod pause_guard;
 pub mod process;
-pub mod receipt;
+mod process_faults;
 pub mod recover;
 mod refused;
-mod rot;
 mod run;
 mod server;
 pub mod spawn;
-mod start;
 pub mod state;
 mod status;
+mod status_poll;
 mod throughput;
 
-pub use guard::guard;
-pub use run::{DaemonError, Ended, Options, run};
+pub use pause_guard::guard;
+pub use run::{Options, SupervisorError, SupervisorExit, run};

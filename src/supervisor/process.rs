@@ -176,7 +176,7 @@ impl Process {
         self.identity.pid
     }
 
-    /// Sends a signal. Succeeds if the process has exited: [`ended`](Process::ended) reports that.
+    /// Sends a signal. Succeeds if the process has exited: [`to_completion`](Process::ended) reports that.
     pub fn send(&self, signal: Signal) -> io::Result<()> {
         use rustix::process::Signal as Number;
         let number = match signal {
@@ -267,7 +267,7 @@ fn runs(process: &Path, program: &str, argument: &Path) -> bool {
     let Ok(line) = fs::read(process.join("cmdline")) else { return false };
     let parts = || line.split(|byte| *byte == 0).map(|part| Path::new(OsStr::from_bytes(part)));
     parts().any(|part| part.file_name() == Some(OsStr::new(program)))
-        && is_given(process, parts(), argument)
+        && has_file_argument(process, parts(), argument)
 }
 
 /// True if one of the arguments `parts` of `process` refers to the file `argument`.
@@ -277,7 +277,7 @@ fn runs(process: &Path, program: &str, argument: &Path) -> bool {
 /// device and inode. A node's working directory is its own directory, and the kernel tracks it by
 /// inode. So the `node.toml` in that directory is the node's, whatever its path was when the node
 /// started.
-fn is_given<'a>(
+fn has_file_argument<'a>(
     process: &Path,
     mut parts: impl Iterator<Item = &'a Path>,
     argument: &Path,

@@ -42,9 +42,9 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::events::EventLog;
-use super::offline::{self, Held, OfflineError};
+use super::offline_log::{self, LogSummary, OfflineError};
 use super::process;
-use super::run::{DaemonError, lock};
+use super::run::{SupervisorError, lock};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
 use crate::consensus::Configuration;
@@ -62,7 +62,7 @@ pub enum RecoverError {
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
-    Daemon(DaemonError),
+    Daemon(SupervisorError),
     #[error(transparent)]
     Layout(#[from] LayoutError),
     #[error(transparent)]
@@ -98,7 +98,7 @@ pub struct Survivor {
 
 /// Effects of a planned recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Plan {
+pub struct RecoveryPlan {
     pub survivors: Vec<Survivor>,
     /// Node whose log the cluster continues with.
     pub chosen: NodeId,
@@ -120,7 +120,7 @@ pub struct Plan {
 /// Planned recovery. It holds the cluster's lock, so that the cluster cannot be started meanwhile.
 #[derive(Debug)]
 pub struct Recovery {
-    pub plan: Plan,
+    pub plan: RecoveryPlan,
     directory: ClusterDirectory,
     config: ClusterConfig,
     state: StateFile,
@@ -138,12 +138,12 @@ pub fn plan(
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
     let lock = lock(directory).map_err(|error| match error {
-        DaemonError::AlreadyRunning { .. } => RecoverError::Running,
+        SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
         other => RecoverError::Daemon(other),
     })?;
     let state = StateFile::read_or_new(&config, directory)?;
-    if let Some(stranger) = from.iter().find(|id| !state.live().any(|(live, _)| live == **id)) {
-        return refused(format!("there is no node {stranger}: {}", state.roll()));
+    if let Some(unknown) = from.iter().find(|id| !state.live().any(|(live, _)| live == **id)) {
+        return refused(format!("there is no node {unknown}: {}", state.describe_nodes()));
     }
     for (id, _) in state.live() {
         let running = process::running("kvnode", &directory.node(id).node_toml());
@@ -154,11 +154,11 @@ pub fn plan(
     }
     let look = |id: NodeId| {
         let identity = Identity { cluster: config.id, node: id };
-        let held = offline::look(&directory.node(id).log_directory(), identity);
-        (id, held.map_err(|error| error.to_string()))
+        let summary = offline_log::inspect(&directory.node(id).log_directory(), identity);
+        (id, summary.map_err(|error| error.to_string()))
     };
-    let looked: Vec<(NodeId, Result<Held, String>)> = from.iter().copied().map(look).collect();
-    let (plan, configuration) = judge(&looked, &state, keep)?;
+    let logs: Vec<(NodeId, Result<LogSummary, String>)> = from.iter().copied().map(look).collect();
+    let (plan, configuration) = derive_plan(&logs, &state, keep)?;
     let directory = directory.clone();
     Ok(Recovery { plan, directory, config, state, configuration, _lock: lock })
 }
@@ -168,15 +168,15 @@ fn io_error(what: &'static str, path: &Path, source: io::Error) -> RecoverError 
 }
 
 /// Derives the plan from the survivors' logs.
-fn judge(
-    looked: &[(NodeId, Result<Held, String>)],
+fn derive_plan(
+    logs: &[(NodeId, Result<LogSummary, String>)],
     state: &StateFile,
     keep: bool,
-) -> Result<(Plan, Configuration), RecoverError> {
-    let whole = || looked.iter().filter_map(|(id, held)| Some((*id, held.as_ref().ok()?)));
-    let advanced = whole().max_by_key(|(_, held)| (held.last_term, held.last_index));
+) -> Result<(RecoveryPlan, Configuration), RecoverError> {
+    let readable = || logs.iter().filter_map(|(id, summary)| Some((*id, summary.as_ref().ok()?)));
+    let advanced = readable().max_by_key(|(_, summary)| (summary.last_term, summary.last_index));
     let Some((chosen, best)) = advanced else {
-        let problems = looked.iter().filter_map(|(_, held)| held.as_ref().err());
+        let problems = logs.iter().filter_map(|(_, summary)| summary.as_ref().err());
         let problems: Vec<&str> = problems.map(String::as_str).collect();
         return refused(format!("no survivor's log can be used: {}", problems.join("; ")));
     };
@@ -184,7 +184,7 @@ fn judge(
     if before.members().is_empty() || best.last_index == LogIndex(0) {
         return refused(format!("node {chosen} has an empty log: it never heard from a leader"));
     }
-    let survive = |id: &NodeId| whole().any(|(it, _)| it == *id);
+    let survive = |id: &NodeId| readable().any(|(it, _)| it == *id);
     let sets = [&before.voters, &before.outgoing].into_iter().filter(|set| !set.is_empty());
     let quorums: Vec<(usize, usize)> =
         sets.map(|set| (set.iter().filter(|id| survive(id)).count(), set.len())).collect();
@@ -197,7 +197,7 @@ fn judge(
     // An acknowledged entry is on a majority of each set of voters.
     let hidden = |(here, all): &(usize, usize)| all - here > all / 2;
     let voters: BTreeSet<NodeId> = match keep {
-        true => whole().map(|(id, _)| id).collect(),
+        true => readable().map(|(id, _)| id).collect(),
         false => [chosen].into(),
     };
     let address = |id: &NodeId| {
@@ -209,10 +209,11 @@ fn judge(
         voters: voters.clone(),
         ..Configuration::default()
     };
-    let newest = whole().map(|(_, held)| held.hard_state.term.max(held.last_term)).max();
+    let newest =
+        readable().map(|(_, summary)| summary.hard_state.term.max(summary.last_term)).max();
     let all_before: BTreeSet<NodeId> = before.voters.union(&before.outgoing).copied().collect();
-    let plan = Plan {
-        survivors: looked.iter().map(|(id, held)| survivor(*id, held, best)).collect(),
+    let plan = RecoveryPlan {
+        survivors: logs.iter().map(|(id, summary)| survivor(*id, summary, best)).collect(),
         chosen,
         missing: all_before.iter().copied().filter(|id| !survive(id)).collect(),
         voters_before: all_before.into_iter().collect(),
@@ -225,15 +226,15 @@ fn judge(
     Ok((plan, configuration))
 }
 
-fn survivor(node: NodeId, held: &Result<Held, String>, best: &Held) -> Survivor {
-    match held {
-        Ok(held) => Survivor {
+fn survivor(node: NodeId, summary: &Result<LogSummary, String>, best: &LogSummary) -> Survivor {
+    match summary {
+        Ok(summary) => Survivor {
             node,
-            term: Some(held.hard_state.term),
-            last_index: Some(held.last_index),
-            last_term: Some(held.last_term),
-            committed: Some(held.snapshot),
-            goes: parting(held, best).map(|first| (first, held.last_index)),
+            term: Some(summary.hard_state.term),
+            last_index: Some(summary.last_index),
+            last_term: Some(summary.last_term),
+            committed: Some(summary.snapshot),
+            goes: first_divergent_index(summary, best).map(|first| (first, summary.last_index)),
             problem: None,
         },
         Err(problem) => Survivor {
@@ -248,23 +249,23 @@ fn survivor(node: NodeId, held: &Result<Held, String>, best: &Held) -> Survivor 
     }
 }
 
-/// Returns the first entry of `held` that `best` does not have. An entry is identified by index and
+/// Returns the first entry of `summary` that `best` does not have. An entry is identified by index and
 /// term, and terms never decrease in a log. So the logs diverge at the first index where the terms
 /// differ.
-fn parting(held: &Held, best: &Held) -> Option<LogIndex> {
-    let from = held.snapshot.max(best.snapshot).next();
-    let differs = |index: &LogIndex| held.term_at(*index) != best.term_at(*index);
+fn first_divergent_index(summary: &LogSummary, best: &LogSummary) -> Option<LogIndex> {
+    let from = summary.snapshot.max(best.snapshot).next();
+    let differs = |index: &LogIndex| summary.term_at(*index) != best.term_at(*index);
     // The first difference can only be where a run of equal terms begins, in either log, or where
     // `best` ends.
-    let runs = held.term_runs.iter().chain(&best.term_runs).map(|(first, _)| *first);
-    let mut places: Vec<LogIndex> = runs.chain([from, best.last_index.next()]).collect();
-    places.sort();
-    places.into_iter().filter(|at| *at >= from && *at <= held.last_index).find(differs)
+    let runs = summary.term_runs.iter().chain(&best.term_runs).map(|(first, _)| *first);
+    let mut candidates: Vec<LogIndex> = runs.chain([from, best.last_index.next()]).collect();
+    candidates.sort();
+    candidates.into_iter().filter(|at| *at >= from && *at <= summary.last_index).find(differs)
 }
 
 /// Result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Recovered {
+pub struct RecoveryResult {
     /// Directory with the previous versions of all changed files.
     pub backup: PathBuf,
     pub index: LogIndex,
@@ -272,13 +273,13 @@ pub struct Recovered {
 
 impl Recovery {
     /// Carries out the plan. Afterwards the cluster is down and can be started.
-    pub fn carry_out(mut self) -> Result<Recovered, RecoverError> {
+    pub fn carry_out(mut self) -> Result<RecoveryResult, RecoverError> {
         let backup = self.back_up()?;
         let now = unix_millis();
         for id in &self.plan.retired {
-            let place = self.directory.node(*id);
-            let retired = place.path().join("retired.toml");
-            match fs::rename(place.node_toml(), &retired) {
+            let node_directory = self.directory.node(*id);
+            let retired = node_directory.path().join("retired.toml");
+            match fs::rename(node_directory.node_toml(), &retired) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(io_error("write", &retired, error));
                 }
@@ -295,14 +296,14 @@ impl Recovery {
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
         let log = self.directory.node(self.plan.chosen).log_directory();
         let index =
-            offline::append_configuration(&log, identity, self.configuration, self.plan.term)?;
+            offline_log::append_configuration(&log, identity, self.configuration, self.plan.term)?;
         if let Ok(mut events) = EventLog::open(&self.directory) {
             let voters: Vec<String> =
                 self.plan.voters_after.iter().map(NodeId::to_string).collect();
             let detail = format!("from node {}; voters: {}", self.plan.chosen, voters.join(", "));
-            events.tell(now, None, "cluster-recovered", &detail, None);
+            events.record(now, None, "cluster-recovered", &detail, None);
         }
-        Ok(Recovered { backup, index })
+        Ok(RecoveryResult { backup, index })
     }
 
     /// Copies all files that are about to change.

@@ -13,7 +13,7 @@ pub(super) enum Refused {
 
 impl Refused {
     /// True if the client can override the refusal with `yes`.
-    pub fn may_insist(&self) -> bool {
+    pub fn can_override(&self) -> bool {
         matches!(self, Refused::Guarded(_))
     }
 }

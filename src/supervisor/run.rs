@@ -31,24 +31,24 @@ use std::time::Duration;
 use fs2::FileExt;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::act::remove_sockets;
 use super::console::{Console, Token, TokenError};
-use super::daemon::{Daemon, Phase};
+use super::daemon::{Phase, Supervisor};
 use super::events::EventLog;
 use super::metrics::Metrics;
-use super::ops::SideCar;
+use super::monitoring::Sidecar;
+use super::node_actions::remove_sockets;
 use super::process::{self, Identity, Process};
-use super::server::Control;
-use super::spawn::{NoProgram, program};
+use super::server::SupervisorService;
+use super::spawn::{ProgramNotFound, program};
 use super::state::{Mode, StateError, StateFile};
-use super::status::Seen;
+use super::status::SupervisorProbe;
 use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, create_file};
 use crate::observe::{HttpError, HttpLimits, HttpServer, MetricError, Registry};
 use crate::rpc::{Limits, Server, ServerOptions, TransportError, listen};
 use crate::schema::control_capnp::supervisor;
 
 /// Maximum wait for the last responses to be sent.
-const FAREWELL: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Options of a supervisor.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ pub struct Options {
 
 /// Error that prevents a supervisor from running.
 #[derive(Debug, thiserror::Error)]
-pub enum DaemonError {
+pub enum SupervisorError {
     #[error("another supervisor is running in {}", directory.display())]
     AlreadyRunning { directory: PathBuf },
     #[error("there is no cluster in {}: create one with `kvctl cluster up`", directory.display())]
@@ -75,7 +75,7 @@ pub enum DaemonError {
     #[error(transparent)]
     State(#[from] StateError),
     #[error(transparent)]
-    Program(#[from] NoProgram),
+    Program(#[from] ProgramNotFound),
     #[error(transparent)]
     Transport(#[from] TransportError),
     #[error(transparent)]
@@ -88,14 +88,14 @@ pub enum DaemonError {
     Io { what: String, source: io::Error },
 }
 
-fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> DaemonError {
+fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> SupervisorError {
     let what = what.into();
-    move |source| DaemonError::Io { what, source }
+    move |source| SupervisorError::Io { what, source }
 }
 
 /// Outcome of a supervisor that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum SupervisorExit {
     /// The cluster is down.
     Down,
     /// The nodes keep running, and the next supervisor adopts them.
@@ -103,14 +103,14 @@ pub enum Ended {
 }
 
 /// Locks the cluster's directory. The lock is held as long as the file is open.
-pub(super) fn lock(directory: &ClusterDirectory) -> Result<File, DaemonError> {
+pub(super) fn lock(directory: &ClusterDirectory) -> Result<File, SupervisorError> {
     let path = directory.path();
     let file = File::open(path).map_err(failed(format!("open {}", path.display())))?;
     // Called by path: the standard library has a method of the same name with different errors.
     match FileExt::try_lock_exclusive(&file) {
         Ok(()) => Ok(file),
         Err(error) if error.kind() == fs2::lock_contended_error().kind() => {
-            Err(DaemonError::AlreadyRunning { directory: path.to_owned() })
+            Err(SupervisorError::AlreadyRunning { directory: path.to_owned() })
         }
         Err(error) => Err(failed(format!("lock {}", path.display()))(error)),
     }
@@ -118,11 +118,11 @@ pub(super) fn lock(directory: &ClusterDirectory) -> Result<File, DaemonError> {
 
 /// Runs the supervisor until the cluster is taken down or a signal arrives. Must be called inside a
 /// `LocalSet`.
-pub async fn run(options: Options) -> Result<Ended, DaemonError> {
+pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let directory = &options.directory;
     directory.check_owner()?;
     if !directory.cluster_toml().exists() {
-        return Err(DaemonError::NoCluster { directory: directory.path().to_owned() });
+        return Err(SupervisorError::NoCluster { directory: directory.path().to_owned() });
     }
     let _lock = lock(directory)?;
     // This process holds the lock: no other supervisor writes to the directory.
@@ -140,12 +140,19 @@ pub async fn run(options: Options) -> Result<Ended, DaemonError> {
     let events = EventLog::open(directory).map_err(failed("open the history"))?;
     let mut state = StateFile::read_or_new(&config, directory)?;
     let found = find_nodes(directory, &state)?;
-    let told = prepare(directory, &config, &mut state, &found)?;
+    let startup_events = prepare(directory, &config, &mut state, &found)?;
     let http = state.http;
-    let daemon =
-        Daemon::new(directory.clone(), config, state, events, kvnode, options.foreground, metrics);
-    for (kind, detail) in told {
-        daemon.tell(None, kind, &detail);
+    let supervisor = Supervisor::new(
+        directory.clone(),
+        config,
+        state,
+        events,
+        kvnode,
+        options.foreground,
+        metrics,
+    );
+    for (kind, detail) in startup_events {
+        supervisor.record_event(None, kind, &detail);
     }
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
@@ -153,31 +160,31 @@ pub async fn run(options: Options) -> Result<Ended, DaemonError> {
         http,
         HttpLimits::default(),
         registry,
-        Rc::new(Seen(daemon.clone())),
-        Some(Rc::new(Console::new(daemon.clone(), token))),
+        Rc::new(SupervisorProbe(supervisor.clone())),
+        Some(Rc::new(Console::new(supervisor.clone(), token))),
     )?;
-    bring_up(&daemon, found);
+    bring_up(&supervisor, found);
     let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn_local(daemon.clone().keep_time());
-    tasks.spawn_local(daemon.clone().keep_state());
-    tasks.spawn_local(daemon.clone().keep_faults());
-    tasks.spawn_local(daemon.clone().keep_targets());
-    tasks.spawn_local(daemon.clone().keep_hearing_alerts());
-    tasks.spawn_local(daemon.clone().keep_throughput());
-    for which in SideCar::ALL {
-        tasks.spawn_local(daemon.clone().keep_side_car(which));
+    tasks.spawn_local(supervisor.clone().run_timers());
+    tasks.spawn_local(supervisor.clone().persist_state());
+    tasks.spawn_local(supervisor.clone().expire_faults());
+    tasks.spawn_local(supervisor.clone().maintain_targets());
+    tasks.spawn_local(supervisor.clone().poll_alerts());
+    tasks.spawn_local(supervisor.clone().sample_throughput());
+    for which in Sidecar::ALL {
+        tasks.spawn_local(supervisor.clone().supervise_sidecar(which));
     }
-    let ids: Vec<_> = daemon.inner.borrow().nodes.keys().copied().collect();
-    ids.into_iter().for_each(|id| daemon.begin_asking(id));
-    daemon.adopted_have_answered().await;
+    let ids: Vec<_> = supervisor.inner.borrow().nodes.keys().copied().collect();
+    ids.into_iter().for_each(|id| supervisor.start_polling(id));
+    supervisor.wait_for_adopted_nodes().await;
 
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
     let server = Server::new(listener, options);
     let counters = server.counters();
-    let control = daemon.clone();
+    let control = supervisor.clone();
     tasks.spawn_local(server.run(move || {
-        let client: supervisor::Client = capnp_rpc::new_client(Control(control.clone()));
+        let client: supervisor::Client = capnp_rpc::new_client(SupervisorService(control.clone()));
         client.client
     }));
 
@@ -190,22 +197,22 @@ pub async fn run(options: Options) -> Result<Ended, DaemonError> {
         }
     };
     let ended = tokio::select! {
-        () = is_down(&daemon) => Ended::Down,
+        () = wait_until_down(&supervisor) => SupervisorExit::Down,
         () = owner_ended => {
-            daemon.down(None).await;
-            Ended::Down
+            supervisor.down(None).await;
+            SupervisorExit::Down
         }
-        _ = terminate.recv() => at_signal(&daemon, "SIGTERM").await,
-        _ = interrupt.recv() => at_signal(&daemon, "SIGINT").await,
+        _ = terminate.recv() => handle_signal(&supervisor, "SIGTERM").await,
+        _ = interrupt.recv() => handle_signal(&supervisor, "SIGINT").await,
     };
     // Let the client that requested this receive the response before the connection closes.
-    let farewell = async {
+    let drain = async {
         while counters.open.get() > 0 {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    if ended == Ended::Down {
-        let _ = tokio::time::timeout(FAREWELL, farewell).await;
+    if ended == SupervisorExit::Down {
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, drain).await;
     }
     tasks.shutdown().await;
     http.stop().await;
@@ -213,28 +220,28 @@ pub async fn run(options: Options) -> Result<Ended, DaemonError> {
 }
 
 /// Handles a signal: ends the cluster in the foreground, and only this process in the background.
-async fn at_signal(daemon: &Rc<Daemon>, name: &str) -> Ended {
-    if daemon.foreground || daemon.inner.borrow().phase != Phase::Up {
+async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExit {
+    if supervisor.foreground || supervisor.inner.borrow().phase != Phase::Up {
         tracing::info!("{name}: taking the cluster down");
-        daemon.down(None).await;
-        return Ended::Down;
+        supervisor.down(None).await;
+        return SupervisorExit::Down;
     }
-    daemon.tell(None, "supervisor-stopped", &format!("{name}; the nodes keep running"));
-    daemon.is_saved().await;
-    Ended::NodesRunOn
+    supervisor.record_event(None, "supervisor-stopped", &format!("{name}; the nodes keep running"));
+    supervisor.wait_until_saved().await;
+    SupervisorExit::NodesRunOn
 }
 
-async fn is_down(daemon: &Rc<Daemon>) {
-    let mut news = daemon.news();
-    while !matches!(daemon.inner.borrow().phase, Phase::Down(_)) {
-        if news.changed().await.is_err() {
+async fn wait_until_down(supervisor: &Rc<Supervisor>) {
+    let mut updates = supervisor.updates();
+    while !matches!(supervisor.inner.borrow().phase, Phase::Down(_)) {
+        if updates.changed().await.is_err() {
             return;
         }
     }
 }
 
 /// Returns `None` if the process has already exited.
-fn watch_owner(pid: u32) -> Result<Option<Process>, DaemonError> {
+fn watch_owner(pid: u32) -> Result<Option<Process>, SupervisorError> {
     let watched = Identity::of(pid).and_then(|identity| match identity {
         Some(identity) => Process::of_identity(&identity),
         None => Ok(None),
@@ -242,10 +249,13 @@ fn watch_owner(pid: u32) -> Result<Option<Process>, DaemonError> {
     watched.map_err(failed(format!("watch process {pid}")))
 }
 
-type Found = Vec<(crate::types::NodeId, Process)>;
+type RunningNodes = Vec<(crate::types::NodeId, Process)>;
 
 /// Returns the nodes that are already running.
-fn find_nodes(directory: &ClusterDirectory, state: &StateFile) -> Result<Found, DaemonError> {
+fn find_nodes(
+    directory: &ClusterDirectory,
+    state: &StateFile,
+) -> Result<RunningNodes, SupervisorError> {
     let look = |id, record: &super::state::NodeRecord| -> io::Result<Option<Process>> {
         if let Some(identity) = &record.process
             && let Some(process) = Process::of_identity(identity)?
@@ -273,24 +283,24 @@ fn prepare(
     directory: &ClusterDirectory,
     config: &ClusterConfig,
     state: &mut StateFile,
-    found: &Found,
-) -> Result<Vec<(&'static str, String)>, DaemonError> {
-    let mut told = Vec::new();
+    found: &RunningNodes,
+) -> Result<Vec<(&'static str, String)>, SupervisorError> {
+    let mut startup_events = Vec::new();
     let boot = process::boot().map_err(failed("read the boot id"))?;
     let runs = |id| found.iter().any(|(found, _)| *found == id);
     if let Some(last) = &state.supervisor {
         if last.boot != boot {
-            told.push((
+            startup_events.push((
                 "stale-state",
                 "the machine was restarted: all processes are gone".to_owned(),
             ));
         } else if state.mode == Mode::Up {
             let nodes = found.len();
-            told.push(("supervisor-replaced", format!("found {nodes} nodes running")));
+            startup_events.push(("supervisor-replaced", format!("found {nodes} nodes running")));
         }
     }
     for port in state.replace_taken_ports(|id| !runs(id))? {
-        told.push(("port-changed", port));
+        startup_events.push(("port-changed", port));
     }
     for (id, record) in &mut state.nodes {
         if state.mode == Mode::Down {
@@ -313,33 +323,38 @@ fn prepare(
         _ => {}
     }
     for id in state.live().map(|(id, _)| id) {
-        let place = directory.node(id);
-        place.create()?;
+        let node_directory = directory.node(id);
+        node_directory.create()?;
         if !runs(id) {
-            remove_sockets(&place);
+            remove_sockets(&node_directory);
         }
         state.write_node_config(config, directory, id)?;
     }
-    told.push(("supervisor-started", format!("pid {}", std::process::id())));
-    Ok(told)
+    startup_events.push(("supervisor-started", format!("pid {}", std::process::id())));
+    Ok(startup_events)
 }
 
 /// Adopts the running nodes and starts the missing ones.
-fn bring_up(daemon: &Rc<Daemon>, found: Found) {
+fn bring_up(supervisor: &Rc<Supervisor>, found: RunningNodes) {
     for (id, process) in found {
-        daemon.adopt(id, process);
+        supervisor.adopt(id, process);
     }
-    let records = daemon.inner.borrow().state.nodes.clone();
+    let records = supervisor.inner.borrow().state.nodes.clone();
     for (id, record) in records {
         match record {
-            _ if daemon.inner.borrow().nodes.get(&id).is_some_and(|it| it.process.is_some()) => {}
+            _ if supervisor
+                .inner
+                .borrow()
+                .nodes
+                .get(&id)
+                .is_some_and(|it| it.process.is_some()) => {}
             record if record.stay_down => {}
             record => match record.given_up {
-                Some(why) => daemon.note(id, |node, _| {
+                Some(why) => supervisor.transition(id, |node, _| {
                     node.given_up(why);
                     Vec::new()
                 }),
-                None => daemon.note(id, |node, _| node.up()),
+                None => supervisor.transition(id, |node, _| node.up()),
             },
         }
     }

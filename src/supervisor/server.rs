@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::daemon::Daemon;
-use super::leader::Unmet;
+use super::daemon::Supervisor;
+use super::leader::GoalError;
 use crate::chaos::{Fault, FaultId, Injection};
-use crate::control::{Judged, MAX_GRACE, OpsOrder};
+use crate::control::{MAX_GRACE, MonitoringRequest, VerdictReport};
 use crate::schema::control_capnp::supervisor;
 use crate::types::NodeId;
 
@@ -30,7 +30,7 @@ fn timeout(millis: u32) -> Duration {
 }
 
 /// Converts a node id. Zero means that there is none.
-fn somebody(id: u64) -> Option<NodeId> {
+fn optional_node(id: u64) -> Option<NodeId> {
     Some(NodeId(id)).filter(|id| id.0 != 0)
 }
 
@@ -40,9 +40,9 @@ fn json(value: &impl serde::Serialize) -> String {
 }
 
 /// Interface for one connection.
-pub(super) struct Control(pub Rc<Daemon>);
+pub(super) struct SupervisorService(pub Rc<Supervisor>);
 
-impl supervisor::Server for Control {
+impl supervisor::Server for SupervisorService {
     async fn status(
         self: Rc<Self>,
         _: supervisor::StatusParams,
@@ -58,13 +58,13 @@ impl supervisor::Server for Control {
         mut results: supervisor::ActResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let node = somebody(params.get_node());
+        let node = optional_node(params.get_node());
         let action = params.get_action()?.into();
-        let acted = self.0.act_by_hand(node, action, params.get_yes()).await;
+        let acted = self.0.act_for_operator(node, action, params.get_yes()).await;
         match acted {
             Ok(node) => results.get().set_node(node.0),
             Err(why) => {
-                results.get().set_guarded(why.may_insist());
+                results.get().set_guarded(why.can_override());
                 results.get().set_refused(why.to_string().as_str());
             }
         }
@@ -100,14 +100,14 @@ impl supervisor::Server for Control {
         let limit = (params.get_limit() as usize).min(MAX_EVENTS);
         let wait = Duration::from_millis(params.get_wait_millis().into()).min(MAX_WAIT);
         let end = tokio::time::Instant::now() + wait;
-        let mut news = self.0.news();
+        let mut updates = self.0.updates();
         let events = loop {
-            news.borrow_and_update();
+            updates.borrow_and_update();
             let events = self.0.inner.borrow().events.after(after, limit);
             if !events.is_empty() || limit == 0 {
                 break events;
             }
-            match tokio::time::timeout_at(end, news.changed()).await {
+            match tokio::time::timeout_at(end, updates.changed()).await {
                 Ok(Ok(())) => {}
                 _ => break events,
             }
@@ -125,12 +125,12 @@ impl supervisor::Server for Control {
         mut results: supervisor::MemberAddResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let (node, learner) = (somebody(params.get_node()), params.get_learner());
+        let (node, learner) = (optional_node(params.get_node()), params.get_learner());
         let timeout = timeout(params.get_timeout_millis());
         match self.0.member_add(node, learner, timeout).await {
             Ok(node) => results.get().set_node(node.0),
-            Err(Unmet::Refused(why)) => results.get().set_refused(&why),
-            Err(Unmet::Unfinished(why)) => results.get().set_unfinished(&why),
+            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
     }
@@ -144,8 +144,8 @@ impl supervisor::Server for Control {
         let timeout = timeout(params.get_timeout_millis());
         match self.0.member_promote(NodeId(params.get_node()), timeout).await {
             Ok(()) => {}
-            Err(Unmet::Refused(why)) => results.get().set_refused(&why),
-            Err(Unmet::Unfinished(why)) => results.get().set_unfinished(&why),
+            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
     }
@@ -160,8 +160,8 @@ impl supervisor::Server for Control {
         let (node, purge) = (NodeId(params.get_node()), params.get_purge());
         match self.0.member_remove(node, purge, timeout).await {
             Ok(()) => {}
-            Err(Unmet::Refused(why)) => results.get().set_refused(&why),
-            Err(Unmet::Unfinished(why)) => results.get().set_unfinished(&why),
+            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
     }
@@ -173,7 +173,7 @@ impl supervisor::Server for Control {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.transfer(somebody(params.get_to()), timeout).await {
+        match self.0.transfer(optional_node(params.get_to()), timeout).await {
             Ok(handover) => {
                 let mut to = results.get().init_handover();
                 to.set_from(handover.from.0);
@@ -181,8 +181,8 @@ impl supervisor::Server for Control {
                 to.set_term(handover.term.0);
                 to.set_took_millis(handover.took_millis);
             }
-            Err(Unmet::Refused(why)) => results.get().set_refused(&why),
-            Err(Unmet::Unfinished(why)) => results.get().set_unfinished(&why),
+            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
     }
@@ -209,11 +209,11 @@ impl supervisor::Server for Control {
             Ok(begun) => {
                 results.set_fault(json(&begun.fault).as_str());
                 results.set_warning(&begun.warning);
-                let mut unheard = results.init_unheard(begun.unheard.len() as u32);
-                (0..).zip(&begun.unheard).for_each(|(at, id)| unheard.set(at, id.0));
+                let mut unheard = results.init_unheard(begun.unconfirmed.len() as u32);
+                (0..).zip(&begun.unconfirmed).for_each(|(at, id)| unheard.set(at, id.0));
             }
             Err(why) => {
-                results.set_guarded(why.may_insist());
+                results.set_guarded(why.can_override());
                 results.set_refused(why.to_string().as_str());
             }
         }
@@ -247,8 +247,8 @@ impl supervisor::Server for Control {
         mut results: supervisor::JudgedResults,
     ) -> Result<(), capnp::Error> {
         let text = params.get()?.get_verdict()?.to_str()?;
-        let judged = serde_json::from_str::<Judged>(text).map_err(|error| error.to_string());
-        if let Err(why) = judged.and_then(|judged| self.0.judged(&judged)) {
+        let judged = serde_json::from_str::<VerdictReport>(text).map_err(|error| error.to_string());
+        if let Err(why) = judged.and_then(|judged| self.0.record_verdict(&judged)) {
             results.get().set_refused(format!("invalid verdict: {why}").as_str());
         }
         Ok(())
@@ -259,9 +259,10 @@ impl supervisor::Server for Control {
         params: supervisor::OpsParams,
         mut results: supervisor::OpsResults,
     ) -> Result<(), capnp::Error> {
-        let order = serde_json::from_str::<OpsOrder>(params.get()?.get_order()?.to_str()?);
-        let done = match order {
-            Ok(order) => self.0.order_ops(order).await,
+        let request =
+            serde_json::from_str::<MonitoringRequest>(params.get()?.get_order()?.to_str()?);
+        let done = match request {
+            Ok(request) => self.0.handle_monitoring_request(request).await,
             Err(error) => Err(format!("invalid monitoring request: {error}")),
         };
         match done {
@@ -286,8 +287,8 @@ impl supervisor::Server for Control {
         params: supervisor::ThroughputParams,
         mut results: supervisor::ThroughputResults,
     ) -> Result<(), capnp::Error> {
-        let moments = self.0.throughput.borrow().after(params.get()?.get_after_millis());
-        results.get().set_moments(json(&moments).as_str());
+        let samples = self.0.throughput.borrow().after(params.get()?.get_after_millis());
+        results.get().set_moments(json(&samples).as_str());
         Ok(())
     }
 
@@ -298,15 +299,15 @@ impl supervisor::Server for Control {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.take_snapshots(somebody(params.get_node()), timeout).await {
+        match self.0.take_snapshots(optional_node(params.get_node()), timeout).await {
             Ok(taken) => {
                 let mut list = results.get().init_taken(taken.len() as u32);
                 for (at, taken) in (0..).zip(&taken) {
                     taken.write(list.reborrow().get(at));
                 }
             }
-            Err(Unmet::Refused(why)) => results.get().set_refused(&why),
-            Err(Unmet::Unfinished(why)) => results.get().set_unfinished(&why),
+            Err(GoalError::Refused(why)) => results.get().set_refused(&why),
+            Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
         }
         Ok(())
     }

@@ -12,10 +12,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::observe::log::readable;
+use crate::observe::log::to_text;
 
 /// Size above which a file for standard error is emptied when a program starts.
-const WORDS_BYTES: u64 = 256 << 10;
+const MAX_STDERR_BYTES: u64 = 256 << 10;
 
 /// Number of bytes at the end of a log that are searched for its last lines. Several backtraces
 /// fit.
@@ -31,7 +31,7 @@ const LINE_CHARS: usize = 2_000;
      KVRAFT_BIN_DIR to its directory", looked.iter().map(|path| path.display().to_string())
      .collect::<Vec<_>>().join(", ")
 )]
-pub struct NoProgram {
+pub struct ProgramNotFound {
     name: String,
     looked: Vec<PathBuf>,
 }
@@ -39,7 +39,7 @@ pub struct NoProgram {
 /// Returns the path of `kvnode` or `kvsupd`. Searches KVRAFT_BIN_DIR if that is set. Otherwise
 /// searches the directory of the running program (and its parent, if the program is a test in
 /// `target/…/deps`), then PATH.
-pub fn program(name: &str) -> Result<PathBuf, NoProgram> {
+pub fn program(name: &str) -> Result<PathBuf, ProgramNotFound> {
     let mut looked = Vec::new();
     match env::var_os("KVRAFT_BIN_DIR").filter(|value| !value.is_empty()) {
         Some(directory) => looked.push(PathBuf::from(directory)),
@@ -55,22 +55,22 @@ pub fn program(name: &str) -> Result<PathBuf, NoProgram> {
         }
     }
     let found = looked.iter().map(|directory| directory.join(name)).find(|path| path.is_file());
-    found.ok_or_else(|| NoProgram { name: name.to_owned(), looked })
+    found.ok_or_else(|| ProgramNotFound { name: name.to_owned(), looked })
 }
 
 /// Opens the file for a program's standard error, and empties it if it has grown too large.
-pub fn words_file(path: &Path) -> io::Result<File> {
+pub fn open_stderr_file(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
-    if file.metadata()?.len() > WORDS_BYTES {
+    if file.metadata()?.len() > MAX_STDERR_BYTES {
         file.set_len(0)?;
     }
     Ok(file)
 }
 
-/// Starts `command` in its own session. Its standard error is appended to the file `words`;
+/// Starts `command` in its own session. Its standard error is appended to the file `output`;
 /// standard input and output are `/dev/null`.
-pub fn detached(mut command: Command, words: &Path) -> io::Result<Child> {
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(words_file(words)?);
+pub fn detached(mut command: Command, output: &Path) -> io::Result<Child> {
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(open_stderr_file(output)?);
     // SAFETY: between fork and exec only async-signal-safe calls are allowed; setsid is one, and
     // nothing is allocated.
     unsafe {
@@ -102,12 +102,12 @@ pub fn last_lines_from(path: &Path, from: u64, lines: usize) -> String {
 ///
 /// Many developers always set `RUST_BACKTRACE=1`. A backtrace follows the error message, so the
 /// last lines of the raw output would contain only frames.
-pub fn last_lines_of(words: &[u8], lines: usize) -> String {
-    let text = String::from_utf8_lossy(words);
-    let worth_showing = |line: &&str| !line.trim().is_empty() && !is_of_backtrace(line);
+pub fn last_lines_of(output: &[u8], lines: usize) -> String {
+    let text = String::from_utf8_lossy(output);
+    let worth_showing = |line: &&str| !line.trim().is_empty() && !is_backtrace_line(line);
     let mut last: Vec<&str> = text.lines().rev().filter(worth_showing).take(lines).collect();
     last.reverse();
-    let last: Vec<_> = last.into_iter().map(|line| shortened(readable(line))).collect();
+    let last: Vec<_> = last.into_iter().map(|line| shortened(to_text(line))).collect();
     last.join("\n")
 }
 
@@ -119,7 +119,7 @@ pub fn last_lines_of(words: &[u8], lines: usize) -> String {
 ///              at ./src/supervisor/run.rs:118:5
 /// note: Some details are omitted, run with `RUST_BACKTRACE=full` for a verbose backtrace.
 /// ```
-fn is_of_backtrace(line: &str) -> bool {
+fn is_backtrace_line(line: &str) -> bool {
     let trimmed = line.trim_start();
     let is_indented = trimmed.len() < line.len();
     let digits = trimmed.bytes().take_while(u8::is_ascii_digit).count();
@@ -161,25 +161,25 @@ mod tests {
             .collect();
         let note = "note: Some details are omitted, run with `RUST_BACKTRACE=full` for more.\n";
         for head in ["stack backtrace:\n", "\nStack backtrace:\n"] {
-            let words = format!("kvsupd: the disk is full\n{head}{frames}{note}");
-            assert_eq!(last_lines_of(words.as_bytes(), 3), "kvsupd: the disk is full");
+            let output = format!("kvsupd: the disk is full\n{head}{frames}{note}");
+            assert_eq!(last_lines_of(output.as_bytes(), 3), "kvsupd: the disk is full");
         }
         // Lines that only resemble frames are kept.
-        let words = "12: twelve\nat noon\n  indented: 7";
-        assert_eq!(last_lines_of(words.as_bytes(), 9), words);
+        let output = "12: twelve\nat noon\n  indented: 7";
+        assert_eq!(last_lines_of(output.as_bytes(), 9), output);
     }
 
     #[test]
     fn a_detached_program_leads_a_session_and_its_stderr_is_kept() {
         let temporary = tempfile::tempdir().unwrap();
-        let words = temporary.path().join("words");
+        let output = temporary.path().join("words");
         let mut command = Command::new("sh");
         // Field 6 of `stat` is the session id. `$$` is the shell's pid.
         command.args(["-c", "read -r _ _ _ _ _ s _ </proc/$$/stat; [ $s = $$ ] && echo yes >&2"]);
-        let status = detached(command, &words).unwrap().wait().unwrap();
+        let status = detached(command, &output).unwrap().wait().unwrap();
         assert!(status.success());
-        assert_eq!(fs::read_to_string(&words).unwrap(), "yes\n");
-        fs::write(&words, vec![b'x'; 300 << 10]).unwrap();
-        assert_eq!(words_file(&words).unwrap().metadata().unwrap().len(), 0);
+        assert_eq!(fs::read_to_string(&output).unwrap(), "yes\n");
+        fs::write(&output, vec![b'x'; 300 << 10]).unwrap();
+        assert_eq!(open_stderr_file(&output).unwrap().metadata().unwrap().len(), 0);
     }
 }

@@ -12,14 +12,14 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::chaos::Chaos;
-use super::ops::Ops;
+use super::chaos::ChaosState;
+use super::monitoring::MonitoringSettings;
 use super::process::Identity;
 use crate::config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory,
     Transport, replace_file,
 };
-use crate::control::Standing;
+use crate::control::MembershipIntent;
 use crate::types::{ClusterId, NodeId};
 
 /// Version of the file format.
@@ -51,10 +51,10 @@ pub struct StateFile {
     pub nodes: BTreeMap<NodeId, NodeRecord>,
     /// Injected faults.
     #[serde(default)]
-    pub(super) chaos: Chaos,
+    pub(super) chaos: ChaosState,
     /// Settings of the sidecars.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) ops: Option<Ops>,
+    pub(super) ops: Option<MonitoringSettings>,
 }
 
 /// Persistent data of one node. Records of removed nodes are kept, so that ids are never reused.
@@ -65,7 +65,7 @@ pub struct NodeRecord {
     pub founder: bool,
     /// Intended membership of the node.
     #[serde(default = "member")]
-    pub standing: Standing,
+    pub standing: MembershipIntent,
     /// Set if the node was removed.
     #[serde(default)]
     pub retired: Option<Retirement>,
@@ -91,8 +91,8 @@ fn yes() -> bool {
     true
 }
 
-fn member() -> Standing {
-    Standing::Member
+fn member() -> MembershipIntent {
+    MembershipIntent::Member
 }
 
 /// Removal of a node.
@@ -108,20 +108,20 @@ impl NodeRecord {
     /// Creates the record of a new node and assigns its ports.
     fn new(
         transport: Transport,
-        place: &NodeDirectory,
+        node_directory: &NodeDirectory,
         founder: bool,
-        ports: &mut Ports,
+        ports: &mut PortAllocator,
     ) -> Result<NodeRecord, StateError> {
         let mut address = |what: &str| -> Result<Address, StateError> {
             Ok(match transport {
-                Transport::Unix => Address::Unix(place.socket(what)),
+                Transport::Unix => Address::Unix(node_directory.socket(what)),
                 Transport::Tcp => Address::Tcp(ports.next()?),
             })
         };
         let (peer, client) = (address("peer")?, address("client")?);
         Ok(NodeRecord {
             founder,
-            standing: if founder { Standing::Member } else { Standing::Joining },
+            standing: if founder { MembershipIntent::Member } else { MembershipIntent::Joining },
             retired: None,
             peer,
             client,
@@ -162,9 +162,9 @@ pub enum StateError {
 /// Ports assigned by the system. All of them stay bound until the last one is assigned, so that no
 /// port is assigned twice.
 #[derive(Default)]
-struct Ports(Vec<TcpListener>);
+struct PortAllocator(Vec<TcpListener>);
 
-impl Ports {
+impl PortAllocator {
     fn next(&mut self) -> Result<SocketAddr, StateError> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(StateError::NoPort)?;
         let address = listener.local_addr().map_err(StateError::NoPort)?;
@@ -175,7 +175,7 @@ impl Ports {
 
 /// Returns a free port.
 pub(super) fn free_port() -> Result<SocketAddr, StateError> {
-    Ports::default().next()
+    PortAllocator::default().next()
 }
 
 /// True if another process took this port while it was not in use. Lingering connections do not
@@ -190,11 +190,11 @@ impl StateFile {
         config: &ClusterConfig,
         directory: &ClusterDirectory,
     ) -> Result<StateFile, StateError> {
-        let mut ports = Ports::default();
+        let mut ports = PortAllocator::default();
         let mut nodes = BTreeMap::new();
         for id in config.node_ids() {
-            let place = directory.node(id);
-            nodes.insert(id, NodeRecord::new(config.transport, &place, true, &mut ports)?);
+            let node_directory = directory.node(id);
+            nodes.insert(id, NodeRecord::new(config.transport, &node_directory, true, &mut ports)?);
         }
         Ok(StateFile {
             version: VERSION,
@@ -205,7 +205,7 @@ impl StateFile {
             supervisor: None,
             http: ports.next()?,
             nodes,
-            chaos: Chaos::default(),
+            chaos: ChaosState::default(),
             ops: None,
         })
     }
@@ -307,12 +307,12 @@ impl StateFile {
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
     ) -> Result<Vec<String>, StateError> {
-        let mut ports = Ports::default();
-        let mut told = Vec::new();
+        let mut ports = PortAllocator::default();
+        let mut messages = Vec::new();
         let mut replace = |address: &mut SocketAddr, what: String| -> Result<(), StateError> {
             if is_taken(*address) {
                 let new = ports.next()?;
-                told.push(format!(
+                messages.push(format!(
                     "{what}: {address} is taken by another process, now using {new}"
                 ));
                 *address = new;
@@ -336,7 +336,7 @@ impl StateFile {
         for none in new {
             *none = Some(ports.next()?);
         }
-        Ok(told)
+        Ok(messages)
     }
 
     /// Returns the nodes that were not removed.
@@ -353,14 +353,15 @@ impl StateFile {
     ) -> Result<NodeId, StateError> {
         let last = self.nodes.keys().next_back().map_or(0, |id| id.0).max(above.0);
         let id = NodeId(last.saturating_add(1));
-        let place = directory.node(id);
-        let record = NodeRecord::new(self.transport, &place, false, &mut Ports::default())?;
+        let node_directory = directory.node(id);
+        let record =
+            NodeRecord::new(self.transport, &node_directory, false, &mut PortAllocator::default())?;
         self.nodes.insert(id, record);
         Ok(id)
     }
 
     /// Describes the nodes for messages: `the nodes are 1 to 5`.
-    pub fn roll(&self) -> String {
+    pub fn describe_nodes(&self) -> String {
         let ids: Vec<u64> = self.live().map(|(id, _)| id.0).collect();
         match (ids.first(), ids.last()) {
             (Some(first), Some(last)) if last - first + 1 == ids.len() as u64 => {
@@ -383,7 +384,7 @@ impl StateFile {
 
     /// Returns the addresses of the other nodes, for a node whose log may not contain them. Empty
     /// as long as the members are the initial ones.
-    fn strangers_to(&self, node: NodeId) -> BTreeMap<String, Address> {
+    fn join_addresses_for(&self, node: NodeId) -> BTreeMap<String, Address> {
         if self.nodes.values().all(|record| record.founder && record.retired.is_none()) {
             return BTreeMap::new();
         }
@@ -418,34 +419,34 @@ impl StateFile {
         node: NodeId,
     ) -> Option<NodeConfig> {
         let record = self.nodes.get(&node)?;
-        let place = directory.node(node);
-        let tuned = config.tuned(node);
+        let node_directory = directory.node(node);
+        let settings = config.node_settings(node);
         Some(NodeConfig {
             cluster_name: config.name.to_string(),
             cluster: config.id,
             node,
-            directory: place.path().to_owned(),
+            directory: node_directory.path().to_owned(),
             peer: record.peer.clone(),
             client: record.client.clone(),
-            control: Address::Unix(place.socket("control")),
+            control: Address::Unix(node_directory.socket("control")),
             http: record.http,
             grpc: record.grpc,
-            durability: tuned.durability,
-            election_timeout_min_millis: tuned.election_timeout_min_millis,
-            election_timeout_max_millis: tuned.election_timeout_max_millis,
-            heartbeat_millis: tuned.heartbeat_millis,
-            link_delay_millis: tuned.link_delay_millis,
-            lease_clock_error_millis: tuned.lease_clock_error_millis,
-            segment_bytes: tuned.segment_bytes,
-            snapshot_log_bytes: tuned.snapshot_log_bytes,
-            keep_entries: tuned.keep_entries,
-            keep_bytes: tuned.keep_bytes,
-            history: tuned.history,
-            quota: tuned.quota,
+            durability: settings.durability,
+            election_timeout_min_millis: settings.election_timeout_min_millis,
+            election_timeout_max_millis: settings.election_timeout_max_millis,
+            heartbeat_millis: settings.heartbeat_millis,
+            link_delay_millis: settings.link_delay_millis,
+            lease_clock_error_millis: settings.lease_clock_error_millis,
+            segment_bytes: settings.segment_bytes,
+            snapshot_log_bytes: settings.snapshot_log_bytes,
+            keep_entries: settings.keep_entries,
+            keep_bytes: settings.keep_bytes,
+            history: settings.history,
+            quota: settings.quota,
             record: config.record,
             log_format: config.log_format,
             clients: config.clients,
-            join: self.strangers_to(node),
+            join: self.join_addresses_for(node),
         })
     }
 }

@@ -2,17 +2,17 @@
 
 use std::rc::Rc;
 
-use super::daemon::{Daemon, Inner, Node};
+use super::daemon::{Inner, SupervisedNode, Supervisor};
 use crate::chaos::Fault;
 use crate::config::Address;
-use crate::control::{ClusterStatus, Judged, NodeState, Retired, Standing, State};
-use crate::observe::{Observed, VERSION};
+use crate::control::{ClusterStatus, MembershipIntent, NodeState, Retired, State, VerdictReport};
+use crate::observe::{ProbeSource, VERSION};
 use crate::types::NodeId;
 
 /// Maximum number of a trial's violations that are named in the history.
 const MAX_VIOLATIONS: usize = 8;
 
-impl Daemon {
+impl Supervisor {
     /// True if there is a leader and every node that should run is ready.
     pub(super) fn is_ready(&self) -> bool {
         self.why_not_ready().is_none()
@@ -26,7 +26,7 @@ impl Daemon {
         }
         let joins = |id| {
             let record = inner.state.nodes.get(id);
-            record.is_some_and(|record| record.standing == Standing::Joining)
+            record.is_some_and(|record| record.standing == MembershipIntent::Joining)
         };
         let lacking = inner.nodes.iter().filter(|(id, _)| !joins(id)).find(|(_, node)| {
             let ready = node.report.as_ref().is_some_and(|(report, _)| report.ready);
@@ -71,8 +71,8 @@ impl Daemon {
     }
 
     /// Records the result of a trial of this cluster. Fails if the verdict is invalid.
-    pub(super) fn judged(&self, judged: &Judged) -> Result<(), String> {
-        let Judged { verdict, seed, operations, violations } = judged;
+    pub(super) fn record_verdict(&self, result: &VerdictReport) -> Result<(), String> {
+        let VerdictReport { verdict, seed, operations, violations } = result;
         let kind = match verdict.as_str() {
             "valid" => "trial-valid",
             "violation" => "trial-violation",
@@ -83,14 +83,14 @@ impl Daemon {
         for (what, count) in violations.iter().take(MAX_VIOLATIONS) {
             detail.push_str(&format!(", {what} violated ({count})"));
         }
-        self.metrics.judged(judged);
-        self.tell(None, kind, &detail);
+        self.metrics.record_verdict(result);
+        self.record_event(None, kind, &detail);
         Ok(())
     }
 
-    fn node_state(&self, inner: &Inner, id: NodeId, node: &Node) -> Option<NodeState> {
+    fn node_state(&self, inner: &Inner, id: NodeId, node: &SupervisedNode) -> Option<NodeState> {
         let record = inner.state.nodes.get(&id)?;
-        let place = self.directory.node(id);
+        let node_directory = self.directory.node(id);
         let lifecycle = &node.lifecycle;
         Some(NodeState {
             node: id,
@@ -101,10 +101,10 @@ impl Daemon {
             last_exit: lifecycle.last_exit().map(str::to_owned),
             client: record.client.clone(),
             peer: record.peer.clone(),
-            control: Address::Unix(place.socket("control")),
+            control: Address::Unix(node_directory.socket("control")),
             http: record.http,
             grpc: record.grpc,
-            log: place.log_file(),
+            log: node_directory.log_file(),
             adopted: node.adopted,
             next_start_millis: lifecycle.next_start().map(|start| self.unix_millis_of(start)),
             problem: lifecycle.problem().map(str::to_owned),
@@ -127,9 +127,9 @@ fn retired(inner: &Inner) -> Vec<Retired> {
 }
 
 /// Supervisor as the HTTP server sees it.
-pub(super) struct Seen(pub Rc<Daemon>);
+pub(super) struct SupervisorProbe(pub Rc<Supervisor>);
 
-impl Observed for Seen {
+impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
         let faults: Vec<_> = self.0.faults().iter().map(Fault::shown).collect();
         self.0.metrics.refresh(&self.0.status(), &faults);

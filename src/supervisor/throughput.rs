@@ -2,20 +2,20 @@
 //!
 //! Nodes report totals since their start, and a rate is the difference of two reports. So a client
 //! that has just connected knows no rate and no past values. The supervisor polls the reports
-//! anyway, and keeps one sample per half second, [`MAX_MOMENTS`] in all.
+//! anyway, and keeps one sample per half second, [`MAX_SAMPLES`] in all.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::daemon::Daemon;
-use crate::control::{Served, State, Throughput, unix_millis};
+use super::daemon::Supervisor;
+use crate::control::{ServedRequests, State, Throughput, unix_millis};
 use crate::types::NodeId;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of samples that are kept: two minutes.
-const MAX_MOMENTS: usize = 240;
+const MAX_SAMPLES: usize = 240;
 
 /// Period over which rates are averaged, in milliseconds. It is short enough to be current and long
 /// enough to be smooth.
@@ -29,25 +29,25 @@ const STALE_MILLIS: u64 = 2_000;
 pub(super) struct Reading {
     pub at_millis: u64,
     pub pid: u32,
-    pub served: Served,
+    pub served: ServedRequests,
 }
 
 /// Recent samples. See the [module](self).
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(super) struct ThroughputHistory {
     readings: BTreeMap<NodeId, VecDeque<Reading>>,
-    moments: VecDeque<Throughput>,
+    samples: VecDeque<Throughput>,
 }
 
-impl History {
+impl ThroughputHistory {
     /// Adds the latest reports of the running nodes, and a sample computed from them.
-    pub fn take(&mut self, now_millis: u64, newest: BTreeMap<NodeId, Reading>) {
+    pub fn record(&mut self, now_millis: u64, newest: BTreeMap<NodeId, Reading>) {
         self.readings.retain(|id, _| newest.contains_key(id));
         for (id, reading) in newest {
             let seen = self.readings.entry(id).or_default();
             match seen.back() {
                 Some(last) if last.at_millis == reading.at_millis => continue,
-                Some(last) if began_anew(last, &reading) => seen.clear(),
+                Some(last) if has_restarted(last, &reading) => seen.clear(),
                 _ => {}
             }
             let at_millis = reading.at_millis;
@@ -56,17 +56,17 @@ impl History {
                 seen.pop_front();
             }
         }
-        let moment = self.moment(now_millis);
-        self.moments.push_back(moment);
-        let surplus = self.moments.len().saturating_sub(MAX_MOMENTS);
-        self.moments.drain(..surplus);
+        let sample = self.sample(now_millis);
+        self.samples.push_back(sample);
+        let surplus = self.samples.len().saturating_sub(MAX_SAMPLES);
+        self.samples.drain(..surplus);
     }
 
     pub fn after(&self, after_millis: u64) -> Vec<Throughput> {
-        self.moments.iter().filter(|moment| moment.at_millis > after_millis).cloned().collect()
+        self.samples.iter().filter(|sample| sample.at_millis > after_millis).cloned().collect()
     }
 
-    fn moment(&self, at_millis: u64) -> Throughput {
+    fn sample(&self, at_millis: u64) -> Throughput {
         let (mut reads, mut writes, mut failed) = (0.0, 0.0, 0.0);
         let (mut commits, mut commit_micros, mut is_known) = (0, 0, false);
         for seen in self.readings.values() {
@@ -96,29 +96,29 @@ impl History {
 }
 
 /// True if the totals of `after` count from a new start of the node.
-fn began_anew(before: &Reading, after: &Reading) -> bool {
-    let totals = |it: &Served| [it.reads, it.writes, it.failed, it.commits];
+fn has_restarted(before: &Reading, after: &Reading) -> bool {
+    let totals = |it: &ServedRequests| [it.reads, it.writes, it.failed, it.commits];
     let (earlier, later) = (totals(&before.served), totals(&after.served));
     let fell = earlier.iter().zip(later).any(|(earlier, later)| later < *earlier);
     before.pid != after.pid || after.at_millis < before.at_millis || fell
 }
 
-impl Daemon {
+impl Supervisor {
     /// Takes a sample per interval. Runs forever.
-    pub(super) async fn keep_throughput(self: Rc<Self>) {
-        let mut pace = tokio::time::interval(INTERVAL);
-        pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    pub(super) async fn sample_throughput(self: Rc<Self>) {
+        let mut ticker = tokio::time::interval(INTERVAL);
+        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            pace.tick().await;
+            ticker.tick().await;
             let newest = self.newest_readings();
-            self.throughput.borrow_mut().take(unix_millis(), newest);
+            self.throughput.borrow_mut().record(unix_millis(), newest);
         }
     }
 
     fn newest_readings(&self) -> BTreeMap<NodeId, Reading> {
         let inner = self.inner.borrow();
         let runs = inner.nodes.iter().filter(|(_, it)| it.lifecycle.state() == State::Running);
-        let reading = |(id, node): (&NodeId, &super::daemon::Node)| {
+        let reading = |(id, node): (&NodeId, &super::daemon::SupervisedNode)| {
             let (report, at_millis) = node.report.as_ref()?;
             let (pid, served) = (report.pid, report.served.clone());
             Some((*id, Reading { at_millis: *at_millis, pid, served }))
@@ -133,22 +133,23 @@ mod tests {
 
     fn reading(at_millis: u64, pid: u32, writes: u64) -> Reading {
         let commit_micros = writes * 2_000;
-        let served = Served { writes, commits: writes, commit_micros, ..Served::default() };
+        let served =
+            ServedRequests { writes, commits: writes, commit_micros, ..ServedRequests::default() };
         Reading { at_millis, pid, served }
     }
 
     #[test]
     fn rates_are_summed_and_a_restart_never_makes_them_negative() {
-        let mut history = History::default();
+        let mut history = ThroughputHistory::default();
         let mut take = |at, pid, writes: [u64; 2]| {
             let newest = [1, 2].map(|id| (NodeId(id), reading(at, pid, writes[id as usize - 1])));
-            history.take(at, newest.into());
+            history.record(at, newest.into());
             history.after(at - 1).remove(0)
         };
         assert_eq!(take(1_000, 7, [0, 0]).writes, None, "a rate needs two reports");
-        let moment = take(1_500, 7, [100, 50]);
-        assert_eq!((moment.writes, moment.reads), (Some(300.0), Some(0.0)));
-        assert_eq!(moment.commit_millis, Some(2.0));
+        let sample = take(1_500, 7, [100, 50]);
+        assert_eq!((sample.writes, sample.reads), (Some(300.0), Some(0.0)));
+        assert_eq!(sample.commit_millis, Some(2.0));
         assert_eq!(take(3_000, 7, [100, 50]).writes, Some(0.0), "the mean of a second and a half");
         assert_eq!(take(3_500, 8, [9, 9]).writes, None);
         assert_eq!(take(4_000, 8, [10, 9]).writes, Some(2.0));
@@ -157,15 +158,15 @@ mod tests {
 
     #[test]
     fn two_minutes_are_kept_and_missing_reports_are_not_zero() {
-        let mut history = History::default();
+        let mut history = ThroughputHistory::default();
         for at in 1..=1_000 {
-            history.take(at * 500, [(NodeId(1), reading(at * 500, 1, at))].into());
+            history.record(at * 500, [(NodeId(1), reading(at * 500, 1, at))].into());
         }
-        assert_eq!(history.after(0).len(), MAX_MOMENTS);
+        assert_eq!(history.after(0).len(), MAX_SAMPLES);
         assert_eq!(history.after(499_000).len(), 2);
-        history.take(503_000, [(NodeId(1), reading(500_000, 1, 1_000))].into());
+        history.record(503_000, [(NodeId(1), reading(500_000, 1, 1_000))].into());
         assert_eq!(history.after(500_000)[0].writes, None);
-        history.take(503_500, BTreeMap::new());
+        history.record(503_500, BTreeMap::new());
         assert!(history.readings.is_empty());
     }
 }

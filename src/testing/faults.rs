@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use crate::chaos::{Fault, FaultId, Injection, Wish};
-use crate::control::{Injected, Receipt};
+use crate::chaos::{Fault, FaultId, FaultSpec, Injection};
+use crate::control::{HealResult, InjectionResult};
 
 impl Cluster {
     /// Starts a fault that lasts until it is healed.
-    pub fn inject(&self, wish: Wish) -> Result<Injected, TestError> {
+    pub fn inject(&self, spec: FaultSpec) -> Result<InjectionResult, TestError> {
         self.inject_as(Injection {
-            wish,
+            wish: spec,
             flap: None,
             duration_millis: None,
             by: "a test".into(),
@@ -18,11 +18,15 @@ impl Cluster {
         })
     }
 
-    /// Starts a fault that ends by itself after `lasts`.
-    pub fn inject_for(&self, wish: Wish, lasts: Duration) -> Result<Injected, TestError> {
-        let duration_millis = Some(lasts.as_millis() as u64);
+    /// Starts a fault that ends by itself after `duration`.
+    pub fn inject_for(
+        &self,
+        spec: FaultSpec,
+        duration: Duration,
+    ) -> Result<InjectionResult, TestError> {
+        let duration_millis = Some(duration.as_millis() as u64);
         self.inject_as(Injection {
-            wish,
+            wish: spec,
             flap: None,
             duration_millis,
             by: "a test".into(),
@@ -31,12 +35,12 @@ impl Cluster {
     }
 
     /// Starts a fault.
-    pub fn inject_as(&self, injection: Injection) -> Result<Injected, TestError> {
+    pub fn inject_as(&self, injection: Injection) -> Result<InjectionResult, TestError> {
         self.block_on(async { Ok(self.supervisor().await?.inject(&injection, true).await?) })
     }
 
     /// Ends the given faults, or all faults if the list is empty.
-    pub fn heal(&self, faults: &[FaultId]) -> Result<Receipt, TestError> {
+    pub fn heal(&self, faults: &[FaultId]) -> Result<HealResult, TestError> {
         self.block_on(async { Ok(self.supervisor().await?.heal(faults).await?) })
     }
 

@@ -50,17 +50,19 @@ use crate::config::{
 };
 use crate::control::{Action, ClusterStatus, ControlError, Event, SupervisorClient};
 use crate::replica::Consistency;
-use crate::supervisor::launch::{self, LaunchError, Receipt, Start, Until, Wanted};
+use crate::supervisor::launch::{
+    self, LaunchError, RequestedSettings, ShutdownReport, StartOptions, Until,
+};
+use crate::supervisor::leak_check;
 use crate::supervisor::lifecycle::Signal;
 use crate::supervisor::process::{Identity, Process};
-use crate::supervisor::receipt;
 use crate::types::NodeId;
 
 /// Default time limit for a cluster to become ready, or for a condition to become true.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval between two checks of a condition.
-const GLANCE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Time for the nodes to stop when a cluster is dropped.
 const DROP_GRACE: Duration = Duration::from_secs(2);
@@ -76,10 +78,10 @@ pub enum TestError {
     Client(#[from] ClientError),
     #[error("cannot {what}: {source}")]
     Io { what: &'static str, source: io::Error },
-    #[error("timed out after {PATIENCE:?} waiting for {what}: {status:#?}")]
+    #[error("timed out after {TIMEOUT:?} waiting for {what}: {status:#?}")]
     InVain { what: String, status: Box<ClusterStatus> },
     #[error("the cluster leaked resources: {0:?}")]
-    Left(receipt::Leftovers),
+    Left(leak_check::LeakReport),
 }
 
 /// Configuration of a cluster that is to be started.
@@ -128,7 +130,7 @@ impl Builder {
             .tempdir()
             .map_err(io("create a temporary directory"))?;
         let home = Home::at(temporary.path()).map_err(LaunchError::from)?;
-        launch::create(&home, &self.config, &Wanted::default())?;
+        launch::create(&home, &self.config, &RequestedSettings::default())?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -182,7 +184,8 @@ impl Cluster {
     /// Connects to the supervisor. If there is none, starts one, which adopts the running nodes.
     pub async fn supervisor(&self) -> Result<SupervisorClient, LaunchError> {
         let owner = Some(std::process::id());
-        launch::start(&self.directory, &Start { until_exit_of: owner, throw_away: true }).await
+        launch::start(&self.directory, &StartOptions { until_exit_of: owner, throw_away: true })
+            .await
     }
 
     /// Returns the status that the supervisor reports.
@@ -252,7 +255,7 @@ impl Cluster {
     pub fn wait_ready(&self) -> Result<ClusterStatus, TestError> {
         self.block_on(async {
             let supervisor = self.supervisor().await?;
-            Ok(launch::wait(&supervisor, Until::Ready, PATIENCE, |_| {}).await?)
+            Ok(launch::wait(&supervisor, Until::Ready, TIMEOUT, |_| {}).await?)
         })
     }
 
@@ -264,7 +267,7 @@ impl Cluster {
     ) -> Result<ClusterStatus, TestError> {
         self.block_on(async {
             let supervisor = self.supervisor().await?;
-            let end = Instant::now() + PATIENCE;
+            let end = Instant::now() + TIMEOUT;
             loop {
                 let status = supervisor.status().await?;
                 if test(&status) {
@@ -273,7 +276,7 @@ impl Cluster {
                 if Instant::now() >= end {
                     return Err(TestError::InVain { what: what.into(), status: Box::new(status) });
                 }
-                tokio::time::sleep(GLANCE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         })
     }
@@ -357,13 +360,13 @@ impl Cluster {
     }
 
     /// Takes the cluster down. Fails if anything is left of it.
-    pub fn down(mut self) -> Result<Receipt, TestError> {
+    pub fn down(mut self) -> Result<ShutdownReport, TestError> {
         let receipt = self.block_on(async {
             let supervisor = self.supervisor().await?;
             let stopped = supervisor.down(None).await?;
             drop(supervisor);
-            let left = launch::look_until_clean(&self.directory).await?;
-            Ok::<_, TestError>(Receipt { stopped, left })
+            let left = launch::wait_until_clean(&self.directory).await?;
+            Ok::<_, TestError>(ShutdownReport { stopped, left })
         })?;
         self.is_down = receipt.left.is_clean();
         match self.is_down {
@@ -380,7 +383,7 @@ impl Drop for Cluster {
         }
         let directory = self.directory.clone();
         // On a thread of its own, because a panic may come from within this runtime or another one.
-        let ended = std::thread::spawn(move || end(&directory)).join();
+        let ended = std::thread::spawn(move || force_down(&directory)).join();
         if !std::thread::panicking() {
             assert!(matches!(ended, Ok(Ok(()))), "cannot take the cluster down: {ended:?}");
         }
@@ -388,13 +391,13 @@ impl Drop for Cluster {
 }
 
 /// Takes the cluster down, by force if necessary.
-fn end(directory: &ClusterDirectory) -> io::Result<()> {
+fn force_down(directory: &ClusterDirectory) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, async {
         let asked = launch::down(directory, Some(DROP_GRACE)).await;
         let left = match asked {
             Ok(receipt) => receipt.left,
-            Err(_) => receipt::look(directory)?,
+            Err(_) => leak_check::find_leaks(directory)?,
         };
         for pid in left.processes {
             let Some(identity) = Identity::of(pid)? else { continue };

@@ -17,21 +17,25 @@
 
 use bytes::Bytes;
 
-use super::recorder::Ended;
-use super::wish::Wish;
-use super::workload::Reads;
-use crate::client::{Client, ClientError, Swap};
+use super::history_writer::OperationEnd;
+use super::planned_operation::PlannedOperation;
+use super::workload::WorkloadReads;
+use crate::client::{CasResponse, Client, ClientError};
 use crate::kv::Expected;
 use crate::types::Revision;
 use crate::verify::history::{Call, Found, Outcome};
 
 /// Maximum number of swaps for one append. If other clients win all of them, the append fails.
-const SWAPS: usize = 8;
+const MAX_SWAP_ATTEMPTS: usize = 8;
 
 /// Performs the operation.
-pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
-    let key = wish.key();
-    let done = match &wish.call {
+pub async fn perform(
+    client: &Client,
+    planned: &PlannedOperation,
+    reads: WorkloadReads,
+) -> OperationEnd {
+    let key = planned.key();
+    let done = match &planned.call {
         Call::Read => {
             read(client, key, reads).await.map(|(found, rev)| ok(Found::Value(found), rev))
         }
@@ -46,16 +50,16 @@ pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
         }
         other => {
             let error = format!("the native client does not support {}", other.name());
-            return Ended { outcome: Outcome::Failed, error: Some(error) };
+            return OperationEnd { outcome: Outcome::Failed, error: Some(error) };
         }
     };
-    ended(done)
+    to_completion(done)
 }
 
 async fn read(
     client: &Client,
     key: &str,
-    reads: Reads,
+    reads: WorkloadReads,
 ) -> Result<(Option<Bytes>, Revision), ClientError> {
     let got = client.get(key.to_owned(), reads.into()).await?;
     Ok((got.item.map(|item| item.value), got.revision))
@@ -69,36 +73,36 @@ async fn swap(
 ) -> Result<Outcome, ClientError> {
     let expected = old.clone().map_or(Expected::Absent, Expected::Value);
     Ok(match client.compare_and_swap(key.to_owned(), expected, new).await? {
-        Swap::Swapped { revision } => ok(Found::Nothing, revision),
-        Swap::Unchanged { .. } => Outcome::Mismatch,
+        CasResponse::Swapped { revision } => ok(Found::Nothing, revision),
+        CasResponse::Unchanged { .. } => Outcome::Mismatch,
     })
 }
 
-async fn append(client: &Client, key: &str, more: &Bytes) -> Ended {
-    for _ in 0..SWAPS {
+async fn append(client: &Client, key: &str, more: &Bytes) -> OperationEnd {
+    for _ in 0..MAX_SWAP_ATTEMPTS {
         // A stale read would only make the swap fail, so this read is always linearizable.
-        let old = match read(client, key, Reads::Linearizable).await {
+        let old = match read(client, key, WorkloadReads::Linearizable).await {
             Ok((found, _)) => found,
-            Err(error) => return ended(Err(error)),
+            Err(error) => return to_completion(Err(error)),
         };
         let new = [old.as_deref().unwrap_or_default(), more].concat();
         match swap(client, key, &old, new.into()).await {
             Ok(Outcome::Mismatch) => {}
-            done => return ended(done),
+            done => return to_completion(done),
         }
     }
-    let error = format!("all {SWAPS} swaps conflicted with another client");
-    Ended { outcome: Outcome::Failed, error: Some(error) }
+    let error = format!("all {MAX_SWAP_ATTEMPTS} swaps conflicted with another client");
+    OperationEnd { outcome: Outcome::Failed, error: Some(error) }
 }
 
 fn ok(found: Found, revision: Revision) -> Outcome {
     Outcome::Ok { found, rev: Some(revision.0) }
 }
 
-fn ended(done: Result<Outcome, ClientError>) -> Ended {
+fn to_completion(done: Result<Outcome, ClientError>) -> OperationEnd {
     match done {
-        Ok(outcome) => Ended { outcome, error: None },
-        Err(error) => Ended { outcome: outcome(&error), error: Some(error.brief()) },
+        Ok(outcome) => OperationEnd { outcome, error: None },
+        Err(error) => OperationEnd { outcome: outcome(&error), error: Some(error.brief()) },
     }
 }
 
@@ -114,12 +118,12 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::client::Trouble;
+    use crate::client::FailureDetails;
 
     #[test]
     fn only_errors_that_rule_out_an_effect_are_failures() {
         let trouble = || {
-            Box::new(Trouble {
+            Box::new(FailureDetails {
                 is_write: true,
                 waited: Duration::from_secs(1),
                 last: "silence".into(),

@@ -19,36 +19,40 @@
 
 use bytes::Bytes;
 
+use super::history_writer::OperationEnd;
 use super::lock_service;
-use super::recorder::Ended;
-use super::wish::Wish;
-use super::workload::{Kind, Reads};
+use super::planned_operation::PlannedOperation;
+use super::workload::{WorkloadKind, WorkloadReads};
 use crate::etcd_client::{Client, Error, pb};
 use crate::types::LeaseId;
-use crate::verify::history::{Call, Deed, Found, Outcome, Step};
+use crate::verify::history::{Call, Found, Outcome, Step, TxnAction};
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
 
 /// Maximum number of attempts for a transaction that appends. If other clients win all of them, it
 /// fails.
-const TRIES: usize = 8;
+const MAX_ATTEMPTS: usize = 8;
 
 /// Performs the operation.
-pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
-    let key = || Bytes::from(wish.key().to_owned());
-    let lease = wish.lease.unwrap_or_default();
-    let done = match &wish.call {
+pub async fn perform(
+    client: &Client,
+    planned: &PlannedOperation,
+    reads: WorkloadReads,
+) -> OperationEnd {
+    let key = || Bytes::from(planned.key().to_owned());
+    let lease = planned.lease.unwrap_or_default();
+    let done = match &planned.call {
         Call::Read => read(client, key(), reads).await,
         Call::Write(value) => write(client, key(), value.clone(), lease).await,
         Call::Cas { old, new } => {
             let then = change(&key(), new.as_ref(), lease);
-            only_if(client, is(&key(), old.as_ref()), then, Outcome::Mismatch).await
+            only_if(client, value_equals(&key(), old.as_ref()), then, Outcome::Mismatch).await
         }
         Call::Delete => delete(client, key()).await,
-        Call::Txn(steps) => return transaction(client, wish, steps).await,
-        Call::Grant(life) => {
-            let granted = client.lease_grant(*life, lease).await;
+        Call::Txn(steps) => return transaction(client, planned, steps).await,
+        Call::Grant(ttl) => {
+            let granted = client.lease_grant(*ttl, lease).await;
             granted.map(|granted| ok(Found::Life(granted.ttl), None))
         }
         Call::KeepAlive => match client.lease_keep_alive_once(lease).await {
@@ -57,41 +61,41 @@ pub async fn perform(client: &Client, wish: &Wish, reads: Reads) -> Ended {
             Err(error) => Err(error),
         },
         Call::Revoke => match client.lease_revoke(lease).await {
-            Err(error) if is_no_lease(&error) => Ok(Outcome::Mismatch),
+            Err(error) if is_lease_not_found(&error) => Ok(Outcome::Mismatch),
             done => done.map(|()| ok(Found::Nothing, None)),
         },
-        Call::Acquire(_) if wish.kind == Kind::LockService => {
+        Call::Acquire(_) if planned.kind == WorkloadKind::LockService => {
             return lock_service::acquire(client, key(), lease).await;
         }
-        Call::Release(_) if wish.kind == Kind::LockService => {
+        Call::Release(_) if planned.kind == WorkloadKind::LockService => {
             return lock_service::release(client, key(), lease).await;
         }
         Call::Acquire(holder) => {
             let then = change(&key(), Some(holder), lease);
             // The history has no mismatch for an acquire, so it is a failure if another client
             // holds the lock.
-            only_if(client, is(&key(), None), then, Outcome::Failed).await
+            only_if(client, value_equals(&key(), None), then, Outcome::Failed).await
         }
         Call::Release(holder) => {
             let then = change(&key(), None, lease);
-            only_if(client, is(&key(), Some(holder)), then, Outcome::Mismatch).await
+            only_if(client, value_equals(&key(), Some(holder)), then, Outcome::Mismatch).await
         }
         Call::Append(_) | Call::Watch { .. } => {
             return failed(format!(
                 "the trial's etcd client does not support {}",
-                wish.call.name()
+                planned.call.name()
             ));
         }
     };
     match done {
         Ok(Outcome::Failed) => failed("another client holds the lock".to_owned()),
-        Ok(outcome) => Ended { outcome, error: None },
-        Err(error) => went_wrong(&error),
+        Ok(outcome) => OperationEnd { outcome, error: None },
+        Err(error) => error_completion(&error),
     }
 }
 
-async fn read(client: &Client, key: Bytes, reads: Reads) -> Result<Outcome, Error> {
-    let serializable = reads == Reads::Stale;
+async fn read(client: &Client, key: Bytes, reads: WorkloadReads) -> Result<Outcome, Error> {
+    let serializable = reads == WorkloadReads::Stale;
     let request = pb::RangeRequest { key, serializable, ..Default::default() };
     let answer = client.range(request).await?;
     let rev = revision(answer.header.as_ref());
@@ -130,34 +134,34 @@ async fn only_if(
     })
 }
 
-async fn transaction(client: &Client, wish: &Wish, steps: &[Step]) -> Ended {
-    let key = |step: &Step| Bytes::from(wish.keys[step.key].clone());
+async fn transaction(client: &Client, planned: &PlannedOperation, steps: &[Step]) -> OperationEnd {
+    let key = |step: &Step| Bytes::from(planned.keys[step.key].clone());
     let checks = || {
         steps.iter().filter_map(|step| match &step.deed {
-            Deed::Check(value) => Some((key(step), value.as_ref())),
+            TxnAction::Check(value) => Some((key(step), value.as_ref())),
             _ => None,
         })
     };
-    for _ in 0..TRIES {
-        let mut compare: Vec<_> = checks().map(|(key, value)| is(&key, value)).collect();
+    for _ in 0..MAX_ATTEMPTS {
+        let mut compare: Vec<_> = checks().map(|(key, value)| value_equals(&key, value)).collect();
         let mut success = Vec::new();
         for step in steps {
             let key = key(step);
             success.push(match &step.deed {
-                Deed::Check(_) => continue,
-                Deed::Read => get(key),
-                Deed::Write(value) => change(&key, Some(value), LeaseId(0)),
-                Deed::Delete => change(&key, None, LeaseId(0)),
-                Deed::Append(more) => {
+                TxnAction::Check(_) => continue,
+                TxnAction::Read => get(key),
+                TxnAction::Write(value) => change(&key, Some(value), LeaseId(0)),
+                TxnAction::Delete => change(&key, None, LeaseId(0)),
+                TxnAction::Append(more) => {
                     // A stale read would only make the transaction fail, so this read is always
                     // linearizable.
-                    let old = match read(client, key.clone(), Reads::Linearizable).await {
+                    let old = match read(client, key.clone(), WorkloadReads::Linearizable).await {
                         Ok(Outcome::Ok { found: Found::Value(old), .. }) => old,
                         Ok(_) => None,
                         // No write has been sent yet.
                         Err(error) => return failed(error.to_string()),
                     };
-                    compare.push(is(&key, old.as_ref()));
+                    compare.push(value_equals(&key, old.as_ref()));
                     let whole = [old.as_deref().unwrap_or_default(), more].concat();
                     change(&key, Some(&whole.into()), LeaseId(0))
                 }
@@ -166,18 +170,18 @@ async fn transaction(client: &Client, wish: &Wish, steps: &[Step]) -> Ended {
         let failure = checks().map(|(key, _)| get(key)).collect();
         let answer = match client.txn(pb::TxnRequest { compare, success, failure }).await {
             Ok(answer) => answer,
-            Err(error) => return went_wrong(&error),
+            Err(error) => return error_completion(&error),
         };
         let found = values(&answer);
         if answer.succeeded {
             let rev = revision(answer.header.as_ref());
-            return Ended { outcome: ok(Found::Values(found), rev), error: None };
+            return OperationEnd { outcome: ok(Found::Values(found), rev), error: None };
         }
         if checks().zip(&found).any(|((_, value), found)| value != found.as_ref()) {
-            return Ended { outcome: Outcome::Mismatch, error: None };
+            return OperationEnd { outcome: Outcome::Mismatch, error: None };
         }
     }
-    failed(format!("all {TRIES} transactions conflicted with another client"))
+    failed(format!("all {MAX_ATTEMPTS} transactions conflicted with another client"))
 }
 
 /// Returns the values that the reads of a transaction found.
@@ -190,7 +194,7 @@ fn values(answer: &pb::TxnResponse) -> Vec<Option<Bytes>> {
 }
 
 /// Returns the condition that a key has this value, or is absent.
-fn is(key: &Bytes, value: Option<&Bytes>) -> pb::Compare {
+fn value_equals(key: &Bytes, value: Option<&Bytes>) -> pb::Compare {
     let (target, union) = match value {
         Some(value) => (CompareTarget::Value, TargetUnion::Value(value.clone())),
         None => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
@@ -235,18 +239,18 @@ fn revision(header: Option<&pb::ResponseHeader>) -> Option<u64> {
     header.and_then(|header| u64::try_from(header.revision).ok())
 }
 
-fn is_no_lease(error: &Error) -> bool {
+fn is_lease_not_found(error: &Error) -> bool {
     error.is_without_effect() && error.text == "etcdserver: requested lease not found"
 }
 
-fn failed(why: String) -> Ended {
-    Ended { outcome: Outcome::Failed, error: Some(why) }
+fn failed(why: String) -> OperationEnd {
+    OperationEnd { outcome: Outcome::Failed, error: Some(why) }
 }
 
-pub(super) fn went_wrong(error: &Error) -> Ended {
+pub(super) fn error_completion(error: &Error) -> OperationEnd {
     let outcome = match error.is_without_effect() {
         true => Outcome::Failed,
         false => Outcome::Unknown,
     };
-    Ended { outcome, error: Some(error.to_string()) }
+    OperationEnd { outcome, error: Some(error.to_string()) }
 }

@@ -22,37 +22,37 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::etcd::{ok, went_wrong};
-use super::recorder::Ended;
+use super::etcd::{error_completion, ok};
+use super::history_writer::OperationEnd;
 use crate::etcd_client::{Client, pb};
 use crate::types::LeaseId;
 use crate::verify::history::{Found, Outcome};
 
 /// Time that a client waits for its turn. It is a fraction of the shortest lease, because the lease
 /// gets no keep-alives meanwhile.
-const PATIENCE: Duration = Duration::from_millis(500);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Waits until the client with this lease has the lock.
-pub async fn acquire(client: &Client, name: Bytes, lease: LeaseId) -> Ended {
-    let key = match timeout(PATIENCE, client.lock(name, lease)).await {
+pub async fn acquire(client: &Client, name: Bytes, lease: LeaseId) -> OperationEnd {
+    let key = match timeout(ACQUIRE_TIMEOUT, client.lock(name, lease)).await {
         Ok(Ok(key)) => key,
-        Ok(Err(error)) => return went_wrong(&error),
+        Ok(Err(error)) => return error_completion(&error),
         Err(_) => return unknown("timed out waiting for the lock"),
     };
     // If the lease has ended since, the client does not hold the lock, and there is no token.
     let request = pb::RangeRequest { key, ..Default::default() };
     let found = client.range(request).await.ok().and_then(|answer| answer.kvs.into_iter().next());
     let token = found.and_then(|kv| u64::try_from(kv.create_revision).ok());
-    Ended { outcome: ok(Found::Nothing, token), error: None }
+    OperationEnd { outcome: ok(Found::Nothing, token), error: None }
 }
 
 /// Releases the lock.
-pub async fn release(client: &Client, name: Bytes, lease: LeaseId) -> Ended {
+pub async fn release(client: &Client, name: Bytes, lease: LeaseId) -> OperationEnd {
     if let Err(error) = client.unlock(key(&name, lease)).await {
-        return went_wrong(&error);
+        return error_completion(&error);
     }
     match client.lease_ttl(lease, false).await {
-        Ok(Some(_)) => Ended { outcome: ok(Found::Nothing, None), error: None },
+        Ok(Some(_)) => OperationEnd { outcome: ok(Found::Nothing, None), error: None },
         _ => unknown("the unlock succeeded, but the lease may have ended before it"),
     }
 }
@@ -63,63 +63,72 @@ fn key(name: &Bytes, lease: LeaseId) -> Bytes {
     [name, format!("/{:x}", lease.0).as_bytes()].concat().into()
 }
 
-fn unknown(why: &str) -> Ended {
-    Ended { outcome: Outcome::Unknown, error: Some(why.to_owned()) }
+fn unknown(why: &str) -> OperationEnd {
+    OperationEnd { outcome: Outcome::Unknown, error: Some(why.to_owned()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trial::recorder::Asked;
-    use crate::trial::tape::Tape;
-    use crate::trial::wish::Wish;
-    use crate::trial::workload::Kind;
+    use crate::trial::history_handle::HistoryHandle;
+    use crate::trial::history_writer::Invocation;
+    use crate::trial::planned_operation::PlannedOperation;
+    use crate::trial::workload::WorkloadKind;
     use crate::verify::history::Call;
-    use crate::verify::judge::{Judged, Limits, Property, judge};
+    use crate::verify::judge::{Limits, Property, SubjectVerdict, check_history};
 
     /// Records the responses of one lock to clients with leases of one hour, each a process.
     /// Returns the violated property, if there is one.
-    fn violated(told: &[(u64, Told)]) -> Option<Property> {
-        let tape = Tape::start(9, None);
+    fn violated(script: &[(u64, LockEvent)]) -> Option<Property> {
+        let history_handle = HistoryHandle::start(9, None);
         let mut asked = std::collections::BTreeMap::new();
         for process in [1, 2] {
-            let life = Duration::from_secs(3_600);
-            let granted = ok(Found::Life(life), None);
-            one(&tape, process, Call::Grant(life), granted);
+            let ttl = Duration::from_secs(3_600);
+            let granted = ok(Found::Life(ttl), None);
+            one(&history_handle, process, Call::Grant(ttl), granted);
         }
-        for (process, told) in told {
+        for (process, script) in script {
             let holder = || Bytes::from(format!("holder {process}"));
-            let wish = |call| {
-                let wish = Wish::of(Kind::LockService, "door", call).with_lease(LeaseId(*process));
-                Asked { process: *process, node: 1, wish }
+            let planned = |call| {
+                let planned = PlannedOperation::of(WorkloadKind::LockService, "door", call)
+                    .with_lease(LeaseId(*process));
+                Invocation { process: *process, node: 1, wish: planned }
             };
-            match told {
-                Told::Waits => {
-                    asked.insert(process, wish(Call::Acquire(holder())));
-                    tape.invoke(&asked[process]);
+            match script {
+                LockEvent::Waits => {
+                    asked.insert(process, planned(Call::Acquire(holder())));
+                    history_handle.invoke(&asked[process]);
                 }
-                Told::Has(token) => {
+                LockEvent::Has(token) => {
                     let outcome = ok(Found::Nothing, Some(*token));
-                    tape.complete(&asked[process], &Ended { outcome, error: None });
+                    history_handle
+                        .complete(&asked[process], &OperationEnd { outcome, error: None });
                 }
-                Told::GivesUp => tape.complete(&asked[process], &unknown("late")),
-                Told::Leaves => {
-                    one(&tape, *process, Call::Release(holder()), ok(Found::Nothing, None));
+                LockEvent::GivesUp => history_handle.complete(&asked[process], &unknown("late")),
+                LockEvent::Leaves => {
+                    one(
+                        &history_handle,
+                        *process,
+                        Call::Release(holder()),
+                        ok(Found::Nothing, None),
+                    );
                 }
-                Told::Revokes => one(&tape, process + 2, Call::Revoke, ok(Found::Nothing, None)),
+                LockEvent::Revokes => {
+                    one(&history_handle, process + 2, Call::Revoke, ok(Found::Nothing, None))
+                }
             }
         }
-        let recording = tape.finish().unwrap();
+        let recording = history_handle.finish().unwrap();
         assert_eq!(recording.trouble, None);
         let limits = Limits { steps: 100_000, go_on: &mut |_| true };
-        let judged = judge(&recording.history, limits);
+        let judged = check_history(&recording.history, limits);
         judged.into_iter().find_map(|it| match it.verdict {
-            Judged::Violated(violation) => Some(violation.property),
+            SubjectVerdict::Violated(violation) => Some(violation.property),
             _ => None,
         })
     }
 
-    enum Told {
+    enum LockEvent {
         Waits,
         Has(u64),
         GivesUp,
@@ -128,17 +137,18 @@ mod tests {
         Revokes,
     }
 
-    fn one(tape: &Tape, process: u64, call: Call, outcome: Outcome) {
+    fn one(history_handle: &HistoryHandle, process: u64, call: Call, outcome: Outcome) {
         let lease = LeaseId(if call == Call::Revoke { process - 2 } else { process });
-        let wish = Wish::of(Kind::LockService, "door", call).with_lease(lease);
-        let asked = Asked { process, node: 1, wish };
-        tape.invoke(&asked);
-        tape.complete(&asked, &Ended { outcome, error: None });
+        let planned =
+            PlannedOperation::of(WorkloadKind::LockService, "door", call).with_lease(lease);
+        let asked = Invocation { process, node: 1, wish: planned };
+        history_handle.invoke(&asked);
+        history_handle.complete(&asked, &OperationEnd { outcome, error: None });
     }
 
     #[test]
     fn two_simultaneous_holders_are_detected() {
-        use Told::*;
+        use LockEvent::*;
         let both = [(1, Waits), (2, Waits), (1, Has(5)), (2, Has(6))];
         assert_eq!(violated(&both), Some(Property::Locks));
         let by_turns = [(1, Waits), (2, Waits), (1, Has(5)), (1, Leaves), (2, Has(6)), (2, Leaves)];
@@ -151,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_client_that_timed_out_may_hold_the_lock_until_its_lease_ends() {
-        use Told::*;
+        use LockEvent::*;
         let never_had_it = [(1, Waits), (1, GivesUp), (2, Waits), (2, Has(6))];
         assert_eq!(violated(&never_had_it), None);
         let both = [(1, Waits), (1, Has(5)), (2, Waits), (2, GivesUp), (2, Revokes), (1, Leaves)];

@@ -2,15 +2,15 @@
 
 use serde::Serialize;
 
-use crate::scenario::Held;
-use crate::verify::history::{History, Kind};
-use crate::verify::judge::{Judged, Property, Subject};
+use crate::scenario::ExpectationResult;
+use crate::verify::history::{History, KeyKind};
+use crate::verify::judge::{Property, Subject, SubjectVerdict};
 
 /// Verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct PropertyVerdict {
     pub name: &'static str,
-    pub held: Held,
+    pub held: ExpectationResult,
     /// Number of keys or watched ranges behind the verdict.
     pub detail: String,
 }
@@ -27,10 +27,10 @@ pub fn properties(history: &History, subjects: &[Subject]) -> Vec<PropertyVerdic
 
 fn verdict(history: &History, subjects: &[Subject], property: Property) -> PropertyVerdict {
     let of_watches = property == Property::Watches;
-    let count = |is: &dyn Fn(&Judged) -> bool| -> usize {
+    let count = |is: &dyn Fn(&SubjectVerdict) -> bool| -> usize {
         let about = subjects.iter().filter(|subject| {
             let kind = history.keys[subject.keys[0]].kind;
-            matches!(kind, Kind::Watched { .. }) == of_watches && is(&subject.verdict)
+            matches!(kind, KeyKind::Watched { .. }) == of_watches && is(&subject.verdict)
         });
         about.map(|subject| subject.keys.len()).sum()
     };
@@ -40,14 +40,15 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
         (false, 1) => "1 key".to_owned(),
         (false, count) => format!("{count} keys"),
     };
-    let violates =
-        |it: &Judged| matches!(it, Judged::Violated(found) if found.property == property);
+    let violates = |it: &SubjectVerdict| matches!(it, SubjectVerdict::Violated(found) if found.property == property);
     let violated = count(&violates);
-    let undecided = count(&|it| matches!(it, Judged::Unknown(_)));
+    let undecided = count(&|it| matches!(it, SubjectVerdict::Unknown(_)));
     let (held, detail) = match (violated, undecided) {
-        (0, 0) => (Held::Yes, format!("{} checked", noun(count(&|_| true)))),
-        (0, undecided) => (Held::Unknown, format!("{} could not be decided", noun(undecided))),
-        (violated, _) => (Held::No, format!("violated by {}", noun(violated))),
+        (0, 0) => (ExpectationResult::Yes, format!("{} checked", noun(count(&|_| true)))),
+        (0, undecided) => {
+            (ExpectationResult::Unknown, format!("{} could not be decided", noun(undecided)))
+        }
+        (violated, _) => (ExpectationResult::No, format!("violated by {}", noun(violated))),
     };
     PropertyVerdict { name: property.name(), held, detail }
 }

@@ -15,52 +15,52 @@ use serde_json::{Value, json};
 
 use super::properties::{PropertyVerdict, properties};
 use super::statistics::{Curves, Statistics};
-use super::verdict::{About, Expectation, Judgement, Record, Verdict};
+use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use crate::observe::VERSION;
 use crate::verify::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
-use crate::verify::judge::{Judged, Subject, Violation};
+use crate::verify::judge::{Subject, SubjectVerdict, Violation};
 
-const FRAME: &str = include_str!("report.html");
-const PROGRAM: &str = include_str!("report.js");
+const TEMPLATE: &str = include_str!("report.html");
+const SCRIPT: &str = include_str!("report.js");
 
 /// Maximum number of operations drawn.
 const MAX_DRAWN: usize = 20_000;
 /// Duration in nanoseconds above which an operation is notable.
-const SLOW: u64 = 100_000_000;
+const SLOW_NANOS: u64 = 100_000_000;
 /// Maximum number of characters shown of a value.
 const MAX_SHOWN: usize = 60;
 /// Maximum number of contradictions explained.
-const MAX_TOLD: usize = 10;
+const MAX_VIOLATIONS: usize = 10;
 
 #[derive(Serialize)]
-struct Data<'a> {
-    verdict: Verdict,
+struct ReportData<'a> {
+    verdict: TrialVerdict,
     seed: u64,
     began_unix_millis: u64,
     build: &'static str,
-    cluster: &'a About,
+    cluster: &'a ClusterDescription,
     workload: &'a Workload,
     allowed_faults: &'a [String],
     properties: Vec<PropertyVerdict>,
-    expectations: &'a [Expectation],
+    expectations: &'a [TrialCheck],
     keys_judged: usize,
     statistics: &'a Statistics,
     curves: &'a Curves,
     /// End of the timeline in seconds.
     end: f64,
     lanes: Vec<String>,
-    operations: Drawn,
+    operations: DrawnOperations,
     injuries: Vec<Value>,
     leaderships: Vec<Value>,
-    violations: Vec<Told<'a>>,
+    violations: Vec<ReportedViolation<'a>>,
     history: Value,
     check_again: String,
 }
 
 /// Operations to draw.
 #[derive(Serialize)]
-struct Drawn {
+struct DrawnOperations {
     /// Number of operations in the history.
     count: usize,
     /// Description of the omitted operations; empty if there are none.
@@ -73,7 +73,7 @@ struct Drawn {
 }
 
 #[derive(Serialize)]
-struct Told<'a> {
+struct ReportedViolation<'a> {
     key: String,
     property: &'static str,
     story: &'a [String],
@@ -83,26 +83,31 @@ struct Told<'a> {
 }
 
 /// Returns the whole page. `path` is the location of the history.
-pub fn html(record: &Record, judgement: &Judgement, statistics: &Statistics, path: &str) -> String {
+pub fn html(
+    record: &TrialRecording,
+    judgement: &TrialResult,
+    statistics: &Statistics,
+    path: &str,
+) -> String {
     let data = data(record, judgement, statistics, path);
     // The data contains nothing that JSON cannot represent, so this does not fail.
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
-    let (before, after) = FRAME.split_once("/*DATA*/").unwrap_or((FRAME, ""));
+    let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
     let (between, end) = after.split_once("/*SCRIPT*/").unwrap_or((after, ""));
-    [before, &json, between, PROGRAM, end].concat()
+    [before, &json, between, SCRIPT, end].concat()
 }
 
 fn data<'a>(
-    record: &'a Record,
-    judgement: &'a Judgement,
+    record: &'a TrialRecording,
+    judgement: &'a TrialResult,
     statistics: &'a Statistics,
     path: &str,
-) -> Data<'a> {
+) -> ReportData<'a> {
     let history = record.history();
     let violations = violations(judgement);
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|(_, it)| it.part.iter().copied()).collect();
-    let injury = |it: &super::Injury| {
+    let injected_fault = |it: &super::InjectedFault| {
         let (begun, ended) = (seconds(it.begun), seconds(it.ended));
         json!({ "kind": it.kind, "what": it.what, "begun": begun, "ended": ended,
                 "refused": it.refused })
@@ -111,7 +116,7 @@ fn data<'a>(
         let since = seconds(it.since);
         json!({ "since": since, "leader": it.leader, "term": it.term })
     };
-    Data {
+    ReportData {
         verdict: judgement.verdict,
         seed: record.seed,
         began_unix_millis: record.began_unix_millis,
@@ -127,9 +132,12 @@ fn data<'a>(
         end: seconds(end(history).max(record.worked.as_nanos() as u64)),
         lanes: lanes(record),
         operations: drawn(record, &part),
-        injuries: record.injuries.iter().map(injury).collect(),
+        injuries: record.injuries.iter().map(injected_fault).collect(),
         leaderships: record.leaderships.iter().map(leadership).collect(),
-        violations: violations.iter().map(|(subject, it)| told(history, subject, it)).collect(),
+        violations: violations
+            .iter()
+            .map(|(subject, it)| reported_violation(history, subject, it))
+            .collect(),
         history: json!({ "path": path, "lines": record.recording.lines,
                          "xxh3": record.recording.hash }),
         check_again: format!("kvctl check {path}"),
@@ -137,19 +145,23 @@ fn data<'a>(
 }
 
 /// Returns the violations that the page explains.
-fn violations(judgement: &Judgement) -> Vec<(&Subject, &Violation)> {
+fn violations(judgement: &TrialResult) -> Vec<(&Subject, &Violation)> {
     let violated = judgement.subjects.iter().filter_map(|subject| match &subject.verdict {
-        Judged::Violated(violation) => Some((subject, &**violation)),
+        SubjectVerdict::Violated(violation) => Some((subject, &**violation)),
         _ => None,
     });
-    violated.take(MAX_TOLD).collect()
+    violated.take(MAX_VIOLATIONS).collect()
 }
 
-fn told<'a>(history: &History, subject: &Subject, violation: &'a Violation) -> Told<'a> {
-    let operations = || violation.part.iter().map(|place| &history.operations[*place]);
+fn reported_violation<'a>(
+    history: &History,
+    subject: &Subject,
+    violation: &'a Violation,
+) -> ReportedViolation<'a> {
+    let operations = || violation.part.iter().map(|index| &history.operations[*index]);
     let began = operations().filter_map(|it| it.called.time).min();
     let ended = operations().filter_map(|it| it.ended?.time).max();
-    Told {
+    ReportedViolation {
         key: subject.name(history),
         property: violation.property.name(),
         story: &violation.story.lines,
@@ -159,57 +171,57 @@ fn told<'a>(history: &History, subject: &Subject, violation: &'a Violation) -> T
 }
 
 /// Returns the names of the lanes: the clients, the watch clients, and then the final reads.
-fn lanes(record: &Record) -> Vec<String> {
+fn lanes(record: &TrialRecording) -> Vec<String> {
     let clients = u64::from(record.workload.clients);
     let readers = clients + record.onlookers;
     let lane = |lane| match lane {
         client if client < clients => format!("client {client}"),
-        onlooker if onlooker < readers => format!("watcher {}", onlooker - clients + 1),
+        watcher if watcher < readers => format!("watcher {}", watcher - clients + 1),
         reader => format!("final reads {}", reader - readers + 1),
     };
     (0..record.lanes).map(lane).collect()
 }
 
-fn drawn(record: &Record, part: &BTreeSet<usize>) -> Drawn {
+fn drawn(record: &TrialRecording, part: &BTreeSet<usize>) -> DrawnOperations {
     let history = record.history();
     let count = history.operations.len();
-    let telling = |(place, operation): &(usize, &Operation)| {
-        part.contains(place)
+    let notable = |(index, operation): &(usize, &Operation)| {
+        part.contains(index)
             || !matches!(operation.outcome, Outcome::Ok { .. })
             || is_slow(operation)
     };
     let all = || history.operations.iter().enumerate();
-    let important = all().filter(telling).count();
+    let important = all().filter(notable).count();
     // Up to half of the drawn operations may be notable ones. If all of them fit, all are drawn.
     let each = |count: usize, room: usize| count.div_ceil(room.max(1)).max(1);
-    let each_telling = each(important, MAX_DRAWN / 2);
-    let room = MAX_DRAWN - (important / each_telling).min(MAX_DRAWN / 2);
+    let each_notable = each(important, MAX_DRAWN / 2);
+    let room = MAX_DRAWN - (important / each_notable).min(MAX_DRAWN / 2);
     let each_other = each(count - important, room);
-    let (mut tells, mut others) = (0, 0);
+    let (mut notables, mut others) = (0, 0);
     let mut rows = Vec::new();
-    for (place, operation) in all() {
-        let (counter, each) = match telling(&(place, operation)) {
-            true => (&mut tells, each_telling),
+    for (index, operation) in all() {
+        let (counter, each) = match notable(&(index, operation)) {
+            true => (&mut notables, each_notable),
             false => (&mut others, each_other),
         };
         *counter += 1;
-        if part.contains(&place) || (*counter - 1) % each == 0 {
-            rows.push(row(operation, record.lanes, part.contains(&place)));
+        if part.contains(&index) || (*counter - 1) % each == 0 {
+            rows.push(row(operation, record.lanes, part.contains(&index)));
         }
     }
-    let left_out = match (each_telling, each_other) {
+    let left_out = match (each_notable, each_other) {
         (1, 1) => String::new(),
         (1, other) => format!(
             "They include all that failed, stayed unknown or took longer than 100 ms; of the rest, \
              one in {other}."
         ),
-        (telling, other) => format!(
-            "They include one in {telling} of those that failed, stayed unknown or took longer \
+        (notable, other) => format!(
+            "They include one in {notable} of those that failed, stayed unknown or took longer \
              than 100 ms; of the rest, one in {other}."
         ),
     };
     let keys = history.keys.iter().map(ToString::to_string).collect();
-    Drawn { count, left_out, functions: FUNCTIONS, keys, rows }
+    DrawnOperations { count, left_out, functions: FUNCTIONS, keys, rows }
 }
 
 fn is_slow(operation: &Operation) -> bool {
@@ -218,10 +230,10 @@ fn is_slow(operation: &Operation) -> bool {
     }
     let ended = operation.ended.and_then(|ended| ended.time);
     let took = ended.zip(operation.called.time).map(|(end, called)| end.saturating_sub(called));
-    took.is_none_or(|took| took > SLOW)
+    took.is_none_or(|took| took > SLOW_NANOS)
 }
 
-fn row(operation: &Operation, lanes: u64, is_told: bool) -> Value {
+fn row(operation: &Operation, lanes: u64, in_violation: bool) -> Value {
     let f = FUNCTIONS.iter().position(|name| *name == operation.call.name());
     let outcome = match operation.outcome {
         Outcome::Ok { .. } => 0,
@@ -244,7 +256,7 @@ fn row(operation: &Operation, lanes: u64, is_told: bool) -> Value {
         operation.node,
         operation.called.line,
         value(operation),
-        u8::from(is_told),
+        u8::from(in_violation),
     ])
 }
 
@@ -261,7 +273,7 @@ fn value(operation: &Operation) -> String {
             let steps: Vec<&str> = steps.iter().map(|step| step.deed.name()).collect();
             steps.join(", ")
         }
-        (Call::Grant(life), _) => format!("granted for {} s", life.as_secs()),
+        (Call::Grant(ttl), _) => format!("granted for {} s", ttl.as_secs()),
         (Call::KeepAlive, _) => "kept alive".to_owned(),
         (Call::Revoke, _) => "revoked".to_owned(),
         (Call::Acquire(holder), _) => format!("acquired by {}", text(holder)),

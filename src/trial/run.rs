@@ -3,16 +3,16 @@
 use std::io::Write;
 use std::time::Duration;
 
-use super::finish::{self, Concluded};
-use super::load::Load;
+use super::final_checks::{self, FinalChecks};
+use super::history_handle::HistoryHandle;
+use super::history_writer::TrialProgress;
+use super::leader_monitor::LeaderMonitor;
+use super::load_generator::LoadGenerator;
 use super::nemesis::Nemesis;
-use super::nemesis::plan::Plan;
-use super::nemesis::table::Row;
-use super::recorder::Progress;
-use super::site::Site;
-use super::tape::Tape;
-use super::verdict::{About, Expectation, Record, Unmet};
-use super::watch::Watch;
+use super::nemesis::fault_kinds::NemesisFaultKind;
+use super::nemesis::plan::NemesisPlan;
+use super::node_endpoints::NodeEndpoints;
+use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
 use super::workload::Workload;
 use crate::config::Address;
 use crate::control::{ControlError, SupervisorClient};
@@ -34,11 +34,11 @@ pub enum TrialError {
 }
 
 /// Settings of a trial.
-pub struct Setup {
+pub struct TrialOptions {
     pub seed: u64,
     pub workload: Workload,
     /// Kinds of fault to inject. May be empty.
-    pub faults: Vec<&'static Row>,
+    pub faults: Vec<&'static NemesisFaultKind>,
     /// Address of the supervisor.
     pub supervisor: Address,
     /// Allows faults that take away the majority of a protected cluster.
@@ -53,66 +53,72 @@ pub struct Trial {
     workload: Workload,
     faults: Vec<String>,
     supervisor: Address,
-    nodes: Vec<Site>,
-    onlookers: u64,
-    about: About,
-    tape: Tape,
-    load: Load,
+    nodes: Vec<NodeEndpoints>,
+    watcher_lanes: u64,
+    about: ClusterDescription,
+    history_handle: HistoryHandle,
+    load: LoadGenerator,
     nemesis: Nemesis,
-    watch: Watch,
+    monitor: LeaderMonitor,
 }
 
 impl Trial {
     /// Starts the trial. Must run on a `LocalSet`.
-    pub async fn start(setup: Setup) -> Result<Trial, TrialError> {
-        let Setup { seed, workload, faults, supervisor, yes, history } = setup;
+    pub async fn start(setup: TrialOptions) -> Result<Trial, TrialError> {
+        let TrialOptions { seed, workload, faults, supervisor, yes, history } = setup;
         workload.validate().map_err(TrialError::Invalid)?;
         let status = SupervisorClient::connect(&supervisor).await?.status().await?;
-        let nodes = Site::running(&status);
+        let nodes = NodeEndpoints::running(&status);
         if nodes.is_empty() {
             return Err(TrialError::Invalid("no node of the cluster is running".to_owned()));
         }
-        if let Some(site) = nodes.iter().find(|site| site.grpc.is_none())
+        if let Some(endpoints) = nodes.iter().find(|endpoints| endpoints.grpc.is_none())
             && let Some(kind) = workload.kinds.iter().find(|kind| kind.is_etcd())
         {
-            let node = site.node;
+            let node = endpoints.node;
             let why = format!("node {node} does not serve etcd's API, which workload {kind} needs");
             return Err(TrialError::NotNow(why));
         }
-        let (clients, onlookers) = Load::lanes(&workload, &nodes);
-        let lanes = clients + onlookers + nodes.len() as u64;
-        let tape = Tape::start(lanes, history);
-        let members: Vec<NodeId> = nodes.iter().map(|site| site.node).collect();
-        let plan = Plan::new(seed, &faults, &members);
-        let prefix = format!("verify/{}/", tape.began_unix_millis());
+        let (clients, watchers) = LoadGenerator::lanes(&workload, &nodes);
+        let lanes = clients + watchers + nodes.len() as u64;
+        let history_handle = HistoryHandle::start(lanes, history);
+        let members: Vec<NodeId> = nodes.iter().map(|endpoints| endpoints.node).collect();
+        let plan = NemesisPlan::new(seed, &faults, &members);
+        let prefix = format!("verify/{}/", history_handle.began_unix_millis());
         Ok(Trial {
-            watch: Watch::start(&supervisor, &tape),
-            load: Load::start(&workload, seed, &prefix, &nodes, &tape),
-            nemesis: Nemesis::start(plan, &supervisor, format!("verify, seed {seed}"), yes, &tape),
+            monitor: LeaderMonitor::start(&supervisor, &history_handle),
+            load: LoadGenerator::start(&workload, seed, &prefix, &nodes, &history_handle),
+            nemesis: Nemesis::start(
+                plan,
+                &supervisor,
+                format!("verify, seed {seed}"),
+                yes,
+                &history_handle,
+            ),
             faults: faults.iter().map(|row| row.name.to_owned()).collect(),
-            about: About::of(&status),
+            about: ClusterDescription::of(&status),
             seed,
             workload,
             supervisor,
             nodes,
-            onlookers,
-            tape,
+            watcher_lanes: watchers,
+            history_handle,
         })
     }
 
     /// Returns the time since the start.
     pub fn elapsed(&self) -> Duration {
-        Duration::from_nanos(self.tape.now())
+        Duration::from_nanos(self.history_handle.now())
     }
 
-    pub fn progress(&self) -> Progress {
-        self.tape.progress()
+    pub fn progress(&self) -> TrialProgress {
+        self.history_handle.progress()
     }
 
     /// Returns the reason why the history is incomplete, if it is. There is no use in continuing
     /// then.
     pub fn trouble(&self) -> Option<String> {
-        self.tape.trouble()
+        self.history_handle.trouble()
     }
 
     /// Returns the number of faults injected so far, and descriptions of the active ones.
@@ -127,31 +133,37 @@ impl Trial {
 
     /// Heals all faults, waits until the cluster has recovered, stops the clients, reads every key
     /// through every node, and compares the replicas.
-    pub async fn finish(mut self) -> Result<Record, TrialError> {
+    pub async fn finish(mut self) -> Result<TrialRecording, TrialError> {
         let healed = self.heal().await;
         let healed = healed.map(|()| "all faults have ended".to_owned());
-        let mut expectations = vec![Expectation::new("healing", healed.map_err(Unmet::from))];
-        let (nodes, tape) = (&self.nodes, &self.tape);
-        let concluded =
-            finish::conclude(&self.supervisor, nodes, self.load, tape, &self.watch).await;
-        let Concluded { worked, expectations: of_the_end, seen } = concluded;
-        expectations.extend(of_the_end);
-        let recording = self.tape.finish().map_err(TrialError::Recording)?;
-        expectations.extend(finish::is_whole(&recording));
-        Ok(Record {
+        let mut expectations = vec![TrialCheck::new("healing", healed.map_err(Unmet::from))];
+        let (nodes, history_handle) = (&self.nodes, &self.history_handle);
+        let concluded = final_checks::run_final_checks(
+            &self.supervisor,
+            nodes,
+            self.load,
+            history_handle,
+            &self.monitor,
+        )
+        .await;
+        let FinalChecks { worked, expectations: final_expectations, seen } = concluded;
+        expectations.extend(final_expectations);
+        let recording = self.history_handle.finish().map_err(TrialError::Recording)?;
+        expectations.extend(final_checks::check_history_complete(&recording));
+        Ok(TrialRecording {
             seed: self.seed,
             workload: self.workload,
             faults: self.faults,
             about: self.about,
-            began_unix_millis: self.tape.began_unix_millis(),
+            began_unix_millis: self.history_handle.began_unix_millis(),
             worked,
-            lanes: self.tape.lanes(),
-            onlookers: self.onlookers,
+            lanes: self.history_handle.lanes(),
+            onlookers: self.watcher_lanes,
             seen,
             recording,
-            injuries: self.nemesis.injuries(),
-            leaderships: self.watch.seen(),
-            casualties: self.watch.casualties(),
+            injuries: self.nemesis.injected_faults(),
+            leaderships: self.monitor.seen(),
+            casualties: self.monitor.disruptions(),
             expectations,
         })
     }

@@ -10,15 +10,15 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::casualties::Toll;
-use super::onlookers::Seen;
-use super::verdict::Record;
+use super::disruptions::DisruptionTotals;
+use super::verdict::TrialRecording;
+use super::watchers::WatchObservations;
 use crate::verify::history::{Call, Count, History, Operation, Outcome};
 
 /// Maximum number of points on a curve.
-const BUCKETS: u64 = 300;
+const MAX_BUCKETS: u64 = 300;
 /// Minimum time per point of a curve, in nanoseconds.
-const LEAST_BUCKET: u64 = 100_000_000;
+const MIN_BUCKET_NANOS: u64 = 100_000_000;
 
 /// All statistics. Times are in seconds since the start.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -33,11 +33,11 @@ pub struct Statistics {
     /// Longest time without an acknowledged write.
     pub longest_gap: Gap,
     /// Observations of the watch clients, if there were any.
-    pub watches: Option<Seen>,
-    pub faults: Vec<OfKind>,
+    pub watches: Option<WatchObservations>,
+    pub faults: Vec<FaultKindStatistics>,
     pub leaders: Leaders,
     /// Disruptions of the nodes.
-    pub casualties: Toll,
+    pub casualties: DisruptionTotals,
     #[serde(skip)]
     pub curves: Curves,
 }
@@ -59,7 +59,7 @@ pub struct Gap {
 
 /// Faults of one kind.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct OfKind {
+pub struct FaultKindStatistics {
     pub kind: String,
     pub injected: usize,
     pub refused: usize,
@@ -82,12 +82,12 @@ pub struct Leaders {
     pub first_term: u64,
     pub last_term: u64,
     pub leaderless_seconds: f64,
-    pub nodes: Vec<Led>,
+    pub nodes: Vec<LeaderTime>,
 }
 
 /// Time for which a node led.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub struct Led {
+pub struct LeaderTime {
     pub node: u64,
     pub seconds: f64,
 }
@@ -176,12 +176,12 @@ impl Spread {
 
 /// Returns the value below which this fraction of the sorted `values` lies.
 fn quantile(values: &[u64], share: f64) -> Option<u64> {
-    let place = (values.len() as f64 * share) as usize;
-    values.get(place.min(values.len().saturating_sub(1))).copied()
+    let index = (values.len() as f64 * share) as usize;
+    values.get(index.min(values.len().saturating_sub(1))).copied()
 }
 
 impl Statistics {
-    pub fn of(record: &Record) -> Statistics {
+    pub fn of(record: &TrialRecording) -> Statistics {
         let history = record.history();
         let worked = record.worked.as_nanos() as u64;
         let acknowledged = Acknowledgements::of(history, worked);
@@ -195,7 +195,7 @@ impl Statistics {
             operations.iter().filter_map(done).filter_map(in_time).collect();
         latencies.sort_unstable();
         let at = |share| quantile(&latencies, share).map_or(0.0, seconds);
-        let stands = record.seen.as_ref().map_or(&[][..], |seen| &seen.stands);
+        let periods = record.seen.as_ref().map_or(&[][..], |seen| &seen.stands);
         Statistics {
             seconds: record.worked.as_secs_f64(),
             operations: history.counts(),
@@ -206,7 +206,7 @@ impl Statistics {
             watches: record.seen.clone(),
             faults: faults(record, &acknowledged),
             leaders: leaders(record, worked),
-            casualties: record.casualties.toll(stands),
+            casualties: record.casualties.totals(periods),
             curves: curves(history, worked),
         }
     }
@@ -217,19 +217,19 @@ impl Statistics {
     }
 }
 
-fn faults(record: &Record, acknowledged: &Acknowledgements) -> Vec<OfKind> {
+fn faults(record: &TrialRecording, acknowledged: &Acknowledgements) -> Vec<FaultKindStatistics> {
     let mut kinds: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for injury in &record.injuries {
-        kinds.entry(&injury.kind).or_default().push(injury);
+    for injected_fault in &record.injuries {
+        kinds.entry(&injected_fault.kind).or_default().push(injected_fault);
     }
-    let kinds = kinds.into_iter().map(|(kind, injuries)| {
-        let injected: Vec<_> = injuries.iter().filter(|it| it.refused.is_none()).collect();
+    let kinds = kinds.into_iter().map(|(kind, of_kind)| {
+        let injected: Vec<_> = of_kind.iter().filter(|it| it.refused.is_none()).collect();
         let silence = injected.iter().map(|it| acknowledged.silence(it.begun, it.ended));
         let recovery = injected.iter().map(|it| acknowledged.recovery(it.ended));
-        OfKind {
+        FaultKindStatistics {
             kind: kind.to_owned(),
             injected: injected.len(),
-            refused: injuries.len() - injected.len(),
+            refused: of_kind.len() - injected.len(),
             silence_seconds: Spread::of(silence),
             recovery_seconds: Spread::of(recovery),
         }
@@ -237,12 +237,12 @@ fn faults(record: &Record, acknowledged: &Acknowledgements) -> Vec<OfKind> {
     kinds.collect()
 }
 
-fn leaders(record: &Record, worked: u64) -> Leaders {
+fn leaders(record: &TrialRecording, worked: u64) -> Leaders {
     let seen = &record.leaderships;
     let mut nodes: BTreeMap<u64, u64> = BTreeMap::new();
     let mut leaderless = 0;
-    for (place, leadership) in seen.iter().enumerate() {
-        let until = seen.get(place + 1).map_or(worked, |next| next.since).min(worked);
+    for (index, leadership) in seen.iter().enumerate() {
+        let until = seen.get(index + 1).map_or(worked, |next| next.since).min(worked);
         let time = until.saturating_sub(leadership.since);
         match leadership.leader {
             Some(node) => *nodes.entry(node.0).or_default() += time,
@@ -258,12 +258,15 @@ fn leaders(record: &Record, worked: u64) -> Leaders {
         first_term: terms.first().map_or(0, |(term, _)| *term),
         last_term: terms.last().map_or(0, |(term, _)| *term),
         leaderless_seconds: seconds(leaderless),
-        nodes: nodes.into_iter().map(|(node, led)| Led { node, seconds: seconds(led) }).collect(),
+        nodes: nodes
+            .into_iter()
+            .map(|(node, led)| LeaderTime { node, seconds: seconds(led) })
+            .collect(),
     }
 }
 
 fn curves(history: &History, worked: u64) -> Curves {
-    let bucket = worked.div_ceil(BUCKETS).max(LEAST_BUCKET);
+    let bucket = worked.div_ceil(MAX_BUCKETS).max(MIN_BUCKET_NANOS);
     let count = worked.div_ceil(bucket).max(1) as usize;
     let mut curves = Curves { bucket_seconds: seconds(bucket), ..Curves::default() };
     let empty = || vec![0.0; count];
@@ -273,20 +276,20 @@ fn curves(history: &History, worked: u64) -> Curves {
     let one = 1.0 / seconds(bucket);
     for operation in &history.operations {
         let Some((called, ended)) = span(operation) else { continue };
-        let place = (ended / bucket) as usize;
-        if called > worked || place >= count || is_watch(operation) {
+        let index = (ended / bucket) as usize;
+        if called > worked || index >= count || is_watch(operation) {
             continue;
         }
         match (&operation.outcome, &operation.call) {
-            (Outcome::Ok { .. }, call) if call.only_looks() => curves.reads[place] += one,
-            (Outcome::Ok { .. }, _) => curves.writes[place] += one,
+            (Outcome::Ok { .. }, call) if call.only_looks() => curves.reads[index] += one,
+            (Outcome::Ok { .. }, _) => curves.writes[index] += one,
             // A mismatch is a correct response.
             (Outcome::Mismatch, _) => continue,
-            (Outcome::Failed, _) => curves.failed[place] += one,
-            (Outcome::Unknown, _) => curves.unknown[place] += one,
+            (Outcome::Failed, _) => curves.failed[index] += one,
+            (Outcome::Unknown, _) => curves.unknown[index] += one,
         }
         if matches!(operation.outcome, Outcome::Ok { .. }) {
-            latencies[place].push(ended - called);
+            latencies[index].push(ended - called);
         }
     }
     for latencies in &mut latencies {

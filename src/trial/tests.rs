@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use super::casualties::Casualties;
-use super::recorder::Recording;
+use super::disruptions::Disruptions;
+use super::history_writer::RecordedHistory;
 use super::report::html;
-use super::verdict::About;
-use super::{Expectation, Injury, Leadership, Record, Statistics, Verdict, Workload};
+use super::verdict::ClusterDescription;
+use super::{
+    InjectedFault, Leadership, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload,
+};
 use crate::chaos::FaultId;
 use crate::types::NodeId;
-use crate::verify::generate::{Plan, generate};
+use crate::verify::generate::{GeneratorOptions, generate};
 use crate::verify::history::{Event, Reader, Type};
 use crate::verify::judge::Limits;
 
@@ -38,17 +40,17 @@ fn write(value: &str, at: u64) -> [Event; 2] {
     ]
 }
 
-fn record(events: &[Event]) -> Record {
+fn record(events: &[Event]) -> TrialRecording {
     let mut reader = Reader::default();
     for event in events {
         reader.line(event.to_line().trim_end().as_bytes()).unwrap();
     }
     let lines = events.len() as u64;
-    Record {
+    TrialRecording {
         seed: 7,
         workload: Workload::default(),
         faults: vec!["pause".into()],
-        about: About {
+        about: ClusterDescription {
             name: "default".into(),
             nodes: 5,
             transport: "unix".into(),
@@ -60,16 +62,21 @@ fn record(events: &[Event]) -> Record {
         lanes: 15,
         onlookers: 0,
         seen: None,
-        recording: Recording { history: reader.finish(), hash: "abc".into(), lines, trouble: None },
+        recording: RecordedHistory {
+            history: reader.finish(),
+            hash: "abc".into(),
+            lines,
+            trouble: None,
+        },
         injuries: Vec::new(),
         leaderships: Vec::new(),
-        casualties: Casualties::default(),
-        expectations: vec![Expectation::new("recovery", Ok("it was ready".into()))],
+        casualties: Disruptions::default(),
+        expectations: vec![TrialCheck::new("recovery", Ok("it was ready".into()))],
     }
 }
 
-fn injury(begun: u64, ended: u64, refused: Option<&str>) -> Injury {
-    Injury {
+fn injected_fault(begun: u64, ended: u64, refused: Option<&str>) -> InjectedFault {
+    InjectedFault {
         kind: "pause".into(),
         what: "pause <leader>".into(),
         id: refused.is_none().then_some(FaultId(1)),
@@ -79,7 +86,7 @@ fn injury(begun: u64, ended: u64, refused: Option<&str>) -> Injury {
     }
 }
 
-fn page(record: &Record) -> (Verdict, String) {
+fn page(record: &TrialRecording) -> (TrialVerdict, String) {
     let judgement = record.judge(Limits { steps: 1_000_000, go_on: &mut |_| true });
     let statistics = Statistics::of(record);
     (judgement.verdict, html(record, &judgement, &statistics, "/h.jsonl"))
@@ -91,11 +98,11 @@ fn silence_and_recovery_are_measured_by_acknowledged_writes() {
     let writes = [1.0, 2.0, 5.0, 5.5].map(|at| write(&at.to_string(), seconds(at)));
     let mut record = record(&writes.concat());
     record.injuries = vec![
-        injury(seconds(2.5), seconds(4.0), None),
+        injected_fault(seconds(2.5), seconds(4.0), None),
         // One fault that ends exactly when a write is acknowledged, and one that no write follows.
-        injury(seconds(1.5), seconds(2.0), None),
-        injury(seconds(6.0), seconds(7.0), None),
-        injury(seconds(8.0), seconds(8.0), Some("nobody leads")),
+        injected_fault(seconds(1.5), seconds(2.0), None),
+        injected_fault(seconds(6.0), seconds(7.0), None),
+        injected_fault(seconds(8.0), seconds(8.0), Some("nobody leads")),
     ];
     let leader = |at: f64, leader: Option<u64>, term| Leadership {
         since: seconds(at),
@@ -120,12 +127,13 @@ fn silence_and_recovery_are_measured_by_acknowledged_writes() {
 
 #[test]
 fn a_planted_violation_is_found_and_explained_in_the_report() {
-    let mut events = generate(&Plan { keys: 3, unknown_percent: 0, ..Plan::default() });
-    assert_eq!(page(&record(&events)).0, Verdict::Valid);
+    let mut events =
+        generate(&GeneratorOptions { keys: 3, unknown_percent: 0, ..GeneratorOptions::default() });
+    assert_eq!(page(&record(&events)).0, TrialVerdict::Valid);
     let read = events.iter_mut().rev().find(|it| it.f == "read" && it.kind == Type::Ok).unwrap();
     read.value = Some("</script><b>never & written".into());
     let (verdict, page) = page(&record(&events));
-    assert_eq!(verdict, Verdict::Violation);
+    assert_eq!(verdict, TrialVerdict::Violation);
     assert!(page.contains("No client ever wrote `\\u003c/script>\\u003cb>never & written`."));
     assert!(page.contains("kvctl check /h.jsonl"));
     assert_eq!(page.matches("</script>").count(), 2, "the data must not close an element");
@@ -133,12 +141,17 @@ fn a_planted_violation_is_found_and_explained_in_the_report() {
 
 #[test]
 fn the_report_samples_a_large_history_and_says_so() {
-    let plan = Plan { operations: 100_000, keys: 300, unknown_percent: 1, ..Plan::default() };
+    let plan = GeneratorOptions {
+        operations: 100_000,
+        keys: 300,
+        unknown_percent: 1,
+        ..GeneratorOptions::default()
+    };
     let mut record = record(&generate(&plan));
-    record.injuries = vec![injury(1, 2, None)];
+    record.injuries = vec![injected_fault(1, 2, None)];
     let statistics = Statistics::of(&record);
     let judgement = record.judge(Limits { steps: 0, go_on: &mut |_| false });
-    assert_eq!(judgement.verdict, Verdict::Unknown);
+    assert_eq!(judgement.verdict, TrialVerdict::Unknown);
     let page = html(&record, &judgement, &statistics, "/h.jsonl");
     assert!(page.contains("\"count\":100000") && page.contains("of the rest, one in "));
     assert!(page.contains("pause \\u003cleader>"));
@@ -149,7 +162,7 @@ fn the_report_samples_a_large_history_and_says_so() {
 fn an_empty_history_has_statistics_and_a_report() {
     let record = record(&[]);
     let (verdict, page) = page(&record);
-    assert_eq!(verdict, Verdict::Unknown, "nothing was proved");
+    assert_eq!(verdict, TrialVerdict::Unknown, "nothing was proved");
     assert!(page.contains("\"keys_judged\":0"));
     assert_eq!(Statistics::of(&record).longest_gap.seconds, 10.0);
 }

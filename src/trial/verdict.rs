@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::casualties::Casualties;
-use super::nemesis::Injury;
-use super::onlookers::Seen;
-use super::recorder::Recording;
-use super::watch::Leadership;
+use super::disruptions::Disruptions;
+use super::history_writer::RecordedHistory;
+use super::leader_monitor::Leadership;
+use super::nemesis::InjectedFault;
+use super::watchers::WatchObservations;
 use super::workload::Workload;
 use crate::control::{ClusterStatus, ControlError};
-use crate::scenario::Held;
+use crate::scenario::ExpectationResult;
 use crate::supervisor::launch::LaunchError;
 use crate::verify::history::History;
-use crate::verify::judge::{Judged, Limits, Subject, judge};
+use crate::verify::judge::{Limits, Subject, SubjectVerdict, check_history};
 
 /// Condition that must hold, in addition to a consistent history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Expectation {
+pub struct TrialCheck {
     pub name: &'static str,
-    pub held: Held,
+    pub held: ExpectationResult,
     /// Observation that shows it.
     pub detail: String,
 }
@@ -55,20 +55,20 @@ impl From<LaunchError> for Unmet {
     }
 }
 
-impl Expectation {
-    pub fn new(name: &'static str, seen: Result<String, Unmet>) -> Expectation {
+impl TrialCheck {
+    pub fn new(name: &'static str, seen: Result<String, Unmet>) -> TrialCheck {
         let (held, detail) = match seen {
-            Ok(seen) => (Held::Yes, seen),
-            Err(Unmet::Broken(why)) => (Held::No, why),
-            Err(Unmet::Unseen(why)) => (Held::Unknown, why),
+            Ok(seen) => (ExpectationResult::Yes, seen),
+            Err(Unmet::Broken(why)) => (ExpectationResult::No, why),
+            Err(Unmet::Unseen(why)) => (ExpectationResult::Unknown, why),
         };
-        Expectation { name, held, detail }
+        TrialCheck { name, held, detail }
     }
 }
 
 /// Cluster of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct About {
+pub struct ClusterDescription {
     pub name: String,
     pub nodes: usize,
     pub transport: String,
@@ -77,10 +77,10 @@ pub struct About {
     pub build: String,
 }
 
-impl About {
+impl ClusterDescription {
     /// Returns the description in a supervisor's status.
-    pub fn of(status: &ClusterStatus) -> About {
-        About {
+    pub fn of(status: &ClusterStatus) -> ClusterDescription {
+        ClusterDescription {
             name: status.name.clone(),
             nodes: status.nodes.len(),
             transport: status.transport.as_str().to_owned(),
@@ -92,12 +92,12 @@ impl About {
 
 /// All observations of a trial.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub struct TrialRecording {
     pub seed: u64,
     pub workload: Workload,
     /// Allowed kinds of fault.
     pub faults: Vec<String>,
-    pub about: About,
+    pub about: ClusterDescription,
     /// Unix time in milliseconds of time 0 in the history.
     pub began_unix_millis: u64,
     /// Time from the start until the clients were stopped. Only the final reads come after that.
@@ -106,37 +106,37 @@ pub struct Record {
     /// Number of lanes of the watch clients. These lanes follow those of the clients.
     pub onlookers: u64,
     /// Observations of the watch clients.
-    pub seen: Option<Seen>,
-    pub recording: Recording,
-    pub injuries: Vec<Injury>,
+    pub seen: Option<WatchObservations>,
+    pub recording: RecordedHistory,
+    pub injuries: Vec<InjectedFault>,
     pub leaderships: Vec<Leadership>,
     /// Disruptions of the nodes.
-    pub casualties: Casualties,
-    pub expectations: Vec<Expectation>,
+    pub casualties: Disruptions,
+    pub expectations: Vec<TrialCheck>,
 }
 
-impl Record {
+impl TrialRecording {
     pub fn history(&self) -> &History {
         &self.recording.history
     }
 
     /// Checks the history for contradictions. This takes a while, so it must not run on an event
     /// loop.
-    pub fn judge(&self, limits: Limits<'_>) -> Judgement {
-        let subjects = judge(self.history(), limits);
-        let verdict = match Verdict::of(&subjects, &self.expectations) {
+    pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
+        let subjects = check_history(self.history(), limits);
+        let verdict = match TrialVerdict::of(&subjects, &self.expectations) {
             // A trial without operations proves nothing.
-            Verdict::Valid if self.history().operations.is_empty() => Verdict::Unknown,
+            TrialVerdict::Valid if self.history().operations.is_empty() => TrialVerdict::Unknown,
             verdict => verdict,
         };
-        Judgement { subjects, verdict }
+        TrialResult { subjects, verdict }
     }
 }
 
 /// Verdict on a trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Verdict {
+pub enum TrialVerdict {
     /// There is no evidence against the store.
     Valid,
     /// There is a contradiction, or a condition did not hold.
@@ -145,54 +145,55 @@ pub enum Verdict {
     Unknown,
 }
 
-impl Verdict {
+impl TrialVerdict {
     pub fn name(self) -> &'static str {
         match self {
-            Verdict::Valid => "valid",
-            Verdict::Violation => "violation",
-            Verdict::Unknown => "unknown",
+            TrialVerdict::Valid => "valid",
+            TrialVerdict::Violation => "violation",
+            TrialVerdict::Unknown => "unknown",
         }
     }
 
     /// Returns the verdict. One violated key or condition is enough for a violation, and a trial
     /// with anything unknown is never valid.
-    pub fn of(subjects: &[Subject], expectations: &[Expectation]) -> Verdict {
-        let any = |is: fn(&Judged) -> bool| subjects.iter().any(|it| is(&it.verdict));
+    pub fn of(subjects: &[Subject], expectations: &[TrialCheck]) -> TrialVerdict {
+        let any = |is: fn(&SubjectVerdict) -> bool| subjects.iter().any(|it| is(&it.verdict));
         let some = |held| expectations.iter().any(|it| it.held == held);
-        if any(|it| matches!(it, Judged::Violated(_))) || some(Held::No) {
-            return Verdict::Violation;
+        if any(|it| matches!(it, SubjectVerdict::Violated(_))) || some(ExpectationResult::No) {
+            return TrialVerdict::Violation;
         }
-        match any(|it| matches!(it, Judged::Unknown(_))) || some(Held::Unknown) {
-            true => Verdict::Unknown,
-            false => Verdict::Valid,
+        match any(|it| matches!(it, SubjectVerdict::Unknown(_))) || some(ExpectationResult::Unknown)
+        {
+            true => TrialVerdict::Unknown,
+            false => TrialVerdict::Valid,
         }
     }
 }
 
 /// Verdicts on each subject and on the whole trial.
 #[derive(Clone, Debug)]
-pub struct Judgement {
+pub struct TrialResult {
     pub subjects: Vec<Subject>,
-    pub verdict: Verdict,
+    pub verdict: TrialVerdict,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verify::judge::Why;
+    use crate::verify::judge::UnknownReason;
 
     #[test]
     fn a_failed_expectation_is_a_violation_and_an_unknown_result_is_not_valid() {
-        let held = || Expectation::new("recovery", Ok(String::new()));
-        let broken = || Expectation::new("recovery", Err(Unmet::Broken(String::new())));
-        let unseen = || Expectation::new("recovery", Err(Unmet::Unseen(String::new())));
+        let held = || TrialCheck::new("recovery", Ok(String::new()));
+        let broken = || TrialCheck::new("recovery", Err(Unmet::Broken(String::new())));
+        let unseen = || TrialCheck::new("recovery", Err(Unmet::Unseen(String::new())));
         let subject = |verdict| Subject { keys: vec![0], verdict };
-        let valid = || subject(Judged::Valid);
-        let unknown = || subject(Judged::Unknown(Why::Stopped));
-        assert_eq!(Verdict::of(&[valid()], &[held()]), Verdict::Valid);
-        assert_eq!(Verdict::of(&[valid(), unknown()], &[held()]), Verdict::Unknown);
-        assert_eq!(Verdict::of(&[unknown()], &[held(), broken()]), Verdict::Violation);
-        assert_eq!(Verdict::of(&[valid()], &[held(), unseen()]), Verdict::Unknown);
-        assert_eq!(Verdict::of(&[valid()], &[broken(), unseen()]), Verdict::Violation);
+        let valid = || subject(SubjectVerdict::Valid);
+        let unknown = || subject(SubjectVerdict::Unknown(UnknownReason::Stopped));
+        assert_eq!(TrialVerdict::of(&[valid()], &[held()]), TrialVerdict::Valid);
+        assert_eq!(TrialVerdict::of(&[valid(), unknown()], &[held()]), TrialVerdict::Unknown);
+        assert_eq!(TrialVerdict::of(&[unknown()], &[held(), broken()]), TrialVerdict::Violation);
+        assert_eq!(TrialVerdict::of(&[valid()], &[held(), unseen()]), TrialVerdict::Unknown);
+        assert_eq!(TrialVerdict::of(&[valid()], &[broken(), unseen()]), TrialVerdict::Violation);
     }
 }

@@ -11,7 +11,7 @@ use crate::replica::Consistency;
 /// Kind of operations. Each kind has its own keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Kind {
+pub enum WorkloadKind {
     /// Reads and writes, as on a classic register.
     Register,
     /// Mostly compare-and-swap. No update may be lost.
@@ -35,52 +35,53 @@ pub enum Kind {
     Watch,
 }
 
-impl Kind {
-    pub const ALL: [Kind; 8] = [
-        Kind::Register,
-        Kind::CompareAndSwap,
-        Kind::MultiKey,
-        Kind::Transaction,
-        Kind::Lease,
-        Kind::Lock,
-        Kind::LockService,
-        Kind::Watch,
+impl WorkloadKind {
+    pub const ALL: [WorkloadKind; 8] = [
+        WorkloadKind::Register,
+        WorkloadKind::CompareAndSwap,
+        WorkloadKind::MultiKey,
+        WorkloadKind::Transaction,
+        WorkloadKind::Lease,
+        WorkloadKind::Lock,
+        WorkloadKind::LockService,
+        WorkloadKind::Watch,
     ];
 
     /// Kinds that use the native client.
-    pub const NATIVE: [Kind; 3] = [Kind::Register, Kind::CompareAndSwap, Kind::MultiKey];
+    pub const NATIVE: [WorkloadKind; 3] =
+        [WorkloadKind::Register, WorkloadKind::CompareAndSwap, WorkloadKind::MultiKey];
 
     /// Returns true if the kind uses etcd's API, over gRPC.
     pub fn is_etcd(self) -> bool {
-        !Kind::NATIVE.contains(&self)
+        !WorkloadKind::NATIVE.contains(&self)
     }
 
     pub fn name(self) -> &'static str {
         match self {
-            Kind::Register => "register",
-            Kind::CompareAndSwap => "cas",
-            Kind::MultiKey => "multi-key",
-            Kind::Transaction => "txn",
-            Kind::Lease => "lease",
-            Kind::Lock => "lock",
-            Kind::LockService => "lock-service",
-            Kind::Watch => "watch",
+            WorkloadKind::Register => "register",
+            WorkloadKind::CompareAndSwap => "cas",
+            WorkloadKind::MultiKey => "multi-key",
+            WorkloadKind::Transaction => "txn",
+            WorkloadKind::Lease => "lease",
+            WorkloadKind::Lock => "lock",
+            WorkloadKind::LockService => "lock-service",
+            WorkloadKind::Watch => "watch",
         }
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for WorkloadKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.name())
     }
 }
 
-impl FromStr for Kind {
+impl FromStr for WorkloadKind {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Kind, String> {
-        Kind::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
-            let known = Kind::ALL.map(Kind::name).join(", ");
+    fn from_str(text: &str) -> Result<WorkloadKind, String> {
+        WorkloadKind::ALL.into_iter().find(|kind| kind.name() == text).ok_or_else(|| {
+            let known = WorkloadKind::ALL.map(WorkloadKind::name).join(", ");
             format!("`{text}` is not a workload; choose from {known}")
         })
     }
@@ -89,18 +90,18 @@ impl FromStr for Kind {
 /// Consistency of the clients' reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Reads {
+pub enum WorkloadReads {
     #[default]
     Linearizable,
     /// Current state of one replica. This is *not* linearizable, and a trial shows it.
     Stale,
 }
 
-impl From<Reads> for Consistency {
-    fn from(reads: Reads) -> Consistency {
+impl From<WorkloadReads> for Consistency {
+    fn from(reads: WorkloadReads) -> Consistency {
         match reads {
-            Reads::Linearizable => Consistency::Linearizable,
-            Reads::Stale => Consistency::Stale,
+            WorkloadReads::Linearizable => Consistency::Linearizable,
+            WorkloadReads::Stale => Consistency::Stale,
         }
     }
 }
@@ -112,7 +113,7 @@ pub struct Workload {
     /// Number of clients that work at the same time.
     pub clients: u32,
     /// Kinds of operations, all with the same probability. Watches run in addition.
-    pub kinds: Vec<Kind>,
+    pub kinds: Vec<WorkloadKind>,
     /// Maximum number of operations per second that all clients together start.
     pub rate: u32,
     /// Number of keys of each kind that are in use at the same time.
@@ -123,7 +124,7 @@ pub struct Workload {
     /// Maximum time for an operation with all its retries. After that, the outcome of a write is
     /// unknown. The timeout of each client lies between a quarter of this value and the whole.
     pub timeout_millis: u64,
-    pub reads: Reads,
+    pub reads: WorkloadReads,
     /// Percentage of reads among the operations on a register.
     pub read_percent: u64,
 }
@@ -132,12 +133,12 @@ impl Default for Workload {
     fn default() -> Workload {
         Workload {
             clients: 10,
-            kinds: Kind::NATIVE.to_vec(),
+            kinds: WorkloadKind::NATIVE.to_vec(),
             rate: 500,
             keys: 3,
             operations_per_key: 300,
             timeout_millis: 1_000,
-            reads: Reads::Linearizable,
+            reads: WorkloadReads::Linearizable,
             read_percent: 50,
         }
     }
@@ -145,11 +146,13 @@ impl Default for Workload {
 
 impl Workload {
     pub fn is_watched(&self) -> bool {
-        self.kinds.contains(&Kind::Watch)
+        self.kinds.contains(&WorkloadKind::Watch)
     }
 
     pub fn has_leases(&self) -> bool {
-        let has_leases = |kind: &Kind| matches!(kind, Kind::Lease | Kind::Lock | Kind::LockService);
+        let has_leases = |kind: &WorkloadKind| {
+            matches!(kind, WorkloadKind::Lease | WorkloadKind::Lock | WorkloadKind::LockService)
+        };
         self.kinds.iter().any(has_leases)
     }
 
@@ -176,12 +179,13 @@ impl Workload {
         if self.kinds.is_empty() {
             return Err("a workload needs at least one kind of operation".to_owned());
         }
-        let is_watchable = |kind: &Kind| !matches!(kind, Kind::Watch | Kind::LockService);
+        let is_watchable =
+            |kind: &WorkloadKind| !matches!(kind, WorkloadKind::Watch | WorkloadKind::LockService);
         match self.is_watched() && !self.kinds.iter().any(is_watchable) {
             true => {
                 let why = "watches need something to watch: add another workload";
                 let but = "; the keys of lock-service are internal to the service";
-                let but = if self.kinds.contains(&Kind::LockService) { but } else { "" };
+                let but = if self.kinds.contains(&WorkloadKind::LockService) { but } else { "" };
                 Err(format!("{why}{but}"))
             }
             false => Ok(()),

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::{NodeId, Random, Ticket};
+use super::{NodeId, Random, RequestId};
 
 /// Trace context of a request, as in the header `traceparent` (W3C Recommendation "Trace Context",
 /// §3.2): `00-` trace `-` span `-` flags.
@@ -21,7 +21,7 @@ impl TraceContext {
     /// Returns the span for the request `ticket` of `node`, as a child of this one. Its identifier
     /// is calculated from these three values, so that each program that knows them gets the same
     /// one, and a deterministic core needs no random number for it.
-    pub fn part_of(self, node: NodeId, ticket: Ticket) -> TraceContext {
+    pub fn part_of(self, node: NodeId, ticket: RequestId) -> TraceContext {
         self.child(node.0.rotate_left(48) ^ ticket.0)
     }
 
@@ -36,23 +36,24 @@ impl FromStr for TraceContext {
     type Err = String;
 
     fn from_str(text: &str) -> Result<TraceContext, String> {
-        let wrong = || format!("`{text}` is not a traceparent like 00-(32 digits)-(16 digits)-01");
+        let invalid =
+            || format!("`{text}` is not a traceparent like 00-(32 digits)-(16 digits)-01");
         let is_hex =
             |part: &str| part.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b));
         let mut parts = text.split('-');
         let mut part = |digits: usize| {
-            parts.next().filter(|part| part.len() == digits && is_hex(part)).ok_or_else(wrong)
+            parts.next().filter(|part| part.len() == digits && is_hex(part)).ok_or_else(invalid)
         };
         let (version, trace, span, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
         // Later versions may add fields. Version 00 has none, and version ff is invalid.
         if version == "ff" || (version == "00" && parts.next().is_some()) {
-            return Err(wrong());
+            return Err(invalid());
         }
-        let number = |digits: &str| u64::from_str_radix(digits, 16).map_err(|_| wrong());
-        let trace = u128::from_str_radix(trace, 16).map_err(|_| wrong())?;
+        let number = |digits: &str| u64::from_str_radix(digits, 16).map_err(|_| invalid());
+        let trace = u128::from_str_radix(trace, 16).map_err(|_| invalid())?;
         let (span, flags) = (number(span)?, number(flags)?);
         if trace == 0 || span == 0 {
-            return Err(wrong());
+            return Err(invalid());
         }
         Ok(TraceContext { trace, span, sampled: flags & 1 == 1 })
     }
@@ -79,7 +80,7 @@ mod tests {
         let later = TEXT.replacen("00", "cc", 1) + "-more";
         assert_eq!(later.parse::<TraceContext>().unwrap(), context);
         let zero = "0".repeat(32);
-        for wrong in [
+        for invalid in [
             "",
             "00",
             &TEXT[..54],
@@ -90,17 +91,18 @@ mod tests {
             &TEXT.replace("00f067aa0ba902b7", "0000000000000000"),
             &TEXT.replace("4b", "+b"),
         ] {
-            assert!(wrong.parse::<TraceContext>().is_err(), "{wrong}");
+            assert!(invalid.parse::<TraceContext>().is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn request_spans_are_deterministic_and_differ_by_node_and_request() {
         let context: TraceContext = TEXT.parse().unwrap();
-        let part = context.part_of(NodeId(1), Ticket(2));
-        assert_eq!(part, context.part_of(NodeId(1), Ticket(2)));
+        let part = context.part_of(NodeId(1), RequestId(2));
+        assert_eq!(part, context.part_of(NodeId(1), RequestId(2)));
         assert_eq!((part.trace, part.sampled), (context.trace, true));
-        let others = [context.part_of(NodeId(2), Ticket(1)), context.part_of(NodeId(1), Ticket(3))];
+        let others =
+            [context.part_of(NodeId(2), RequestId(1)), context.part_of(NodeId(1), RequestId(3))];
         assert!(!others.contains(&part) && part != context);
     }
 }

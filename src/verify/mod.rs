@@ -6,24 +6,24 @@
 //! given all clients the same responses.
 //!
 //! 1. [`history`]: the file format, and the validation of its lines.
-//! 2. [`model`]: the interface of a model. [`register`]: the model of one key. [`cells`]: the model
+//! 2. [`model`]: the interface of a model. [`register`]: the model of one key. [`multi_key`]: the model
 //!    of several keys that change together. [`values`]: the values of the keys.
 //! 3. [`linearizable`]: the search for an order that explains every response.
 //! 4. [`judge`]: the verdict on all keys.
-//! 5. [`shrink`]: the smallest contradictory part of a history. [`story`]: the explanation of that
+//! 5. [`shrink`]: the smallest contradictory part of a history. [`explanation`]: the explanation of that
 //!    part for readers.
 //!
 //! [`generate`] creates correct histories, to test the checker.
 
-pub mod cells;
+pub mod explanation;
 pub mod generate;
 pub mod history;
 pub mod judge;
 pub mod linearizable;
 pub mod model;
+pub mod multi_key;
 pub mod register;
 pub mod shrink;
-pub mod story;
 pub mod values;
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::linearizable::{self, Budget, Model, Operation, Verdict};
+use super::linearizable::{self, Budget, Model, Operation, SearchVerdict};
 use super::values::{State, Values};
 
 /// Request of a client.
@@ -26,7 +26,7 @@ pub enum Action {
 
 /// Response to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum RegisterResponse {
     /// Value that was read, or that compare-and-swap found instead of the expected one.
     Found(Option<Bytes>),
     /// The write took effect. `existed` is true if there was a value before.
@@ -40,15 +40,18 @@ pub enum Told {
 }
 
 /// History of one key.
-pub type History = Vec<Operation<Action, Told>>;
+pub type History = Vec<Operation<Action, RegisterResponse>>;
 
 /// Checks the history of one key, and gives up after `steps`.
-pub fn check(history: &[Operation<Action, Told>], steps: u64) -> Verdict {
+pub fn check(history: &[Operation<Action, RegisterResponse>], steps: u64) -> SearchVerdict {
     check_within(history, &mut Budget { steps, go_on: &mut |_| true })
 }
 
 /// Checks the history of one key within `budget`.
-pub fn check_within(history: &[Operation<Action, Told>], budget: &mut Budget<'_>) -> Verdict {
+pub fn check_within(
+    history: &[Operation<Action, RegisterResponse>],
+    budget: &mut Budget<'_>,
+) -> SearchVerdict {
     let register = Register::of(history);
     let compiled: Vec<_> = history.iter().map(|operation| register.compile(operation)).collect();
     linearizable::check_within(&register, &compiled, budget)
@@ -68,7 +71,7 @@ enum Step {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answer {
+enum CompiledResponse {
     Found(State),
     Written { existed: bool },
     Done,
@@ -77,11 +80,11 @@ enum Answer {
 }
 
 impl Register {
-    fn of(history: &[Operation<Action, Told>]) -> Register {
+    fn of(history: &[Operation<Action, RegisterResponse>]) -> Register {
         let mut mentioned = Vec::new();
         let mut pieces = BTreeSet::new();
         for Operation { action, returned, .. } in history {
-            if let Some((_, Told::Found(Some(value)))) = returned {
+            if let Some((_, RegisterResponse::Found(Some(value)))) = returned {
                 mentioned.push(value.clone());
             }
             if let Action::CompareAndSwap { expected: Some(value), .. } = action {
@@ -94,7 +97,10 @@ impl Register {
         Register { values: Values::new(mentioned, pieces) }
     }
 
-    fn compile(&self, operation: &Operation<Action, Told>) -> Operation<Step, Answer> {
+    fn compile(
+        &self,
+        operation: &Operation<Action, RegisterResponse>,
+    ) -> Operation<Step, CompiledResponse> {
         let action = match &operation.action {
             Action::Get => Step::Get,
             Action::Put(value) => Step::Set(self.values.state(Some(value))),
@@ -106,14 +112,18 @@ impl Register {
                 Step::Swap { expected, value }
             }
         };
-        let answer = |told: &Told| match told {
-            Told::Found(value) => Answer::Found(self.values.state(value.as_ref())),
-            Told::Written { existed } => Answer::Written { existed: *existed },
-            Told::Done => Answer::Done,
-            Told::Swapped => Answer::Swapped,
-            Told::Mismatch => Answer::Mismatch,
+        let answer = |response: &RegisterResponse| match response {
+            RegisterResponse::Found(value) => {
+                CompiledResponse::Found(self.values.state(value.as_ref()))
+            }
+            RegisterResponse::Written { existed } => {
+                CompiledResponse::Written { existed: *existed }
+            }
+            RegisterResponse::Done => CompiledResponse::Done,
+            RegisterResponse::Swapped => CompiledResponse::Swapped,
+            RegisterResponse::Mismatch => CompiledResponse::Mismatch,
         };
-        let returned = operation.returned.as_ref().map(|(at, told)| (*at, answer(told)));
+        let returned = operation.returned.as_ref().map(|(at, response)| (*at, answer(response)));
         Operation { called: operation.called, returned, action, witness: operation.witness }
     }
 }
@@ -121,7 +131,7 @@ impl Register {
 impl Model for Register {
     type State = State;
     type Action = Step;
-    type Result = Answer;
+    type Result = CompiledResponse;
     /// Facets are not needed for a single key.
     type Facet = ();
 
@@ -129,13 +139,20 @@ impl Model for Register {
         State::Absent
     }
 
-    fn step(&self, state: State, action: &Step, answer: Option<&Answer>) -> Option<State> {
+    fn step(
+        &self,
+        state: State,
+        action: &Step,
+        answer: Option<&CompiledResponse>,
+    ) -> Option<State> {
         let (after, fits) = match (action, answer) {
-            (_, Some(Answer::Found(found))) => (state, *found == state),
+            (_, Some(CompiledResponse::Found(found))) => (state, *found == state),
             (Step::Get, _) => (state, true),
             (Step::Set(value), _) => (*value, true),
             (Step::Append(more), _) => (self.values.longer(state, more), true),
-            (Step::Swap { expected, value }, Some(Answer::Swapped)) => (*value, *expected == state),
+            (Step::Swap { expected, value }, Some(CompiledResponse::Swapped)) => {
+                (*value, *expected == state)
+            }
             (Step::Swap { expected, .. }, Some(_)) => (state, *expected != state),
             (Step::Swap { expected, value }, None) => {
                 (if *expected == state { *value } else { state }, true)
@@ -143,27 +160,33 @@ impl Model for Register {
         };
         let fits = match (action, answer) {
             // A failed compare-and-swap must have found another value than the expected one.
-            (Step::Swap { expected, .. }, Some(Answer::Found(found))) => fits && found != expected,
-            (_, Some(Answer::Written { existed })) => *existed == (state != State::Absent),
+            (Step::Swap { expected, .. }, Some(CompiledResponse::Found(found))) => {
+                fits && found != expected
+            }
+            (_, Some(CompiledResponse::Written { existed })) => {
+                *existed == (state != State::Absent)
+            }
             _ => fits,
         };
         fits.then_some(after)
     }
 
-    fn only_looks(&self, action: &Step, answer: Option<&Answer>) -> bool {
+    fn only_looks(&self, action: &Step, answer: Option<&CompiledResponse>) -> bool {
         match (action, answer) {
-            (Step::Get, _) | (_, Some(Answer::Found(_) | Answer::Mismatch)) => true,
+            (Step::Get, _) | (_, Some(CompiledResponse::Found(_) | CompiledResponse::Mismatch)) => {
+                true
+            }
             // The delete found no value.
-            (Step::Set(State::Absent), Some(Answer::Written { existed })) => !existed,
+            (Step::Set(State::Absent), Some(CompiledResponse::Written { existed })) => !existed,
             _ => false,
         }
     }
 
-    fn needs(&self, action: &Step, answer: &Answer) -> Option<State> {
+    fn needs(&self, action: &Step, answer: &CompiledResponse) -> Option<State> {
         match (action, answer) {
-            (_, Answer::Found(found)) => Some(*found),
-            (Step::Swap { expected, .. }, Answer::Swapped) => Some(*expected),
-            (_, Answer::Written { existed: false }) => Some(State::Absent),
+            (_, CompiledResponse::Found(found)) => Some(*found),
+            (Step::Swap { expected, .. }, CompiledResponse::Swapped) => Some(*expected),
+            (_, CompiledResponse::Written { existed: false }) => Some(State::Absent),
             _ => None,
         }
     }
@@ -183,10 +206,10 @@ impl Model for Register {
         state == State::Junk
     }
 
-    fn refuses(&self, action: &Step, answer: &Answer) -> Option<State> {
+    fn refuses(&self, action: &Step, answer: &CompiledResponse) -> Option<State> {
         match (action, answer) {
-            (Step::Swap { expected, .. }, Answer::Mismatch) => Some(*expected),
-            (_, Answer::Written { existed: true }) => Some(State::Absent),
+            (Step::Swap { expected, .. }, CompiledResponse::Mismatch) => Some(*expected),
+            (_, CompiledResponse::Written { existed: true }) => Some(State::Absent),
             _ => None,
         }
     }
@@ -200,27 +223,27 @@ mod tests {
         Bytes::from_static(text.as_bytes())
     }
 
-    fn found(text: &'static str) -> Told {
-        Told::Found(Some(value(text)))
+    fn found(text: &'static str) -> RegisterResponse {
+        RegisterResponse::Found(Some(value(text)))
     }
 
     /// Creates a history from the times of call and return (0: never), the action and the response.
-    fn history(operations: Vec<(u64, u64, Action, Told)>) -> History {
-        let operation = |(called, returned, action, told)| Operation {
+    fn history(operations: Vec<(u64, u64, Action, RegisterResponse)>) -> History {
+        let operation = |(called, returned, action, response)| Operation {
             called,
-            returned: (returned > 0).then_some((returned, told)),
+            returned: (returned > 0).then_some((returned, response)),
             action,
             witness: None,
         };
         operations.into_iter().map(operation).collect()
     }
 
-    fn judge(operations: Vec<(u64, u64, Action, Told)>) -> Verdict {
+    fn judge(operations: Vec<(u64, u64, Action, RegisterResponse)>) -> SearchVerdict {
         check(&history(operations), 10_000)
     }
 
-    const NEW: Told = Told::Written { existed: false };
-    const OLD: Told = Told::Written { existed: true };
+    const NEW: RegisterResponse = RegisterResponse::Written { existed: false };
+    const OLD: RegisterResponse = RegisterResponse::Written { existed: true };
 
     #[test]
     fn concurrent_operations_may_take_effect_in_either_order() {
@@ -229,7 +252,7 @@ mod tests {
             (2, 9, Action::Put(value("b")), NEW),
             (11, 12, Action::Get, found("a")),
         ]);
-        assert_eq!(verdict, Verdict::Linearizable);
+        assert_eq!(verdict, SearchVerdict::Linearizable);
     }
 
     #[test]
@@ -239,27 +262,33 @@ mod tests {
             (3, 4, Action::Put(value("b")), OLD),
             (5, 6, Action::Get, found("a")),
         ]);
-        assert_eq!(verdict, Verdict::Violated { stuck: 2 });
+        assert_eq!(verdict, SearchVerdict::Violated { stuck: 2 });
     }
 
     #[test]
     fn a_lost_write_is_detected() {
         let verdict = judge(vec![
             (1, 2, Action::Put(value("a")), NEW),
-            (3, 4, Action::Get, Told::Found(None)),
+            (3, 4, Action::Get, RegisterResponse::Found(None)),
         ]);
-        assert_eq!(verdict, Verdict::Violated { stuck: 1 });
+        assert_eq!(verdict, SearchVerdict::Violated { stuck: 1 });
     }
 
     #[test]
     fn an_unknown_write_may_take_effect_late_or_never_but_not_before_its_call() {
         let unknown = |at| (at, 0, Action::Put(value("u")), NEW);
         let put = |at| (at, at + 1, Action::Put(value("a")), NEW);
-        let read = |at, told| (at, at + 1, Action::Get, told);
-        assert_eq!(judge(vec![unknown(1), put(2), read(4, found("u"))]), Verdict::Linearizable);
-        assert_eq!(judge(vec![unknown(1), put(2), read(4, found("a"))]), Verdict::Linearizable);
+        let read = |at, response| (at, at + 1, Action::Get, response);
+        assert_eq!(
+            judge(vec![unknown(1), put(2), read(4, found("u"))]),
+            SearchVerdict::Linearizable
+        );
+        assert_eq!(
+            judge(vec![unknown(1), put(2), read(4, found("a"))]),
+            SearchVerdict::Linearizable
+        );
         let early = judge(vec![put(2), read(4, found("u")), unknown(6)]);
-        assert!(matches!(early, Verdict::Violated { .. }), "{early:?}");
+        assert!(matches!(early, SearchVerdict::Violated { .. }), "{early:?}");
         let twice = judge(vec![
             unknown(1),
             put(2),
@@ -267,19 +296,22 @@ mod tests {
             (6, 7, Action::Put(value("b")), OLD),
             read(8, found("u")),
         ]);
-        assert!(matches!(twice, Verdict::Violated { .. }), "it takes effect once: {twice:?}");
+        assert!(matches!(twice, SearchVerdict::Violated { .. }), "it takes effect once: {twice:?}");
     }
 
     #[test]
     fn compare_and_swap_lets_one_win() {
-        let swap = |at, end, told| {
+        let swap = |at, end, response| {
             let action = Action::CompareAndSwap { expected: None, value: Some(value("s")) };
-            (at, end, action, told)
+            (at, end, action, response)
         };
-        let two = judge(vec![swap(1, 5, Told::Swapped), swap(2, 6, Told::Swapped)]);
-        assert!(matches!(two, Verdict::Violated { .. }));
-        let one = judge(vec![swap(1, 5, Told::Swapped), swap(2, 6, found("s"))]);
-        assert_eq!(one, Verdict::Linearizable);
+        let two = judge(vec![
+            swap(1, 5, RegisterResponse::Swapped),
+            swap(2, 6, RegisterResponse::Swapped),
+        ]);
+        assert!(matches!(two, SearchVerdict::Violated { .. }));
+        let one = judge(vec![swap(1, 5, RegisterResponse::Swapped), swap(2, 6, found("s"))]);
+        assert_eq!(one, SearchVerdict::Linearizable);
     }
 
     #[test]
@@ -291,6 +323,6 @@ mod tests {
         puts.extend((0..30).map(put));
         puts.push((200, 201, Action::Get, found("v0")));
         puts.push((202, 203, Action::Get, found("v1")));
-        assert_eq!(judge(puts), Verdict::Undecided);
+        assert_eq!(judge(puts), SearchVerdict::Undecided);
     }
 }

@@ -2,21 +2,21 @@
 
 use std::os::unix::net::UnixStream;
 
-use crate::kvctl_home::{Home, ended};
-use crate::watched::Watched;
+use crate::kvctl_home::{Home, decode_output};
+use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn pending_requests_fire_an_alert() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     // Slow disks make requests queue at a stable leader. Without a leader, clients would be refused
     // at once, and their retries would overload the machine.
-    let load = it.patient_load(4000, "10s");
+    let load = it.load_with_timeout(4000, "10s");
     it.wait_for_writes();
     it.ok("chaos disk slow all 1s");
-    it.fire(&["ManyRequestsPending"]);
+    it.wait_for_alerts(&["ManyRequestsPending"]);
     drop(load);
     it.ok("chaos heal");
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
@@ -26,12 +26,12 @@ fn running_out_of_file_descriptors_fires_an_alert() {
     let mut limited = std::process::Command::new("sh");
     limited.args(["-c", "ulimit -n 64; exec \"$@\"", "sh"]).arg(up.get_program());
     limited.args(up.get_args()).env("KVRAFT_HOME", home.path());
-    let began = ended(limited.output().unwrap());
+    let began = decode_output(limited.output().unwrap());
     assert_eq!(began.code, 0, "{}", began.err);
-    let it = Watched::cluster(home, 1);
+    let it = MonitoredCluster::cluster(home, 1);
     let socket = it.home.path().join("default/nodes/1/client.sock");
     let crowd: Vec<_> = (0..32).map(|_| UnixStream::connect(&socket).unwrap()).collect();
-    it.fire(&["FileDescriptors"]);
+    it.wait_for_alerts(&["FileDescriptors"]);
     drop(crowd);
-    it.clear();
+    it.wait_until_clear();
 }

@@ -1,27 +1,27 @@
 //! Alerts about corrupt or inconsistent data.
 
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn a_corrupt_log_fires_alerts() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     it.ok("bench --clients 4 --duration 1s --warm-up 0s");
     let victim = it.follower();
     // No peer can repair the log while the node is isolated.
     it.ok(&format!("chaos isolate {victim}"));
     it.ok(&format!("chaos corrupt {victim}"));
     it.ok("chaos heal 2");
-    it.fire(&["Corruption", "RepairStuck"]);
+    it.wait_for_alerts(&["Corruption", "RepairStuck"]);
     it.ok("chaos heal");
     it.ok("cluster wait");
     // The corruption alert keeps firing until an operator restarts the node.
     it.ok(&format!("node restart {victim}"));
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_violation_in_a_trial_fires_an_alert() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let tried = (1..=5).any(|seed| {
         let seed = seed.to_string();
         let line = ["verify", "--reads", "stale", "--workloads", "register", "--faults"];
@@ -29,6 +29,6 @@ fn a_violation_in_a_trial_fires_an_alert() {
         it.home.run(&[&line[..], &rest[..]].concat()).code == 4
     });
     assert!(tried, "stale reads were linearizable five times");
-    it.fire(&["TrialViolation"]);
-    it.clear();
+    it.wait_for_alerts(&["TrialViolation"]);
+    it.wait_until_clear();
 }

@@ -1,7 +1,7 @@
 //! Alerts about slow or full disks, and about the quota.
 
 use crate::kvctl_home::{Home, wait_until};
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 /// etcd's alert `etcdDatabaseQuotaLowSpace`, without its ten-minute delay and with a threshold of
 /// 80 instead of 95.
@@ -10,17 +10,17 @@ const ETCD_QUOTA_LOW: &str = "(last_over_time(etcd_mvcc_db_total_size_in_bytes[5
 
 #[test]
 fn slow_disks_fire_alerts() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let _load = it.load(4);
     it.ok("chaos disk slow all 400ms");
-    it.fire(&["SlowFsync", "SlowCommit"]);
+    it.wait_for_alerts(&["SlowFsync", "SlowCommit"]);
     it.ok("chaos heal");
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_full_disk_fires_alerts() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let _load = it.load(4);
     it.ok(&format!("chaos disk full {victim}"));
@@ -28,23 +28,23 @@ fn a_full_disk_fires_alerts() {
         // The snapshot is expected to fail on the node whose disk is full.
         it.home.run(&["snapshot", "now"]);
     }
-    it.fire(&["DiskFull", "SnapshotFailing"]);
+    it.wait_for_alerts(&["DiskFull", "SnapshotFailing"]);
     it.ok("chaos heal");
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_nearly_exhausted_quota_fires_an_alert() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);
-    let it = Watched::cluster(home, 1);
+    let it = MonitoredCluster::cluster(home, 1);
     let put = it.home.run_with(&["put", "large", "-"], &vec![b'x'; 900 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
-    it.fire(&["QuotaNearlyUsed"]);
+    it.wait_for_alerts(&["QuotaNearlyUsed"]);
     let is_low = || !it.prometheus.query(ETCD_QUOTA_LOW).as_array().unwrap().is_empty();
     wait_until("etcd's alert does not fire", is_low);
     it.ok("del large");
     it.ok("compact");
-    it.clear();
+    it.wait_until_clear();
     wait_until("etcd's alert does not clear", || !is_low());
 }

@@ -3,9 +3,9 @@
 
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
+mod monitored_cluster;
 #[path = "../prometheus_api/mod.rs"]
 mod prometheus_api;
-mod watched;
 
 mod clients;
 mod data;

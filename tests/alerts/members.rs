@@ -4,11 +4,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::kvctl_home::wait_until;
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let state = || {
         let status = it.home.json(&["cluster", "status"]);
@@ -21,19 +21,19 @@ fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
         }
         state["state"] == "crash-looping"
     });
-    it.fire(&["DiesOften", "CrashLooping"]);
+    it.wait_for_alerts(&["DiesOften", "CrashLooping"]);
     it.ok(&format!("node start {victim}"));
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_dead_supervisor_fires_an_alert() {
-    let it = Watched::of(1);
+    let it = MonitoredCluster::of(1);
     let status = it.home.json(&["cluster", "status"]);
     let supervisor = status["supervisor_pid"].as_i64().unwrap() as i32;
     kill(Pid::from_raw(supervisor), Signal::SIGKILL).unwrap();
-    it.fire(&["SupervisorDown"]);
+    it.wait_for_alerts(&["SupervisorDown"]);
     // The next command starts a new supervisor.
     it.ok("cluster status");
-    it.clear();
+    it.wait_until_clear();
 }

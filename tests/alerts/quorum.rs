@@ -1,25 +1,25 @@
 //! Alerts about leaders and quorums.
 
 use crate::kvctl_home::wait_until;
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn losing_members_one_by_one_fires_quorum_alerts() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let first = it.follower();
     it.ok(&format!("chaos kill {first}"));
-    it.fire(&["MemberDown", "QuorumAtRisk"]);
+    it.wait_for_alerts(&["MemberDown", "QuorumAtRisk"]);
     let second = (1..=3).find(|id| *id != first && *id != it.leader()).unwrap();
     let _load = it.load(4);
     it.ok(&format!("chaos kill {second} --yes"));
-    it.fire(&["QuorumLost", "NoLeader", "RequestErrors"]);
+    it.wait_for_alerts(&["QuorumLost", "NoLeader", "RequestErrors"]);
     it.ok("chaos heal");
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn repeated_elections_fire_an_alert() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     // Pause each leader until another one is elected.
     for _ in 0..8 {
         let leader = it.leader();
@@ -30,6 +30,6 @@ fn repeated_elections_fire_an_alert() {
         });
         it.ok("chaos heal");
     }
-    it.fire(&["TooManyElections"]);
-    it.clear();
+    it.wait_for_alerts(&["TooManyElections"]);
+    it.wait_until_clear();
 }

@@ -1,40 +1,45 @@
 //! Alerts about lagging followers and malformed peer messages.
 
 use kvraft::config::Address;
-use kvraft::rpc::{Connection, Limits, connect, peer};
+use kvraft::rpc::{Connection, Limits, connect, peer_messages};
 use kvraft::schema::peer_capnp;
 use kvraft::types::{ClusterId, NodeId};
 
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn an_isolated_follower_fires_alerts() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let load = it.load(64);
     it.ok(&format!("chaos isolate {victim}"));
-    it.fire(&["MemberWithoutLeader", "LaggingFollower", "FollowerFarBehind", "FaultLeftInForce"]);
+    it.wait_for_alerts(&[
+        "MemberWithoutLeader",
+        "LaggingFollower",
+        "FollowerFarBehind",
+        "FaultLeftInForce",
+    ]);
     drop(load);
     it.ok("chaos heal");
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_missing_peer_socket_fires_an_alert() {
-    let it = Watched::of(3);
+    let it = MonitoredCluster::of(3);
     let victim = it.follower();
     let node = it.home.path().join(format!("default/nodes/{victim}"));
     std::fs::remove_file(node.join("peer.sock")).unwrap();
     let other = (1..=3).find(|id| *id != victim).unwrap();
     it.ok(&format!("node restart {other}"));
-    it.fire(&["PeerDisconnected"]);
+    it.wait_for_alerts(&["PeerDisconnected"]);
     it.ok(&format!("node restart {victim}"));
-    it.clear();
+    it.wait_until_clear();
 }
 
 #[test]
 fn a_message_from_another_cluster_fires_an_alert() {
-    let it = Watched::of(1);
+    let it = MonitoredCluster::of(1);
     let address = Address::Unix(it.home.path().join("default/nodes/1/peer.sock"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
@@ -43,9 +48,9 @@ fn a_message_from_another_cluster_fires_an_alert() {
             Connection::open::<peer_capnp::peer::Client>(stream, Limits::default());
         let mut call = client.deliver_request();
         let route = (ClusterId(1), NodeId(2), NodeId(1));
-        peer::write_batch(route, [].iter(), call.get().init_batch());
+        peer_messages::write_batch(route, [].iter(), call.get().init_batch());
         assert!(call.send().promise.await.is_err());
     });
-    it.fire(&["MalformedPeer"]);
-    it.clear();
+    it.wait_for_alerts(&["MalformedPeer"]);
+    it.wait_until_clear();
 }

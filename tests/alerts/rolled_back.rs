@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::kvctl_home::{Home, wait_until};
-use crate::watched::Watched;
+use crate::monitored_cluster::MonitoredCluster;
 
 /// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
 const TIMEOUTS: &str = "
@@ -38,7 +38,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     let file = home.path().join("default/cluster.toml");
     fs::write(&file, fs::read_to_string(&file).unwrap() + TIMEOUTS).unwrap();
     home.ok(&["cluster", "up"]);
-    let it = Watched::cluster(home, 3);
+    let it = MonitoredCluster::cluster(home, 3);
     it.ok("put a before");
     let log = |node: u64| it.home.path().join(format!("default/nodes/{node}/log"));
     let kept = |node: u64| it.home.path().join(format!("log-{node}"));
@@ -54,8 +54,8 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
         fs::rename(kept(node), log(node)).unwrap();
     }
     it.ok("node start 2 3");
-    it.fire(&["TwoLeaders"]);
-    let told = |kind: &str| {
+    it.wait_for_alerts(&["TwoLeaders"]);
+    let has_event = |kind: &str| {
         let events = it.home.json(&["cluster", "events", "-n", "1000"]);
         let mut events = events["events"].as_array().unwrap().iter();
         let about = |event: &serde_json::Value| {
@@ -63,7 +63,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
         };
         events.any(|event| event["kind"] == kind && about(event))
     };
-    wait_until("the history does not tell of the alert", || told("alert-fires"));
+    wait_until("the history does not tell of the alert", || has_event("alert-fires"));
 
     let status = it.home.json(&["cluster", "status"]);
     let other = status["nodes"][1]["client"].as_str().unwrap();
@@ -75,13 +75,13 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
         [role(0), role(1)]
     };
     wait_until("the first does not give up", || roles() == ["follower", "leader"]);
-    it.clear();
-    wait_until("the history does not tell that the alert is over", || told("alert-over"));
+    it.wait_until_clear();
+    wait_until("the history does not tell that the alert is over", || has_event("alert-over"));
 
     // With three nodes, the one in the minority would exit. Two cannot tell which is right.
     it.ok("member remove 3");
     let load = it.load(8);
-    it.fire(&["ReplicaDisagreement"]);
+    it.wait_for_alerts(&["ReplicaDisagreement"]);
     drop(load);
     // The operator decides which node is right.
     it.ok("cluster down");
@@ -90,6 +90,6 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     wait_until("Prometheus does not come back", || {
         it.home.json(&["ops", "status"])["side_cars"][0]["state"] == "running"
     });
-    it.clear();
+    it.wait_until_clear();
     assert_eq!(it.ok("get a"), "kept\n");
 }

@@ -1,39 +1,39 @@
 //! Clock faults and their effect on elections.
 
-use kvraft::chaos::{ClockFault, NodeFault, Who};
+use kvraft::chaos::{ClockFault, NodeFault, NodeSelector};
 use kvraft::testing::Cluster;
 use kvraft::types::Term;
 
-use super::support::{nothing_is_left, on, until};
+use super::support::{assert_fully_healed, node_fault, until};
 
 fn term(cluster: &Cluster) -> Term {
     cluster.status().unwrap().term
 }
 
-fn clock(who: Who, fault: ClockFault) -> kvraft::chaos::Wish {
-    on(who, NodeFault::Clock(fault))
+fn clock(who: NodeSelector, fault: ClockFault) -> kvraft::chaos::FaultSpec {
+    node_fault(who, NodeFault::Clock(fault))
 }
 
 /// Checks that a leader with this clock fault is replaced, and that the cluster recovers.
-fn costs_the_leadership(cluster: &Cluster, fault: ClockFault) {
+fn assert_leader_is_replaced(cluster: &Cluster, fault: ClockFault) {
     let (leader, before) = (cluster.leader().unwrap(), term(cluster));
-    cluster.inject(clock(Who::Node(leader), fault)).unwrap();
+    cluster.inject(clock(NodeSelector::Node(leader), fault)).unwrap();
     until("another one leads", || {
         let status = cluster.status().unwrap();
         status.term > before && status.leader.is_some_and(|new| new != leader)
     });
     let receipt = cluster.heal(&[]).unwrap();
     assert!(receipt.healed[0].at_end.term > receipt.healed[0].at_begin.term, "{receipt:?}");
-    nothing_is_left(cluster);
+    assert_fully_healed(cluster);
 }
 
 #[test]
 fn a_leader_with_a_slow_clock_is_replaced() {
     let cluster = Cluster::start(5).unwrap();
     // The leader sends no heartbeats, because their interval does not elapse on its clock.
-    costs_the_leadership(&cluster, ClockFault::Stop);
-    costs_the_leadership(&cluster, ClockFault::Drift { rate: 0.02 });
-    costs_the_leadership(&cluster, ClockFault::Jump { millis: -5_000 });
+    assert_leader_is_replaced(&cluster, ClockFault::Stop);
+    assert_leader_is_replaced(&cluster, ClockFault::Drift { rate: 0.02 });
+    assert_leader_is_replaced(&cluster, ClockFault::Jump { millis: -5_000 });
     cluster.down().unwrap();
 }
 
@@ -43,10 +43,10 @@ fn forward_clock_jumps_cause_an_election() {
     let before = term(&cluster);
     // A single jump may come just after all followers have answered; a strobe cannot miss.
     let strobe = ClockFault::Strobe { millis: 5_000, every_millis: 60 };
-    cluster.inject(clock(Who::All, strobe)).unwrap();
+    cluster.inject(clock(NodeSelector::All, strobe)).unwrap();
     until("somebody stands for election", || term(&cluster) > before);
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -54,7 +54,7 @@ fn forward_clock_jumps_cause_an_election() {
 fn a_clock_jump_is_not_repeated_after_a_restart() {
     let cluster = Cluster::start(5).unwrap();
     let jumps = |cluster: &Cluster| {
-        cluster.inject(clock(Who::All, ClockFault::Jump { millis: 60_000 })).unwrap().fault
+        cluster.inject(clock(NodeSelector::All, ClockFault::Jump { millis: 60_000 })).unwrap().fault
     };
     // After the jump, each follower believes that its leader has been silent for a minute.
     let before = term(&cluster);
@@ -69,6 +69,6 @@ fn a_clock_jump_is_not_repeated_after_a_restart() {
     assert!(fault.until_millis.is_some());
     cluster.restart(follower).unwrap();
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }

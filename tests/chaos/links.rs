@@ -6,23 +6,23 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use kvraft::chaos::{Flap, Injection, LinkWish, Links, Who, Wish};
+use kvraft::chaos::{FaultSpec, Flap, Injection, LinkSelector, Links, NodeSelector};
 use kvraft::client::{Client, Options};
 use kvraft::config::{Address, Transport};
 use kvraft::control::{ClusterStatus, NodeClient};
 use kvraft::link::Policy;
 use kvraft::replica::Consistency;
-use kvraft::testing::{Cluster, PATIENCE};
+use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-use super::support::{Metrics, all, nothing_is_left, scrape, until};
+use super::support::{Metrics, all, assert_fully_healed, scrape, until};
 
-fn link(from: Who, to: Who, policy: Policy) -> Wish {
-    Wish::Link { links: Links::These(vec![LinkWish { from, to, both: true }]), policy }
+fn link(from: NodeSelector, to: NodeSelector, policy: Policy) -> FaultSpec {
+    FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: true }]), policy }
 }
 
-fn everywhere(policy: Policy) -> Wish {
-    Wish::Link { links: Links::All, policy }
+fn on_all_links(policy: Policy) -> FaultSpec {
+    FaultSpec::Link { links: Links::All, policy }
 }
 
 /// Returns a client with a timeout that connects only to these nodes.
@@ -35,45 +35,45 @@ fn client_of(cluster: &Cluster, nodes: &[NodeId], timeout: Duration) -> Client {
 }
 
 /// Checks that each kind of partition cuts exactly its links, and that healing restores them.
-fn shapes(transport: Transport) {
+fn check_partitions(transport: Transport) {
     let cluster = Cluster::builder(5).transport(transport).start().unwrap();
-    let node = |id| Who::Node(NodeId(id));
-    let wishes = [
-        Wish::Partition { groups: vec![vec![node(1), node(2)]] },
-        Wish::Isolate { nodes: vec![Who::Leader] },
-        Wish::OneWay { from: vec![Who::Leader], to: vec![Who::Followers] },
-        Wish::Rings,
-        Wish::Bridge { node: node(3) },
+    let node = |id| NodeSelector::Node(NodeId(id));
+    let specs = [
+        FaultSpec::Partition { groups: vec![vec![node(1), node(2)]] },
+        FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] },
+        FaultSpec::OneWay { from: vec![NodeSelector::Leader], to: vec![NodeSelector::Followers] },
+        FaultSpec::Rings,
+        FaultSpec::Bridge { node: node(3) },
         link(node(1), node(2), Policy::cut()),
-        everywhere(Policy { delay: Duration::from_millis(1), ..Policy::default() }),
+        on_all_links(Policy { delay: Duration::from_millis(1), ..Policy::default() }),
     ];
-    for wish in wishes {
-        let told = format!("{wish}");
-        let before = Metrics::of(&cluster).met("cut");
+    for spec in specs {
+        let description = format!("{spec}");
+        let before = Metrics::of(&cluster).affected_messages("cut");
         // Two followers exchange no messages, and the bridge may be the leader.
-        let speaks = !matches!(wish, Wish::Link { .. } | Wish::Bridge { .. });
-        let injected = cluster.inject(wish).unwrap();
-        assert_eq!(injected.unheard, [], "{told}");
-        assert_eq!(Metrics::of(&cluster).faulty(), injected.fault.links, "{told}");
+        let speaks = !matches!(spec, FaultSpec::Link { .. } | FaultSpec::Bridge { .. });
+        let injected = cluster.inject(spec).unwrap();
+        assert_eq!(injected.unheard, [], "{description}");
+        assert_eq!(Metrics::of(&cluster).faulty(), injected.fault.links, "{description}");
         if speaks {
-            until("messages are cut", || Metrics::of(&cluster).met("cut") > before);
+            until("messages are cut", || Metrics::of(&cluster).affected_messages("cut") > before);
         }
         let receipt = cluster.heal(&[injected.fault.id]).unwrap();
-        assert_eq!((receipt.healed.len(), receipt.unheard.len()), (1, 0), "{told}");
-        assert!(Metrics::of(&cluster).faulty().is_empty(), "{told}");
+        assert_eq!((receipt.healed.len(), receipt.unheard.len()), (1, 0), "{description}");
+        assert!(Metrics::of(&cluster).faulty().is_empty(), "{description}");
     }
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
 #[test]
 fn partitions_cut_exactly_their_links_over_unix_sockets() {
-    shapes(Transport::Unix);
+    check_partitions(Transport::Unix);
 }
 
 #[test]
 fn partitions_cut_exactly_their_links_over_tcp() {
-    shapes(Transport::Tcp);
+    check_partitions(Transport::Tcp);
 }
 
 #[test]
@@ -83,37 +83,37 @@ fn a_minority_refuses_writes_while_the_majority_serves() {
     let other = all().into_iter().find(|id| *id != leader).unwrap();
     let minority = [leader, other];
     let majority: Vec<_> = all().into_iter().filter(|id| !minority.contains(id)).collect();
-    let who = |ids: &[NodeId]| ids.iter().copied().map(Who::Node).collect::<Vec<_>>();
+    let who = |ids: &[NodeId]| ids.iter().copied().map(NodeSelector::Node).collect::<Vec<_>>();
     let here = client_of(&cluster, &minority, Duration::from_secs(2));
-    let there = client_of(&cluster, &majority, PATIENCE);
+    let there = client_of(&cluster, &majority, TIMEOUT);
     cluster.block_on(here.put("before", "1")).unwrap();
 
     let groups = vec![who(&minority), who(&majority)];
-    let injected = cluster.inject(Wish::Partition { groups }).unwrap();
+    let injected = cluster.inject(FaultSpec::Partition { groups }).unwrap();
     assert_eq!(injected.warning, None, "a majority is left");
     cluster.block_on(there.put("among", "three")).unwrap();
     assert!(cluster.block_on(here.put("among", "two")).is_err());
     assert!(cluster.block_on(here.get("among", Consistency::Linearizable)).is_err());
-    assert!(Metrics::of(&cluster).met("cut") > 0);
+    assert!(Metrics::of(&cluster).affected_messages("cut") > 0);
 
     cluster.heal(&[]).unwrap();
     let got = cluster.block_on(there.get("among", Consistency::Linearizable)).unwrap();
     assert_eq!(got.item.map(|item| item.value), Some("three".into()));
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
 
     // None of three groups has a majority, so the injection returns a warning.
     let groups = vec![who(&[NodeId(1), NodeId(2)]), who(&[NodeId(3), NodeId(4)])];
-    let injected = cluster.inject(Wish::Partition { groups }).unwrap();
+    let injected = cluster.inject(FaultSpec::Partition { groups }).unwrap();
     assert!(injected.warning.unwrap().contains("no majority"));
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
 #[test]
 fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
     let cluster = Cluster::start(5).unwrap();
-    let client = client_of(&cluster, &all(), PATIENCE);
+    let client = client_of(&cluster, &all(), TIMEOUT);
     let healthy = Policy::default;
     let put = |key: &str, bytes: usize| {
         let began = Instant::now();
@@ -123,13 +123,13 @@ fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
     put("warm", 1);
 
     // The delay applies in both directions.
-    cluster.inject(everywhere(Policy { delay: Duration::from_millis(40), ..healthy() })).unwrap();
+    cluster.inject(on_all_links(Policy { delay: Duration::from_millis(40), ..healthy() })).unwrap();
     let took = put("late", 1);
     assert!(took >= Duration::from_millis(80), "a round trip of twice 40 ms took {took:?}");
     cluster.heal(&[]).unwrap();
 
     // The leader keeps its role, because heartbeats do not queue behind bulk data.
-    cluster.inject(everywhere(Policy { rate: Some(100 << 10), ..healthy() })).unwrap();
+    cluster.inject(on_all_links(Policy { rate: Some(100 << 10), ..healthy() })).unwrap();
     let took = put("thin", 20 << 10);
     assert!(took >= Duration::from_millis(200), "20 KiB at 100 KiB/s took {took:?}");
     cluster.heal(&[]).unwrap();
@@ -142,24 +142,24 @@ fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
         ("reordered", Policy { reorder: 0.3, reorder_hold: hold, ..healthy() }),
     ];
     for (effect, policy) in policies {
-        let before = Metrics::of(&cluster).met(effect);
-        cluster.inject(everywhere(policy)).unwrap();
+        let before = Metrics::of(&cluster).affected_messages(effect);
+        cluster.inject(on_all_links(policy)).unwrap();
         let mut number = 0;
         until("the fault meets messages", || {
             number += 1;
             put(&format!("{effect}/{number}"), 10);
-            Metrics::of(&cluster).met(effect) >= before + 5
+            Metrics::of(&cluster).affected_messages(effect) >= before + 5
         });
         cluster.heal(&[]).unwrap();
         // After healing, the same traffic is not affected.
         until("no fault is left", || Metrics::of(&cluster).faulty().is_empty());
-        let healed = Metrics::of(&cluster).met(effect);
+        let healed = Metrics::of(&cluster).affected_messages(effect);
         for number in 0..20 {
             put(&format!("{effect}/{number}"), 10);
         }
-        assert_eq!(Metrics::of(&cluster).met(effect), healed, "{effect}");
+        assert_eq!(Metrics::of(&cluster).affected_messages(effect), healed, "{effect}");
     }
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -169,17 +169,21 @@ fn a_stalled_link_holds_messages_until_it_is_healed() {
     let leader = cluster.leader().unwrap();
     let behind = all().into_iter().find(|id| *id != leader).unwrap();
     let stall = Policy { stall: true, ..Policy::default() };
-    let before = Metrics::of(&cluster).met("delayed");
-    let links = Links::These(vec![LinkWish { from: Who::All, to: Who::Node(behind), both: false }]);
-    cluster.inject(Wish::Link { links, policy: stall }).unwrap();
+    let before = Metrics::of(&cluster).affected_messages("delayed");
+    let links = Links::These(vec![LinkSelector {
+        from: NodeSelector::All,
+        to: NodeSelector::Node(behind),
+        both: false,
+    }]);
+    cluster.inject(FaultSpec::Link { links, policy: stall }).unwrap();
     let mark = cluster.status().unwrap().node(behind).unwrap().report.clone().unwrap();
     (0..20).for_each(|number| cluster.put(&format!("k{number}"), "v").unwrap());
     let metrics = Metrics::of(&cluster);
-    assert!(metrics.met("delayed") > before, "what is sent waits");
+    assert!(metrics.affected_messages("delayed") > before, "what is sent waits");
     let report = cluster.status().unwrap().node(behind).unwrap().report.clone().unwrap();
     assert!(report.commit_index.0 < mark.commit_index.0 + 20, "it cannot know of all twenty");
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -188,7 +192,10 @@ fn a_node_comes_up_inside_its_partition() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
     let outside = all().into_iter().find(|id| *id != leader).unwrap();
-    let fault = cluster.inject(Wish::Isolate { nodes: vec![Who::Node(outside)] }).unwrap().fault;
+    let fault = cluster
+        .inject(FaultSpec::Isolate { nodes: vec![NodeSelector::Node(outside)] })
+        .unwrap()
+        .fault;
     let own: BTreeSet<_> =
         fault.links.iter().copied().filter(|(from, _)| *from == outside).collect();
     let pid = |status: &ClusterStatus| status.node(outside).and_then(|node| node.pid);
@@ -207,14 +214,14 @@ fn a_node_comes_up_inside_its_partition() {
     let report = cluster.status().unwrap().node(outside).unwrap().report.clone().unwrap();
     assert!(!report.ready, "it hears nobody");
     cluster.heal(&[fault.id]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
 #[test]
 fn without_a_supervisor_timed_faults_expire_and_others_persist() {
     let cluster = Cluster::start(5).unwrap();
-    let isolate = |id| Wish::Isolate { nodes: vec![Who::Node(NodeId(id))] };
+    let isolate = |id| FaultSpec::Isolate { nodes: vec![NodeSelector::Node(NodeId(id))] };
     let lasting = cluster.inject(isolate(1)).unwrap().fault;
     let short = cluster.inject_for(isolate(2), Duration::from_secs(2)).unwrap().fault;
     let sockets: Vec<_> =
@@ -227,7 +234,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
             .map(|(node, control)| {
                 cluster.block_on(async {
                     let client = NodeClient::connect(*node, control).await.unwrap();
-                    client.status(PATIENCE).await.unwrap().faults
+                    client.status(TIMEOUT).await.unwrap().faults
                 })
             })
             .collect::<Vec<_>>()
@@ -241,7 +248,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
         cluster.events().unwrap().iter().any(|event| event.detail.starts_with(&ended))
     });
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -251,7 +258,8 @@ fn a_paused_node_receives_fault_changes_when_it_resumes() {
     let leader = cluster.leader().unwrap();
     let asleep = all().into_iter().find(|id| *id != leader).unwrap();
     cluster.pause(asleep).unwrap();
-    let injected = cluster.inject(Wish::Isolate { nodes: vec![Who::Node(asleep)] }).unwrap();
+    let injected =
+        cluster.inject(FaultSpec::Isolate { nodes: vec![NodeSelector::Node(asleep)] }).unwrap();
     assert_eq!(injected.unheard, [asleep]);
     cluster.resume(asleep).unwrap();
     let faults = |cluster: &Cluster| {
@@ -263,7 +271,7 @@ fn a_paused_node_receives_fault_changes_when_it_resumes() {
     assert_eq!(cluster.heal(&[]).unwrap().unheard, [asleep]);
     cluster.resume(asleep).unwrap();
     until("it has none", || faults(&cluster) == Some(0));
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -271,10 +279,10 @@ fn a_paused_node_receives_fault_changes_when_it_resumes() {
 fn a_flapping_fault_comes_and_goes() {
     let cluster = Cluster::start(5).unwrap();
     let flap = Some(Flap { on_millis: 150, off_millis: 150 });
-    let wish = link(Who::Node(NodeId(1)), Who::Node(NodeId(2)), Policy::cut());
+    let spec = link(NodeSelector::Node(NodeId(1)), NodeSelector::Node(NodeId(2)), Policy::cut());
     cluster
         .inject_as(Injection {
-            wish,
+            wish: spec,
             flap,
             duration_millis: None,
             by: "a test".into(),
@@ -288,14 +296,14 @@ fn a_flapping_fault_comes_and_goes() {
         until("it is whole", || !is_cut());
     }
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
 #[test]
 fn cluster_down_removes_all_faults() {
     let cluster = Cluster::start(5).unwrap();
-    cluster.inject(Wish::Rings).unwrap();
+    cluster.inject(FaultSpec::Rings).unwrap();
     let files: Vec<_> =
         all().into_iter().map(|id| cluster.directory().node(id).faults_file()).collect();
     assert!(files.iter().all(|file| file.exists()));

@@ -2,19 +2,22 @@
 
 use std::time::Duration;
 
-use kvraft::chaos::{NodeFault, Who, Wish};
+use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::control::{NodeClient, State};
-use kvraft::testing::{Cluster, PATIENCE};
+use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-use super::support::{all, nothing_is_left, until};
+use super::support::{all, assert_fully_healed, until};
 
 #[test]
 fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     let cluster = Cluster::start(5).unwrap();
     let leader = cluster.leader().unwrap();
-    let pause = |nodes: Vec<Who>| Wish::Node { nodes, fault: NodeFault::Pause };
-    let fault = cluster.inject_for(pause(vec![Who::Leader]), Duration::from_secs(1)).unwrap().fault;
+    let pause = |nodes: Vec<NodeSelector>| FaultSpec::Node { nodes, fault: NodeFault::Pause };
+    let fault = cluster
+        .inject_for(pause(vec![NodeSelector::Leader]), Duration::from_secs(1))
+        .unwrap()
+        .fault;
     assert_eq!(fault.nodes, [leader].into());
     let state = |cluster: &Cluster| cluster.status().unwrap().node(leader).unwrap().state;
     assert_eq!(state(&cluster), State::Paused);
@@ -24,24 +27,24 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     // The node answers again, and only the guard can have resumed it.
     cluster.block_on(async {
         let client = NodeClient::connect(leader, &control).await.unwrap();
-        client.status(PATIENCE).await.unwrap();
+        client.status(TIMEOUT).await.unwrap();
     });
     assert_eq!(cluster.faults().unwrap(), []);
 
     // With a supervisor: healing a pause early removes its guard, and resuming the node ends the
     // fault.
-    cluster.inject_for(pause(vec![Who::Node(leader)]), Duration::from_secs(3600)).unwrap();
+    cluster.inject_for(pause(vec![NodeSelector::Node(leader)]), Duration::from_secs(3600)).unwrap();
     assert_eq!(cluster.heal(&[]).unwrap().healed.len(), 1);
     until("it goes on", || state(&cluster) == State::Running);
-    cluster.inject(pause(vec![Who::Node(leader)])).unwrap();
+    cluster.inject(pause(vec![NodeSelector::Node(leader)])).unwrap();
     cluster.resume(leader).unwrap();
     until("it is seen that it goes on", || cluster.faults().unwrap().is_empty());
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
 
     // If one of the nodes is down, none is paused and no guard remains.
     let other = all().into_iter().rfind(|id| *id != leader).unwrap();
     cluster.stop(other).unwrap();
-    let both = pause(vec![Who::All]);
+    let both = pause(vec![NodeSelector::All]);
     assert!(cluster.inject_for(both, Duration::from_secs(3600)).is_err());
     assert_eq!(cluster.faults().unwrap(), []);
     let paused = |cluster: &Cluster| {
@@ -54,9 +57,10 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     cluster.start_node(other).unwrap();
     cluster.wait_ready().unwrap();
 
-    let injected = cluster.inject(pause([1, 2, 3].map(|id| Who::Node(NodeId(id))).into())).unwrap();
+    let injected =
+        cluster.inject(pause([1, 2, 3].map(|id| NodeSelector::Node(NodeId(id))).into())).unwrap();
     assert!(injected.warning.unwrap().contains("no majority"));
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }

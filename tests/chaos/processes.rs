@@ -3,28 +3,29 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft::chaos::{Injection, NodeFault, Who, Wish};
+use kvraft::chaos::{FaultSpec, Injection, NodeFault, NodeSelector};
 use kvraft::control::State;
 use kvraft::supervisor::process::Identity;
 use kvraft::testing::Cluster;
 use kvraft::types::NodeId;
 
-use super::support::{nothing_is_left, on, state, until};
+use super::support::{assert_fully_healed, node_fault, state, until};
 
 fn pid(cluster: &Cluster, id: NodeId) -> Option<u32> {
     cluster.status().unwrap().node(id).unwrap().pid
 }
 
 /// Checks that a node stays down until the fault ends, while the others keep serving.
-fn keeps_down(cluster: &Cluster, kind: NodeFault) {
+fn assert_stays_down(cluster: &Cluster, kind: NodeFault) {
     let leader = cluster.leader().unwrap();
-    let fault = cluster.inject(on(Who::Leader, kind.clone())).unwrap().fault;
+    let fault = cluster.inject(node_fault(NodeSelector::Leader, kind.clone())).unwrap().fault;
     assert_eq!(fault.nodes, [leader].into(), "{kind}");
     assert_eq!((state(cluster, leader), pid(cluster, leader)), (State::Stopped, None), "{kind}");
     cluster.put("without", "the old leader").unwrap();
     assert_ne!(cluster.leader().unwrap(), leader);
     // With a second fault, the node stays down until both are healed.
-    let second = cluster.inject(on(Who::Node(leader), NodeFault::Kill)).unwrap().fault;
+    let second =
+        cluster.inject(node_fault(NodeSelector::Node(leader), NodeFault::Kill)).unwrap().fault;
     // A new supervisor knows that the node must stay down.
     cluster.kill_supervisor().unwrap();
     let receipt = cluster.heal(&[fault.id]).unwrap();
@@ -32,45 +33,50 @@ fn keeps_down(cluster: &Cluster, kind: NodeFault) {
     assert_eq!(state(cluster, leader), State::Stopped, "{kind}");
     cluster.heal(&[second.id]).unwrap();
     until("it runs", || state(cluster, leader) == State::Running);
-    nothing_is_left(cluster);
+    assert_fully_healed(cluster);
 }
 
 #[test]
 fn a_killed_or_terminated_node_stays_down_until_healed() {
     let cluster = Cluster::start(5).unwrap();
-    keeps_down(&cluster, NodeFault::Kill);
-    keeps_down(&cluster, NodeFault::Terminate);
+    assert_stays_down(&cluster, NodeFault::Kill);
+    assert_stays_down(&cluster, NodeFault::Terminate);
 
     // The fault expires although its supervisor is gone.
     let victim = cluster.leader().unwrap();
-    cluster.inject_for(on(Who::Leader, NodeFault::Kill), Duration::from_millis(300)).unwrap();
+    cluster
+        .inject_for(node_fault(NodeSelector::Leader, NodeFault::Kill), Duration::from_millis(300))
+        .unwrap();
     cluster.kill_supervisor().unwrap();
     until("it runs again", || state(&cluster, victim) == State::Running);
     assert_eq!(cluster.faults().unwrap(), []);
 
     // Starting the node manually ends the fault.
-    cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap();
+    cluster.inject(node_fault(NodeSelector::Node(victim), NodeFault::Kill)).unwrap();
     cluster.start_node(victim).unwrap();
     until("it is seen that it runs", || cluster.faults().unwrap().is_empty());
 
     // A fault neither kills nor starts a node that an operator has stopped.
     cluster.stop(victim).unwrap();
-    let refused = cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap_err().to_string();
+    let refused = cluster
+        .inject(node_fault(NodeSelector::Node(victim), NodeFault::Kill))
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("no process"), "{refused}");
     assert_eq!(state(&cluster, victim), State::Stopped);
     cluster.start_node(victim).unwrap();
 
     // That holds even if a fault had stopped the node first.
-    cluster.inject(on(Who::Node(victim), NodeFault::Kill)).unwrap();
+    cluster.inject(node_fault(NodeSelector::Node(victim), NodeFault::Kill)).unwrap();
     cluster.stop(victim).unwrap();
     cluster.heal(&[]).unwrap();
     assert_eq!(state(&cluster, victim), State::Stopped);
     cluster.start_node(victim).unwrap();
 
-    let injected = cluster.inject(on(Who::All, NodeFault::Kill)).unwrap();
+    let injected = cluster.inject(node_fault(NodeSelector::All, NodeFault::Kill)).unwrap();
     assert!(injected.warning.unwrap().contains("no majority"));
     cluster.heal(&[]).unwrap();
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -79,24 +85,24 @@ fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
     let cluster = Cluster::start(5).unwrap();
     let victim = NodeId(3);
     let fault = NodeFault::CrashLoop { every_millis: 100 };
-    cluster.inject(on(Who::Node(victim), fault)).unwrap();
-    let mut lives = BTreeSet::new();
+    cluster.inject(node_fault(NodeSelector::Node(victim), fault)).unwrap();
+    let mut pids = BTreeSet::new();
     until("it has had eight lives", || {
-        lives.extend(pid(&cluster, victim));
-        lives.len() >= 8
+        pids.extend(pid(&cluster, victim));
+        pids.len() >= 8
     });
     cluster.kill_supervisor().unwrap();
-    let so_far = lives.len();
+    let so_far = pids.len();
     until("the next supervisor goes on with it", || {
-        lives.extend(pid(&cluster, victim));
-        lives.len() >= so_far + 2
+        pids.extend(pid(&cluster, victim));
+        pids.len() >= so_far + 2
     });
     let healed = cluster.heal(&[]).unwrap().healed;
     let starts = healed[0].at_end.starts - healed[0].at_begin.starts;
-    assert!(starts + 1 >= lives.len() as u64, "{healed:?}, {lives:?}");
+    assert!(starts + 1 >= pids.len() as u64, "{healed:?}, {pids:?}");
     until("it runs", || state(&cluster, victim) == State::Running);
     let last = pid(&cluster, victim);
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     for _ in 0..20 {
         cluster.put("a", "b").unwrap();
     }
@@ -105,7 +111,7 @@ fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
 }
 
 /// Returns the state letter of a process; `T` if it is paused.
-fn does(pid: u32) -> char {
+fn process_state(pid: u32) -> char {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
     stat.rsplit_once(") ").unwrap().1.chars().next().unwrap()
 }
@@ -127,19 +133,22 @@ fn guards(cluster: &Cluster) -> Vec<Identity> {
 fn a_slow_node_is_paused_part_of_the_time() {
     let cluster = Cluster::start(5).unwrap();
     let victim = NodeId(2);
-    cluster.inject(on(Who::Node(victim), NodeFault::SlowCpu { share: 0.4 })).unwrap();
+    cluster
+        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.4 }))
+        .unwrap();
     let comes_and_goes = |cluster: &Cluster| {
         let pid = pid(cluster, victim).unwrap();
         for _ in 0..3 {
-            until("it stands still", || does(pid) == 'T');
-            until("it goes on", || does(pid) != 'T');
+            until("it stands still", || process_state(pid) == 'T');
+            until("it goes on", || process_state(pid) != 'T');
         }
     };
     comes_and_goes(&cluster);
     // The node still answers, so it does not count as paused.
     cluster.put("a", "b").unwrap();
     assert_ne!(state(&cluster, victim), State::Paused);
-    let refused = cluster.inject(on(Who::Node(victim), NodeFault::Pause)).unwrap_err();
+    let refused =
+        cluster.inject(node_fault(NodeSelector::Node(victim), NodeFault::Pause)).unwrap_err();
     assert!(refused.to_string().contains("slowed down"), "{refused}");
     // The fault survives restarts of the node and of the supervisor.
     cluster.kill(victim).unwrap();
@@ -152,20 +161,22 @@ fn a_slow_node_is_paused_part_of_the_time() {
     // Kill the guard while the node is paused. The supervisor must notice, although its predecessor
     // started that guard.
     let guard = guards(&cluster).into_iter().find(|guard| guard.is_alive().unwrap()).unwrap();
-    until("it stands still", || does(pid(&cluster, victim).unwrap()) == 'T');
+    until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
     let number = nix::unistd::Pid::from_raw(guard.pid as i32);
     nix::sys::signal::kill(number, nix::sys::signal::Signal::SIGKILL).unwrap();
-    until("it goes on", || does(pid(&cluster, victim).unwrap()) != 'T');
+    until("it goes on", || process_state(pid(&cluster, victim).unwrap()) != 'T');
 
     cluster.heal(&[]).unwrap();
     assert_eq!(guards(&cluster), []);
-    cluster.inject(on(Who::Node(victim), NodeFault::SlowCpu { share: 0.1 })).unwrap();
+    cluster
+        .inject(node_fault(NodeSelector::Node(victim), NodeFault::SlowCpu { share: 0.1 }))
+        .unwrap();
     let guard = guards(&cluster).remove(0);
-    until("it stands still", || does(pid(&cluster, victim).unwrap()) == 'T');
+    until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
     cluster.heal(&[]).unwrap();
     assert!(!guard.is_alive().unwrap());
-    assert_ne!(does(pid(&cluster, victim).unwrap()), 'T');
-    nothing_is_left(&cluster);
+    assert_ne!(process_state(pid(&cluster, victim).unwrap()), 'T');
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -179,10 +190,10 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
         (NodeFault::Terminate, State::Stopped),
         (NodeFault::Pause, State::Paused),
     ] {
-        let wish = || on(Who::Node(victim), kind.clone());
-        let first = cluster.inject(wish()).unwrap().fault;
+        let spec = || node_fault(NodeSelector::Node(victim), kind.clone());
+        let first = cluster.inject(spec()).unwrap().fault;
         let injection = Injection {
-            wish: wish(),
+            wish: spec(),
             flap: None,
             duration_millis: Some(60_000),
             by: "a test".to_owned(),
@@ -202,7 +213,7 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
         cluster.heal(&[second.id]).unwrap();
         until("it runs", || state(&cluster, victim) == State::Running);
     }
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -211,11 +222,14 @@ fn a_new_fault_takes_over_a_node_from_one_that_is_being_healed() {
 fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     let cluster = Cluster::start(5).unwrap();
     let (slow, spared) = (NodeId(2), NodeId(3));
-    let killed = cluster.inject(on(Who::Node(spared), NodeFault::Kill)).unwrap().fault;
+    let killed =
+        cluster.inject(node_fault(NodeSelector::Node(spared), NodeFault::Kill)).unwrap().fault;
     let written = state_file(&cluster)["chaos"]["faults"][0].clone();
     cluster.heal(&[killed.id]).unwrap();
     until("it runs", || state(&cluster, spared) == State::Running);
-    cluster.inject(on(Who::Node(slow), NodeFault::SlowCpu { share: 0.3 })).unwrap();
+    cluster
+        .inject(node_fault(NodeSelector::Node(slow), NodeFault::SlowCpu { share: 0.3 }))
+        .unwrap();
     let guard = guards(&cluster).remove(0);
     let before = pid(&cluster, spared);
 
@@ -234,12 +248,12 @@ fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     assert_eq!((state(&cluster, spared), pid(&cluster, spared)), (State::Running, before));
     let number = pid(&cluster, slow).unwrap();
     for _ in 0..3 {
-        until("it stands still", || does(number) == 'T');
-        until("it goes on", || does(number) != 'T');
+        until("it stands still", || process_state(number) == 'T');
+        until("it goes on", || process_state(number) != 'T');
     }
     cluster.heal(&[]).unwrap();
-    assert_ne!(does(number), 'T');
-    nothing_is_left(&cluster);
+    assert_ne!(process_state(number), 'T');
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -255,7 +269,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     let cluster = Cluster::start(5).unwrap();
     let victim = cluster.nodes().into_iter().find(|id| *id != cluster.leader().unwrap()).unwrap();
     let before = limit(pid(&cluster, victim).unwrap());
-    let of = |bytes| on(Who::Node(victim), NodeFault::Memory { bytes });
+    let of = |bytes| node_fault(NodeSelector::Node(victim), NodeFault::Memory { bytes });
     let generous = cluster.inject(of(1 << 30)).unwrap().fault;
     assert_eq!(limit(pid(&cluster, victim).unwrap()), (1 << 30).to_string());
     let first = pid(&cluster, victim);
@@ -273,7 +287,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
     until("it may have what it had", || {
         pid(&cluster, victim).is_some_and(|pid| limit(pid) == before)
     });
-    nothing_is_left(&cluster);
+    assert_fully_healed(&cluster);
     cluster.down().unwrap();
 }
 
@@ -286,10 +300,16 @@ fn invalid_faults_are_refused_without_effect() {
         (NodeFault::Memory { bytes: 0 }, "must be above zero"),
         (NodeFault::Corrupt { segment: Some(77) }, "no segment 77"),
     ] {
-        let refused = cluster.inject(on(Who::Node(NodeId(1)), wrong)).unwrap_err().to_string();
+        let refused = cluster
+            .inject(node_fault(NodeSelector::Node(NodeId(1)), wrong))
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains(why), "{refused}");
     }
-    let several = Wish::Node { nodes: vec![Who::All], fault: NodeFault::Corrupt { segment: None } };
+    let several = FaultSpec::Node {
+        nodes: vec![NodeSelector::All],
+        fault: NodeFault::Corrupt { segment: None },
+    };
     let refused = cluster.inject(several).unwrap_err().to_string();
     assert!(refused.contains("one node at a time"), "{refused}");
     assert_eq!(cluster.faults().unwrap(), []);

@@ -5,19 +5,19 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use kvraft::chaos::{NodeFault, Who, Wish};
+use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::control::State;
-use kvraft::testing::{Cluster, PATIENCE};
+use kvraft::testing::{Cluster, TIMEOUT};
 use kvraft::types::NodeId;
 
-pub type Directed = (NodeId, NodeId);
+pub type DirectedLink = (NodeId, NodeId);
 
 /// Metrics of each node, for inspecting its links.
 pub struct Metrics(BTreeMap<NodeId, String>);
 
 pub fn scrape(address: SocketAddr) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();
     let mut text = String::new();
     stream.read_to_string(&mut text).unwrap();
@@ -31,7 +31,7 @@ impl Metrics {
     }
 
     /// Returns the links that have an active fault.
-    pub fn faulty(&self) -> BTreeSet<Directed> {
+    pub fn faulty(&self) -> BTreeSet<DirectedLink> {
         let mut links = BTreeSet::new();
         for (node, text) in &self.0 {
             for line in text.lines() {
@@ -48,7 +48,7 @@ impl Metrics {
     }
 
     /// Returns the number of messages on all links on which faults had this effect.
-    pub fn met(&self, effect: &str) -> u64 {
+    pub fn affected_messages(&self, effect: &str) -> u64 {
         let wanted = format!("effect=\"{effect}\"");
         let lines = self.0.values().flat_map(|text| text.lines());
         let lines = lines.filter(|line| {
@@ -59,7 +59,7 @@ impl Metrics {
 }
 
 pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < end, "in vain: {what}");
         std::thread::sleep(Duration::from_millis(10));
@@ -72,7 +72,7 @@ pub fn all() -> Vec<NodeId> {
 
 /// Checks that no fault remains in the supervisor, the nodes or their files, and that all replicas
 /// agree.
-pub fn nothing_is_left(cluster: &Cluster) {
+pub fn assert_fully_healed(cluster: &Cluster) {
     assert_eq!(cluster.faults().unwrap(), []);
     until("every node forgets its faults", || Metrics::of(cluster).faulty().is_empty());
     for id in all() {
@@ -96,8 +96,8 @@ pub fn nothing_is_left(cluster: &Cluster) {
 }
 
 /// Returns the spec of a fault on the selected nodes.
-pub fn on(who: Who, fault: NodeFault) -> Wish {
-    Wish::Node { nodes: vec![who], fault }
+pub fn node_fault(selector: NodeSelector, fault: NodeFault) -> FaultSpec {
+    FaultSpec::Node { nodes: vec![selector], fault }
 }
 
 /// Returns a node's state according to the supervisor.

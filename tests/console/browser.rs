@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tungstenite::{Message, WebSocket};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Browser {
     _process: Process,
@@ -50,7 +50,7 @@ impl Browser {
         let port = port(profile.path().join("DevToolsActivePort"));
         let page = page(port);
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let address = page["webSocketDebuggerUrl"].as_str().unwrap().to_owned();
         let (socket, _) = tungstenite::client(address, stream).unwrap();
         let mut browser = Browser { _process: process, socket, last: 0, _profile: profile };
@@ -85,7 +85,7 @@ impl Browser {
     /// Waits until an expression is true. It counts as false while an element that it names is
     /// missing.
     pub fn until(&mut self, expression: &str) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         let look = format!(
             "(() => {{ try {{ return Boolean({expression}); }} \
              catch (error) {{ if (error instanceof TypeError) return false; throw error; }} }})()"
@@ -102,22 +102,22 @@ impl Browser {
     /// Clicks with the mouse on the centre of the element that a selector matches.
     pub fn click(&mut self, selector: &str) {
         self.until(&format!("document.querySelector({selector:?})"));
-        let place = self.evaluate(&format!(
+        let position = self.evaluate(&format!(
             "(() => {{ const it = document.querySelector({selector:?}); \
              it.scrollIntoView({{ block: 'center' }}); \
              const box = it.getBoundingClientRect(); \
              return [box.x + box.width / 2, box.y + box.height / 2]; }})()"
         ));
         for kind in ["mousePressed", "mouseReleased"] {
-            let at = json!({ "type": kind, "x": place[0], "y": place[1], "button": "left",
+            let at = json!({ "type": kind, "x": position[0], "y": position[1], "button": "left",
                              "clickCount": 1 });
             self.command("Input.dispatchMouseEvent", at);
         }
     }
 }
 
-fn waited_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
+fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = look() {
             return found;
@@ -129,7 +129,7 @@ fn waited_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 
 /// Waits for the browser to listen, and returns its port.
 fn port(file: PathBuf) -> u16 {
-    waited_for("the browser does not start", || {
+    wait_for("the browser does not start", || {
         fs::read_to_string(&file).ok()?.lines().next()?.parse().ok()
     })
 }
@@ -137,7 +137,7 @@ fn port(file: PathBuf) -> u16 {
 /// Returns the description of the open page.
 fn page(port: u16) -> Value {
     use std::io::{Read, Write};
-    waited_for("the browser shows no page", || {
+    wait_for("the browser shows no page", || {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
         let request = format!("GET /json/list HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n");
         stream.write_all(request.as_bytes()).ok()?;

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::kvctl_home::Home;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Console {
     pub address: String,
@@ -16,7 +16,7 @@ pub struct Console {
 }
 
 /// Status and body.
-pub type Answer = (u16, String);
+pub type HttpResponse = (u16, String);
 
 impl Console {
     pub fn of(home: &Home) -> Console {
@@ -28,7 +28,7 @@ impl Console {
 
     fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut head = format!("{line} HTTP/1.1\r\n");
         for (name, value) in headers {
             head.push_str(&format!("{name}: {value}\r\n"));
@@ -39,7 +39,7 @@ impl Console {
     }
 
     /// Sends a request with exactly these headers.
-    pub fn ask(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+    pub fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> HttpResponse {
         let mut text = String::new();
         self.send(line, headers, body).read_to_string(&mut text).unwrap();
         let status = text.split(' ').nth(1).unwrap().parse().unwrap();
@@ -61,14 +61,15 @@ impl Console {
             ("Sec-Fetch-Site", "same-origin"),
             ("Authorization", authorization.as_str()),
         ];
-        let (status, text) = self.ask(&format!("POST /console{path}"), &headers, &body.to_string());
+        let (status, text) =
+            self.request(&format!("POST /console{path}"), &headers, &body.to_string());
         (status, serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}")))
     }
 
     pub fn get(&self, path: &str) -> (u16, Value) {
         let authorization = self.authorization();
         let headers = [("Host", self.address.as_str()), ("Authorization", authorization.as_str())];
-        let (status, text) = self.ask(&format!("GET /console{path}"), &headers, "");
+        let (status, text) = self.request(&format!("GET /console{path}"), &headers, "");
         (status, serde_json::from_str(&text).unwrap_or_else(|_| panic!("{text}")))
     }
 
@@ -90,7 +91,7 @@ pub struct Stream {
 impl Stream {
     /// Reads events until `wanted` accepts the stream.
     pub fn until(&mut self, what: &str, wanted: impl Fn(&Stream) -> bool) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         let mut event = String::new();
         while !wanted(self) {
             assert!(Instant::now() < end, "{what}; the last state: {}", self.state);

@@ -1,17 +1,17 @@
 //! The live console: its display, its actions, and access to it.
 
-mod access;
+mod accessibility;
 mod browser;
-mod driven;
 mod http;
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
+mod page;
 #[path = "../terminal/mod.rs"]
 mod terminal;
 
-mod door;
-mod measured;
-mod opened;
+mod api;
+mod auth;
+mod open_browser;
+mod performance;
 mod pictures;
-mod shown;
-mod slow;
+mod slow_motion;

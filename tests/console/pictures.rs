@@ -9,11 +9,11 @@ use serde_json::json;
 
 use crate::browser::Browser;
 use crate::kvctl_home::Home;
-use crate::slow::slow_page;
+use crate::slow_motion::slow_page;
 
-const PLACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/console");
+const OUTPUT_DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/console");
 
-fn shoot(page: &mut Browser, name: &str, theme: &str) {
+fn screenshot(page: &mut Browser, name: &str, theme: &str) {
     let theme = json!({ "features": [{ "name": "prefers-color-scheme", "value": theme }] });
     page.command("Emulation.setEmulatedMedia", theme);
     page.evaluate("scrollTo(0, 0)");
@@ -21,8 +21,8 @@ fn shoot(page: &mut Browser, name: &str, theme: &str) {
     std::thread::sleep(Duration::from_millis(600));
     let shot = page.command("Page.captureScreenshot", json!({ "format": "png" }));
     let bytes = STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
-    std::fs::create_dir_all(PLACE).unwrap();
-    std::fs::write(format!("{PLACE}/{name}.png"), bytes).unwrap();
+    std::fs::create_dir_all(OUTPUT_DIRECTORY).unwrap();
+    std::fs::write(format!("{OUTPUT_DIRECTORY}/{name}.png"), bytes).unwrap();
 }
 
 #[test]
@@ -42,12 +42,12 @@ fn pictures() {
     home.ok(&["chaos", "cut", "3-4"]);
     page.until("document.querySelector('#link-3-4').dataset.fault === 'cut'");
     std::thread::sleep(Duration::from_secs(3));
-    shoot(&mut page, "wide-dark", "dark");
-    shoot(&mut page, "wide-light", "light");
+    screenshot(&mut page, "wide-dark", "dark");
+    screenshot(&mut page, "wide-light", "light");
     let narrow = json!({ "width": 390, "height": 844, "deviceScaleFactor": 1, "mobile": true });
     page.command("Emulation.setDeviceMetricsOverride", narrow);
-    shoot(&mut page, "narrow-light", "light");
-    shoot(&mut page, "narrow-dark", "dark");
+    screenshot(&mut page, "narrow-light", "light");
+    screenshot(&mut page, "narrow-dark", "dark");
     load.kill().unwrap();
     load.wait().unwrap();
 }
@@ -63,6 +63,6 @@ fn picture_of_slow_motion() {
     let mut put = home.command(&["put", "greeting", "hello"]);
     let mut put = put.stdout(Stdio::null()).spawn().unwrap();
     page.until("document.querySelector('#steps li').dataset.step === 'stores'");
-    shoot(&mut page, "slow-dark", "dark");
+    screenshot(&mut page, "slow-dark", "dark");
     put.wait().unwrap();
 }

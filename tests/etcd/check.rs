@@ -7,6 +7,6 @@ use crate::etcdctl::both;
 #[test]
 fn performance_is_checked() {
     let (_etcd, _home, both) = both(1);
-    let ends = both.each_ends(&["check", "perf", "--load=s"]);
+    let ends = both.outputs_of_each(&["check", "perf", "--load=s"]);
     assert!(ends.iter().all(|end| end.contains(": Throughput ")), "{ends:?}");
 }

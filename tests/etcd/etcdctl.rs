@@ -1,16 +1,16 @@
 //! Debian's etcdctl, command by command, against five kvraft nodes and a real etcd.
 
-use crate::both::{Both, Told};
+use crate::cluster_pair::{ClusterPair, NormalizedOutput};
 use crate::etcd_client::addresses;
 use crate::kvctl_home::Home;
-use crate::reference::{CALM, Reference, in_memory};
+use crate::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
 
 /// Starts five kvraft nodes, and an etcd with this number of members.
-pub fn both(members: usize) -> (Reference, Home, Both) {
-    let etcd = Reference::start(members, &[]);
+pub fn both(members: usize) -> (ReferenceEtcd, Home, ClusterPair) {
+    let etcd = ReferenceEtcd::start(members, &[]);
     let home = Home::within(in_memory("kvraft-"));
-    home.up_with(5, &CALM);
-    let both = Both::new(&etcd.addresses, &addresses(&home));
+    home.up_with(5, &LONG_ELECTION_TIMEOUTS);
+    let both = ClusterPair::new(&etcd.addresses, &addresses(&home));
     (etcd, home, both)
 }
 
@@ -132,9 +132,9 @@ fn watches() {
 fn leases() {
     let (_etcd, _home, both) = both(1);
     let granted = r"lease ([0-9a-f]+) granted";
-    both.same_and_call("<long>", granted, &["lease", "grant", "600"]);
-    both.same_and_call("<short>", granted, &["lease", "grant", "300"]);
-    both.same_and_call("<least>", granted, &["lease", "grant", "0"]);
+    both.same_and_alias("<long>", granted, &["lease", "grant", "600"]);
+    both.same_and_alias("<short>", granted, &["lease", "grant", "300"]);
+    both.same_and_alias("<least>", granted, &["lease", "grant", "0"]);
     both.same(&["lease", "grant", "10000000000"]);
     both.same(&["put", "a", "1", "--lease=<long>"]);
     both.same(&["put", "b", "1", "--lease=<long>"]);
@@ -152,7 +152,7 @@ fn leases() {
     both.same(&["get", "", "--from-key"]);
     // A lease outlives its time while a client renews it. Without renewals it ends, and its keys
     // are deleted at one revision.
-    both.same_and_call("<brief>", granted, &["lease", "grant", "2"]);
+    both.same_and_alias("<brief>", granted, &["lease", "grant", "2"]);
     let kept = both.follow(&["lease", "keep-alive", "<brief>"]);
     both.same(&["put", "x", "1", "--lease=<brief>"]);
     both.same(&["put", "y", "1", "--lease=<brief>"]);
@@ -170,36 +170,36 @@ fn leases() {
 #[test]
 fn locks_and_elections() {
     let (_etcd, _home, both) = both(1);
-    let told = both.same(&["lock", "m", "--", "echo", "within"]);
-    assert_eq!(told.out, ["within"]);
+    let output = both.same(&["lock", "m", "--", "echo", "within"]);
+    assert_eq!(output.out, ["within"]);
     assert_eq!(both.same(&["lock", "m", "--", "false"]).code, Some(1));
     let first = both.follow(&["lock", "m", "--ttl=5"]);
-    both.call("<first>", first.line_of_each());
+    both.alias("<first>", first.line_of_each());
     both.same(&["get", "m/", "--prefix", "--keys-only"]);
     let second = both.follow(&["lock", "m"]);
-    both.until("two stand in line", |told| told.out.len() == 4, &["get", "m/", "--prefix"]);
+    both.until("two stand in line", |output| output.out.len() == 4, &["get", "m/", "--prefix"]);
     first.interrupt();
-    both.call("<second>", second.line_of_each());
+    both.alias("<second>", second.line_of_each());
     both.same(&["get", "m/", "--prefix", "--keys-only"]);
     second.interrupt();
-    both.until("nobody holds it", |told| told.out.is_empty(), &["get", "m/", "--prefix"]);
+    both.until("nobody holds it", |output| output.out.is_empty(), &["get", "m/", "--prefix"]);
     let leads = both.follow(&["elect", "e", "one"]);
     let key = leads.line_of_each();
-    both.call("<one>", key);
+    both.alias("<one>", key);
     assert_eq!(leads.lines(1), ["one"]);
     let listens = both.follow(&["elect", "-l", "e"]);
     assert_eq!(listens.lines(2), ["<one>", "one"]);
     let waits = both.follow(&["elect", "e", "two"]);
-    both.until("two stand", |told| told.out.len() == 4, &["get", "e/", "--prefix"]);
+    both.until("two stand", |output| output.out.len() == 4, &["get", "e/", "--prefix"]);
     leads.interrupt();
-    both.call("<two>", waits.line_of_each());
+    both.alias("<two>", waits.line_of_each());
     assert_eq!(waits.lines(1), ["two"]);
     assert_eq!(listens.lines(2), ["<two>", "two"]);
 }
 
 /// Returns the output of `member list` without ids and URLs, which differ.
-fn members(both: &Both) -> Vec<String> {
-    both.same_but(&["member", "list"], |line| {
+fn members(both: &ClusterPair) -> Vec<String> {
+    both.same_after(&["member", "list"], |line| {
         let mut parts: Vec<&str> = line.split(", ").collect();
         assert_eq!(parts.len(), 6, "{line}");
         (parts[0], parts[2]) = ("<id>", if parts[2].is_empty() { "" } else { "<name>" });
@@ -213,8 +213,10 @@ fn members(both: &Both) -> Vec<String> {
 #[test]
 fn members_are_added_updated_and_removed() {
     let (_etcd, _home, both) = both(5);
-    let all_started = |told: &Told| told.out.iter().filter(|it| it.contains(", started,")).count();
-    both.until("all are started", |told| all_started(told) == 5, &["member", "list"]);
+    let all_started = |output: &NormalizedOutput| {
+        output.out.iter().filter(|it| it.contains(", started,")).count()
+    };
+    both.until("all are started", |output| all_started(output) == 5, &["member", "list"]);
     assert_eq!(members(&both), ["<id>, started, <name>, <url>, <url>, false"; 5]);
     let added = r"Member\s+([0-9a-f]+) added";
     let add = ["member", "add", "new", "--peer-urls=http://127.0.0.1:1", "--learner"];
@@ -223,29 +225,31 @@ fn members_are_added_updated_and_removed() {
     let all = members(&both);
     assert_eq!(all.len(), 6);
     assert!(all.contains(&"<id>, unstarted, , <url>, , true".to_owned()), "{all:?}");
-    let told = |arguments: &[&str]| both.same(arguments);
+    let output = |arguments: &[&str]| both.same(arguments);
     // Within the same second, etcd generates the same id and reports that instead.
-    let is_taken = |told: &Told| told.err.iter().any(|it| it.contains("Peer URLs already exists"));
+    let is_taken = |output: &NormalizedOutput| {
+        output.err.iter().any(|it| it.contains("Peer URLs already exists"))
+    };
     both.until("the URL is taken", is_taken, &add);
     let second = ["member", "add", "more", "--peer-urls=http://127.0.0.1:2", "--learner"];
-    assert!(told(&second).err[0].contains("too many learner members"));
-    told(&["member", "add", "bad", "--peer-urls=ftp://127.0.0.1:2", "--learner"]);
-    let behind = told(&["member", "promote", "<new>"]);
+    assert!(output(&second).err[0].contains("too many learner members"));
+    output(&["member", "add", "bad", "--peer-urls=ftp://127.0.0.1:2", "--learner"]);
+    let behind = output(&["member", "promote", "<new>"]);
     assert!(behind.err[0].contains("in sync with leader"), "{behind:?}");
-    both.same_but(&["member", "update", "<new>", "--peer-urls=http://127.0.0.1:3"], cluster_aside);
-    both.same_but(&["member", "remove", "<new>"], cluster_aside);
+    both.same_after(&["member", "update", "<new>", "--peer-urls=http://127.0.0.1:3"], mask_ids);
+    both.same_after(&["member", "remove", "<new>"], mask_ids);
     for wrong in [
         &["member", "remove", "<new>"][..],
         &["member", "update", "abcd", "--peer-urls=http://127.0.0.1:3"],
         &["member", "remove", "abcd"],
     ] {
-        assert!(told(wrong).err[0].contains("member not found"), "{wrong:?}");
+        assert!(output(wrong).err[0].contains("member not found"), "{wrong:?}");
     }
     assert_eq!(members(&both).len(), 5);
 }
 
 /// Replaces the ids in lines such as `Member 1 removed from cluster 2`.
-fn cluster_aside(line: &str) -> String {
+fn mask_ids(line: &str) -> String {
     let words: Vec<&str> = line.split_whitespace().collect();
     let is_id = |word: &str| word.starts_with('<') || word.chars().all(|it| it.is_ascii_hexdigit());
     let shown = words.iter().map(|word| if is_id(word) { "<id>" } else { *word });
@@ -266,21 +270,21 @@ fn maintenance() {
         format!("{}, {} fields, {numbers} numbers, {}", parts[0], parts.len(), parts[5])
     };
     let endpoint = |line: &str| line.split(", ").next().unwrap().to_owned();
-    assert_eq!(both.same_but(&["endpoint", "status"], status).len(), 5);
-    assert_eq!(both.same_but(&["endpoint", "health"], str::to_owned).len(), 5);
-    assert_eq!(both.same_but(&["endpoint", "hashkv"], endpoint).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "status"], status).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "health"], str::to_owned).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "hashkv"], endpoint).len(), 5);
     // With the members' own URLs, which etcdctl uses as the authority of its calls.
-    assert_eq!(both.same_but(&["endpoint", "status", "--cluster"], status).len(), 5);
-    assert_eq!(both.same_but(&["endpoint", "health", "--cluster"], str::to_owned).len(), 5);
-    assert_eq!(both.same_but(&["endpoint", "hashkv", "--cluster"], endpoint).len(), 5);
-    assert_eq!(both.same_but(&["defrag", "--cluster"], str::to_owned).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "status", "--cluster"], status).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "health", "--cluster"], str::to_owned).len(), 5);
+    assert_eq!(both.same_after(&["endpoint", "hashkv", "--cluster"], endpoint).len(), 5);
+    assert_eq!(both.same_after(&["defrag", "--cluster"], str::to_owned).len(), 5);
     assert_eq!(both.same(&["alarm", "list"]).out, Vec::<String>::new());
     assert_eq!(both.same(&["alarm", "disarm"]).code, Some(0));
     assert_eq!(both.same(&["defrag"]).out.len(), 5);
     // First to a node that is not a member, then to one that is.
     assert_eq!(both.same(&["move-leader", "1234"]).code, Some(1));
-    both.call("<next>", both.followers());
-    let moved = both.same_but(&["move-leader", "<next>"], cluster_aside);
+    both.alias("<next>", both.followers());
+    let moved = both.same_after(&["move-leader", "<next>"], mask_ids);
     assert_eq!(moved, ["Leadership transferred from <id> to <id>"]);
     // The list of users in a cluster without users.
     both.same(&["user", "list"]);
@@ -289,7 +293,7 @@ fn maintenance() {
     // The two snapshot formats differ; ours is restored into a kvraft cluster.
     let place = in_memory("snapshots-");
     let path = |name: &str| place.path().join(name).display().to_string();
-    both.call("<file>", [path("theirs"), path("ours")]);
+    both.alias("<file>", [path("theirs"), path("ours")]);
     let saved = both.first().with_names_of(&both).same(&["snapshot", "save", "<file>"]);
     assert_eq!(saved.out, ["Snapshot saved at <file>"]);
     home.ok(&["--name", "again", "snapshot", "restore", &path("ours"), "-n", "3"]);

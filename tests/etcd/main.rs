@@ -9,8 +9,8 @@ mod etcd_client;
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
 
-mod both;
 mod check;
+mod cluster_pair;
 mod differential;
 mod etcdctl;
 mod reference;

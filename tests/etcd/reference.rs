@@ -12,18 +12,18 @@ use tempfile::TempDir;
 
 /// Settings for a kvraft cluster compared with etcd. Its leader must keep its role while other
 /// tests keep the machine busy, because these tests compare only answers.
-pub const CALM: [&str; 2] =
+pub const LONG_ELECTION_TIMEOUTS: [&str; 2] =
     ["election_timeout_min_millis = 1500", "election_timeout_max_millis = 3000"];
 
 /// etcd cluster, with its data in memory if possible: these tests are about its answers, and its
 /// disk may be slow.
-pub struct Reference {
+pub struct ReferenceEtcd {
     members: Vec<Child>,
     pub addresses: Vec<String>,
     directory: TempDir,
 }
 
-impl Drop for Reference {
+impl Drop for ReferenceEtcd {
     fn drop(&mut self) {
         for member in &mut self.members {
             let _ = member.kill();
@@ -38,8 +38,8 @@ impl Drop for Reference {
     }
 }
 
-impl Reference {
-    pub fn start(members: usize, more: &[&str]) -> Reference {
+impl ReferenceEtcd {
+    pub fn start(members: usize, more: &[&str]) -> ReferenceEtcd {
         let directory = in_memory("etcd-");
         let ports = free_ports(2 * members);
         let (peers, clients) = ports.split_at(members);
@@ -48,7 +48,7 @@ impl Reference {
             (0..members).map(|n| format!("m{n}={}", url(peers[n]))).collect();
         let running = (0..members).map(|n| {
             let name = format!("m{n}");
-            let mut command = Command::new(named("ETCD", "etcd"));
+            let mut command = Command::new(program_from_env("ETCD", "etcd"));
             command
                 .args(["--name", &name])
                 .args(["--data-dir", directory.path().join(&name).to_str().unwrap()])
@@ -63,7 +63,7 @@ impl Reference {
         });
         let members = running.collect();
         let addresses = clients.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let etcd = Reference { members, addresses, directory };
+        let etcd = ReferenceEtcd { members, addresses, directory };
         etcd.wait();
         etcd
     }
@@ -88,13 +88,13 @@ fn answers(address: &str) -> bool {
 
 /// Returns a command of etcd's own client, for version 3 of the API.
 pub fn etcdctl(endpoints: &str) -> Command {
-    let mut command = Command::new(named("ETCDCTL", "etcdctl"));
+    let mut command = Command::new(program_from_env("ETCDCTL", "etcdctl"));
     command.env("ETCDCTL_API", "3").args(["--endpoints", endpoints]).stdin(Stdio::null());
     command
 }
 
 /// Returns the program that `variable` names, as `make test` sets it, or the default.
-fn named(variable: &str, otherwise: &str) -> OsString {
+fn program_from_env(variable: &str, otherwise: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| otherwise.into())
 }
 

@@ -6,19 +6,19 @@ use std::process::Stdio;
 use kvraft::types::Random;
 
 use crate::kvctl_home::Home;
-use crate::reference::{CALM, Reference, etcdctl, in_memory};
+use crate::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, etcdctl, in_memory};
 
 /// Real etcd with its own client, and a kvraft node with kvctl.
 struct Pair {
-    etcd: Reference,
+    etcd: ReferenceEtcd,
     home: Home,
 }
 
 impl Pair {
     fn start() -> Pair {
-        let etcd = Reference::start(1, &[]);
+        let etcd = ReferenceEtcd::start(1, &[]);
         let home = Home::within(in_memory("kvraft-"));
-        home.up_with(1, &CALM);
+        home.up_with(1, &LONG_ELECTION_TIMEOUTS);
         Pair { etcd, home }
     }
 

@@ -3,7 +3,7 @@
 // Each test binary uses only a part of this module.
 #![allow(dead_code)]
 
-pub mod watching;
+pub mod watch_stream;
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ use tonic_prost::ProstCodec;
 use crate::kvctl_home::{Home, wait_until};
 
 /// Maximum time that a test waits for anything.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to one node. Its clones share it.
 #[derive(Clone)]
@@ -74,7 +74,11 @@ impl Client {
     }
 
     /// Opens a stream with a single request.
-    pub async fn ask<Q, A>(&self, path: &'static str, request: Q) -> Result<Streaming<A>, Status>
+    pub async fn stream_one<Q, A>(
+        &self,
+        path: &'static str,
+        request: Q,
+    ) -> Result<Streaming<A>, Status>
     where
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
@@ -166,14 +170,14 @@ pub fn text(bytes: &Bytes) -> String {
 
 /// Asserts that a call failed with this code and message.
 #[track_caller]
-pub fn says<A: std::fmt::Debug>(refused: Result<A, Status>, code: Code, text: &str) {
+pub fn assert_error<A: std::fmt::Debug>(refused: Result<A, Status>, code: Code, text: &str) {
     let status = refused.unwrap_err();
     assert_eq!((status.code(), status.message()), (code, text));
 }
 
 /// Retries until the closure returns a value.
 pub async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = ask().await {
             return found;
@@ -204,7 +208,7 @@ pub fn addresses(home: &Home) -> Vec<String> {
     wait_until("each knows all", || {
         runtime.block_on(async {
             for address in &addresses {
-                if !knows_all(&Client::connect(address).await, addresses.len()).await {
+                if !is_initialised(&Client::connect(address).await, addresses.len()).await {
                     return false;
                 }
             }
@@ -216,7 +220,7 @@ pub fn addresses(home: &Home) -> Vec<String> {
 
 /// Checks that a node supports alarms and member names, which came in the same version. The alarm
 /// belongs to no member, so deactivating it changes nothing.
-async fn knows_all(client: &Client, count: usize) -> bool {
+async fn is_initialised(client: &Client, count: usize) -> bool {
     let alarms = client.alarm(AlarmAction::Deactivate, 77, pb::AlarmType::Nospace).await.is_ok();
     let members = client.members(true).await.unwrap_or_default();
     alarms && members.len() == count && members.iter().all(|it| !it.client_ur_ls.is_empty())

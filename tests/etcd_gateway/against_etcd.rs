@@ -3,19 +3,19 @@
 use http::Method;
 use serde_json::Value;
 
-use super::cases::{CASES, Same};
-use super::client::{Answer, Web};
-use super::reference::Reference;
+use super::cases::{CASES, MustMatch};
+use super::client::{HttpClient, HttpResponse};
+use super::reference::ReferenceEtcd;
 
 /// Returns the store's revision.
-fn revision(web: &Web) -> u64 {
+fn revision(web: &HttpClient) -> u64 {
     let answer = web.post("/v3/kv/range", r#"{"key":"AA=="}"#);
     let answer: Value = serde_json::from_str(&answer.text).unwrap();
     answer["header"]["revision"].as_str().unwrap().parse().unwrap()
 }
 
 /// Makes revisions relative to `base`, and masks the values that differ between clusters.
-fn common(text: &str, base: u64) -> String {
+fn normalize(text: &str, base: u64) -> String {
     let mut common = String::new();
     let mut rest = text;
     while let Some(begin) = rest.find("\":\"") {
@@ -36,7 +36,7 @@ fn common(text: &str, base: u64) -> String {
 }
 
 /// Replaces relative revisions: `@3` becomes the third revision after `base`.
-fn placed(text: &str, base: u64) -> String {
+fn resolve_revisions(text: &str, base: u64) -> String {
     (1..=9).fold(text.to_owned(), |text, number: u64| {
         text.replace(&format!("@{number}"), &(base + number).to_string())
     })
@@ -53,25 +53,26 @@ const HEADERS: [&str; 5] = [
 
 #[test]
 fn a_node_answers_as_etcd_does() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let (_home, nodes) = super::cluster(1);
-    let (theirs, ours) = (&Web::at(&etcd.addresses[0]), &nodes[0]);
+    let (theirs, ours) = (&HttpClient::at(&etcd.addresses[0]), &nodes[0]);
     let bases = (revision(theirs), revision(ours));
     let mut different = Vec::new();
     for (method, path, body, same) in CASES {
         let verb = Method::from_bytes(method.as_bytes()).unwrap();
-        let ask = |web: &Web, base| web.ask(&verb, path, &placed(body, base)).unwrap();
+        let ask =
+            |web: &HttpClient, base| web.send(&verb, path, &resolve_revisions(body, base)).unwrap();
         let (theirs, ours) = (ask(theirs, bases.0), ask(ours, bases.1));
-        let text = |answer: &Answer, base| match same {
-            Same::All => common(&answer.text, base),
-            Same::Code => {
+        let text = |answer: &HttpResponse, base| match same {
+            MustMatch::All => normalize(&answer.text, base),
+            MustMatch::Code => {
                 let answer: Value = serde_json::from_str(&answer.text).unwrap();
                 assert!(answer["error"] == answer["message"] && answer["error"].is_string());
                 answer["code"].to_string()
             }
         };
         let (text_of_theirs, text_of_ours) = (text(&theirs, bases.0), text(&ours, bases.1));
-        let headers = |answer: &Answer| {
+        let headers = |answer: &HttpResponse| {
             HEADERS.iter().map(|name| answer.header(name).to_owned()).collect::<Vec<_>>()
         };
         if theirs.status != ours.status
@@ -99,7 +100,7 @@ fn the_comparison_detects_differences() {
         r#"{"header":{"cluster_id":"9","revision":"3"},"kvs":[{"key":"7","mod_revision":"2"}]}"#;
     let both =
         r#"{"header":{"cluster_id":"*","revision":"@2"},"kvs":[{"key":"7","mod_revision":"@1"}]}"#;
-    assert_eq!((common(ours, 10), common(theirs, 1)), (both.to_owned(), both.to_owned()));
-    assert_ne!(common(ours, 10), common(ours, 9));
-    assert_eq!(placed(r#"{"revision":"@2"}"#, 40), r#"{"revision":"42"}"#);
+    assert_eq!((normalize(ours, 10), normalize(theirs, 1)), (both.to_owned(), both.to_owned()));
+    assert_ne!(normalize(ours, 10), normalize(ours, 9));
+    assert_eq!(resolve_revisions(r#"{"revision":"@2"}"#, 40), r#"{"revision":"42"}"#);
 }

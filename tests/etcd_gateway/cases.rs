@@ -4,17 +4,17 @@
 
 /// Part of two responses that must match, in addition to the status and content type.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Same {
+pub enum MustMatch {
     /// Every byte, except for the cluster's ids and term.
     All,
     /// Only the error code, because each parser words syntax errors differently.
     Code,
 }
 
-use Same::{All, Code};
+use MustMatch::{All, Code};
 
 /// Method, path, body.
-pub const CASES: &[(&str, &str, &str, Same)] = &[
+pub const CASES: &[(&str, &str, &str, MustMatch)] = &[
     // Keys: foo is Zm9v, bar is YmFy, fop is Zm9w.
     ("POST", "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#, All),
     ("POST", "/v3/kv/put", r#"{"key":"Zm9v","value":"YmF6","prev_kv":true}"#, All),

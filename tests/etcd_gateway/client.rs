@@ -13,33 +13,33 @@ use hyper_util::rt::TokioExecutor;
 
 /// Address of a server, and the headers of every request to it.
 #[derive(Clone)]
-pub struct Web {
+pub struct HttpClient {
     pub address: String,
     pub headers: Vec<(&'static str, &'static str)>,
 }
 
 #[derive(Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: BTreeMap<String, String>,
     pub text: String,
 }
 
-impl Web {
-    pub fn at(address: &str) -> Web {
+impl HttpClient {
+    pub fn at(address: &str) -> HttpClient {
         let address = address.trim_start_matches("http://").trim_end_matches('/');
-        Web { address: address.to_owned(), headers: Vec::new() }
+        HttpClient { address: address.to_owned(), headers: Vec::new() }
     }
 
-    pub fn get(&self, path: &str) -> Answer {
-        self.ask(&Method::GET, path, "").unwrap()
+    pub fn get(&self, path: &str) -> HttpResponse {
+        self.send(&Method::GET, path, "").unwrap()
     }
 
-    pub fn post(&self, path: &str, body: &str) -> Answer {
-        self.ask(&Method::POST, path, body).unwrap()
+    pub fn post(&self, path: &str, body: &str) -> HttpResponse {
+        self.send(&Method::POST, path, body).unwrap()
     }
 
-    pub fn ask(&self, method: &Method, path: &str, body: &str) -> Result<Answer, String> {
+    pub fn send(&self, method: &Method, path: &str, body: &str) -> Result<HttpResponse, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let asked = async {
             let mut request =
@@ -56,19 +56,19 @@ impl Web {
             let header = |(name, value): (&http::HeaderName, &http::HeaderValue)| {
                 (name.to_string(), text(value.as_bytes()))
             };
-            Ok(Answer {
+            Ok(HttpResponse {
                 status: parts.status.as_u16(),
                 headers: parts.headers.iter().map(header).collect(),
                 text: text(&body),
             })
         };
-        let patience = Duration::from_secs(30);
-        let asked = async { tokio::time::timeout(patience, asked).await };
+        let time_limit = Duration::from_secs(30);
+        let asked = async { tokio::time::timeout(time_limit, asked).await };
         runtime.unwrap().block_on(asked).unwrap_or_else(|_| Err("no answer came".to_owned()))
     }
 }
 
-impl Answer {
+impl HttpResponse {
     pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", String::as_str)
     }

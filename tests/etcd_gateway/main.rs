@@ -14,15 +14,15 @@ mod websocket;
 
 use std::net::TcpStream;
 
-use client::{Answer, Web, base64};
+use client::{HttpClient, HttpResponse, base64};
 use kvctl_home::{Home, wait_until};
 use serde_json::{Value, json};
 
 /// Starts a cluster, and waits until its version supports transactions.
-fn cluster(nodes: u32) -> (Home, Vec<Web>) {
+fn cluster(nodes: u32) -> (Home, Vec<HttpClient>) {
     let home = Home::with(nodes);
     let ports = home.ok(&["env", "-o", "name"]);
-    let ports: Vec<Web> = ports.lines().map(Web::at).collect();
+    let ports: Vec<HttpClient> = ports.lines().map(HttpClient::at).collect();
     assert_eq!(ports.len(), nodes as usize);
     wait_until("transactions are known", || {
         ports[0].post("/v3/kv/put", r#"{"key":"cmVhZHk=","prev_kv":true}"#).status == 200
@@ -30,7 +30,7 @@ fn cluster(nodes: u32) -> (Home, Vec<Web>) {
     (home, ports)
 }
 
-fn value(answer: &Answer) -> Value {
+fn value(answer: &HttpResponse) -> Value {
     serde_json::from_str(&answer.text).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
 }
 
@@ -38,11 +38,11 @@ fn value(answer: &Answer) -> Value {
 fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
     let (home, ports) = cluster(3);
     let status = home.json(&["cluster", "status"]);
-    let http: Vec<Web> = status["nodes"]
+    let http: Vec<HttpClient> = status["nodes"]
         .as_array()
         .unwrap()
         .iter()
-        .map(|it| Web::at(it["http"].as_str().unwrap()))
+        .map(|it| HttpClient::at(it["http"].as_str().unwrap()))
         .collect();
     for (number, web) in ports.iter().chain(&http).enumerate() {
         let put = json!({ "key": base64("k"), "value": base64(&number.to_string()) });
@@ -87,7 +87,7 @@ fn every_node_serves_json_beside_grpc_and_on_its_http_port() {
 #[test]
 fn health_is_lost_with_the_quorum() {
     let (home, ports) = cluster(3);
-    let healthy = |web: &Web| {
+    let healthy = |web: &HttpClient| {
         let answer = web.get("/health");
         (answer.status == 200).then(|| answer.text.clone())
     };
@@ -115,7 +115,7 @@ fn health_is_lost_with_the_quorum() {
     assert!(ready.text.contains("[-]linearizable_read failed: etcdserver: "), "{ready:?}");
     let rest = ports[2].get("/readyz?exclude=linearizable_read");
     assert_eq!((rest.status, &rest.text[..]), (200, "ok\n"));
-    let web = Web { headers: vec![("Grpc-Metadata-hasleader", "true")], ..ports[2].clone() };
+    let web = HttpClient { headers: vec![("Grpc-Metadata-hasleader", "true")], ..ports[2].clone() };
     let refused = web.post("/v3/kv/range", r#"{"key":"aw==","serializable":true}"#);
     assert_eq!((refused.status, &value(&refused)["code"]), (503, &json!(14)));
     let stale = ports[2].post("/v3/kv/range", r#"{"key":"aw==","serializable":true}"#);

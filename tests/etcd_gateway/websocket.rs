@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tungstenite::{Message, WebSocket};
 
-use super::client::{Web, base64};
+use super::client::{HttpClient, base64};
 
-fn open(web: &Web, path: &str) -> Result<WebSocket<TcpStream>, String> {
+fn open(web: &HttpClient, path: &str) -> Result<WebSocket<TcpStream>, String> {
     let stream = TcpStream::connect(&web.address).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
     let opened = tungstenite::client(format!("ws://{}{path}", web.address), stream);
@@ -25,7 +25,7 @@ fn next(socket: &mut WebSocket<TcpStream>) -> Value {
     }
 }
 
-fn say(socket: &mut WebSocket<TcpStream>, message: &Value) {
+fn send_json(socket: &mut WebSocket<TcpStream>, message: &Value) {
     socket.send(Message::text(message.to_string())).unwrap();
 }
 
@@ -35,23 +35,26 @@ fn a_browser_watches_over_a_websocket() {
     let web = &ports[0];
     let mut socket = open(web, "/v3/watch").unwrap();
     for (id, key) in [(0, "a"), (1, "b")] {
-        say(&mut socket, &json!({ "create_request": { "key": base64(key), "watch_id": id } }));
+        send_json(
+            &mut socket,
+            &json!({ "create_request": { "key": base64(key), "watch_id": id } }),
+        );
         assert_eq!(next(&mut socket)["result"]["created"], true);
     }
     // The second value is longer than one chunk of a response, but must arrive as one message.
     for value in ["1".to_owned(), "x".repeat(1 << 20)] {
         let put = json!({ "key": base64("b"), "value": base64(&value) });
         assert_eq!(web.post("/v3/kv/put", &put.to_string()).status, 200);
-        let told = next(&mut socket);
-        assert_eq!(told["result"]["watch_id"], "1");
-        assert_eq!(told["result"]["events"][0]["kv"]["value"], base64(&value));
+        let response = next(&mut socket);
+        assert_eq!(response["result"]["watch_id"], "1");
+        assert_eq!(response["result"]["events"][0]["kv"]["value"], base64(&value));
     }
-    say(&mut socket, &json!({ "cancel_request": { "watch_id": 1 } }));
+    send_json(&mut socket, &json!({ "cancel_request": { "watch_id": 1 } }));
     assert_eq!(next(&mut socket)["result"]["canceled"], true);
     socket.close(None).unwrap();
     // A unary call under the older path. The socket closes after the response.
     let mut socket = open(web, "/v3beta/kv/range").unwrap();
-    say(&mut socket, &json!({ "key": base64("b"), "count_only": true }));
+    send_json(&mut socket, &json!({ "key": base64("b"), "count_only": true }));
     assert_eq!(next(&mut socket)["count"], "1");
     assert!(socket.read().unwrap().is_close());
     let refused = open(web, "/v3/nope").unwrap_err();

@@ -35,7 +35,7 @@ impl Client {
         A: prost::Message + Default + Send + Sync + 'static,
     {
         self.runtime.block_on(async {
-            let answers: Streaming<A> = self.client.ask(path, request).await.unwrap();
+            let answers: Streaming<A> = self.client.stream_one(path, request).await.unwrap();
             answers.take(most).map(Result::unwrap).collect().await
         })
     }
@@ -86,15 +86,16 @@ impl Client {
         member_id: u64,
         alarm: pb::AlarmType,
     ) -> Vec<(u64, i32)> {
-        let told = self.client.alarm(action, member_id, alarm);
-        let told = self.runtime.block_on(told).unwrap();
-        told.alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect()
+        let response = self.client.alarm(action, member_id, alarm);
+        let response = self.runtime.block_on(response).unwrap();
+        response.alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm)).collect()
     }
 
     pub fn hash_kv(&self, revision: i64) -> Result<(u32, i64), Status> {
         let request = pb::HashKvRequest { revision };
-        let told: pb::HashKvResponse = self.call("/etcdserverpb.Maintenance/HashKV", request)?;
-        Ok((told.hash, told.compact_revision))
+        let response: pb::HashKvResponse =
+            self.call("/etcdserverpb.Maintenance/HashKV", request)?;
+        Ok((response.hash, response.compact_revision))
     }
 }
 
@@ -109,7 +110,7 @@ pub fn clients(home: &Home) -> Vec<Client> {
     addresses(home).iter().map(|it| Client::connect(it)).collect()
 }
 
-pub fn of_leader(clients: &[Client]) -> usize {
+pub fn leader_index(clients: &[Client]) -> usize {
     let leads = |client: &Client| {
         let status = client.status();
         status.leader == status.header.unwrap().member_id

@@ -9,8 +9,8 @@ use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_request::MessageRe
 use kvraft::grpc::pb::grpc::reflection::v1::server_reflection_response::MessageResponse;
 use tonic::Code;
 
-use crate::client::{Client, clients, cluster, of_leader};
-use crate::etcd_client::says;
+use crate::client::{Client, clients, cluster, leader_index};
+use crate::etcd_client::assert_error;
 use crate::kvctl_home::{Home, wait_until};
 
 #[test]
@@ -18,7 +18,7 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     let home = Home::new();
     home.up_with(3, &["quota = \"256KiB\""]);
     let clients = clients(&home);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let follower = &clients[(leader + 1) % 3];
     let large = "x".repeat(50 << 10);
     let no_space = "etcdserver: mvcc: database space exceeded";
@@ -32,7 +32,7 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     let kind = pb::AlarmType::Nospace;
     let raised = [(leader as u64 + 1, i32::from(kind))];
     wait_until("the alarm is on", || follower.alarm(AlarmAction::Get, 0, kind) == raised);
-    says(follower.put("small", "x"), Code::ResourceExhausted, no_space);
+    assert_error(follower.put("small", "x"), Code::ResourceExhausted, no_space);
     wait_until("all know", || {
         let text = format!("memberID:{} alarm:NOSPACE ", leader + 1);
         clients.iter().all(|client| client.status().errors == [text.clone()])
@@ -67,7 +67,7 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     let corrupt = pb::AlarmType::Corrupt;
     let on = [(2, i32::from(corrupt))];
     assert_eq!(follower.alarm(AlarmAction::Activate, 2, corrupt), on);
-    says(follower.put("small", "x"), Code::DataLoss, "etcdserver: corrupt cluster");
+    assert_error(follower.put("small", "x"), Code::DataLoss, "etcdserver: corrupt cluster");
     assert_eq!(follower.alarm(AlarmAction::Deactivate, 2, corrupt), on);
     follower.put("small", "x").unwrap();
 }
@@ -93,17 +93,17 @@ fn members_that_agree_have_the_same_hash_at_every_revision() {
     let (first, last) = (now[0].0, now[19].0);
     clients[0].compact(last).unwrap();
     let compacted = "etcdserver: mvcc: required revision has been compacted";
-    says(clients[0].hash_kv(first), Code::OutOfRange, compacted);
+    assert_error(clients[0].hash_kv(first), Code::OutOfRange, compacted);
     let future = "etcdserver: mvcc: required revision is a future revision";
-    says(clients[0].hash_kv(last + 1), Code::OutOfRange, future);
+    assert_error(clients[0].hash_kv(last + 1), Code::OutOfRange, future);
     assert_eq!(clients[0].hash_kv(0).unwrap(), (now[19].1.0, last));
     let hashes: Vec<u32> = clients
         .iter()
         .map(|client| {
             client.get("k1", false).unwrap();
-            let told: pb::HashResponse =
+            let response: pb::HashResponse =
                 client.call("/etcdserverpb.Maintenance/Hash", pb::HashRequest {}).unwrap();
-            told.hash
+            response.hash
         })
         .collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
@@ -112,17 +112,17 @@ fn members_that_agree_have_the_same_hash_at_every_revision() {
 #[test]
 fn only_the_leader_transfers_the_leadership() {
     let (_home, clients) = cluster(3);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let (own, to) = (leader as u64 + 1, (leader as u64 + 1) % 3 + 1);
     let path = "/etcdserverpb.Maintenance/MoveLeader";
     let moved = |client: &Client, target_id| {
         client.call::<_, pb::MoveLeaderResponse>(path, pb::MoveLeaderRequest { target_id })
     };
     let not_leader = "etcdserver: not leader";
-    says(moved(&clients[(leader + 1) % 3], to), Code::FailedPrecondition, not_leader);
+    assert_error(moved(&clients[(leader + 1) % 3], to), Code::FailedPrecondition, not_leader);
     for bad in [0, 77] {
         let text = "etcdserver: bad leader transferee";
-        says(moved(&clients[leader], bad), Code::FailedPrecondition, text);
+        assert_error(moved(&clients[leader], bad), Code::FailedPrecondition, text);
     }
     assert_eq!(moved(&clients[leader], own).unwrap().header, None);
     moved(&clients[leader], to).unwrap();
@@ -174,7 +174,7 @@ fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
         "/etcdserverpb.Auth/AuthEnable",
         pb::AuthEnableRequest {},
     );
-    says(enable, Code::FailedPrecondition, "etcdserver: root user does not exist");
+    assert_error(enable, Code::FailedPrecondition, "etcdserver: root user does not exist");
     let status: pb::AuthStatusResponse =
         client.call("/etcdserverpb.Auth/AuthStatus", pb::AuthStatusRequest {}).unwrap();
     assert_eq!((status.enabled, status.auth_revision), (false, 1));
@@ -182,7 +182,7 @@ fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
     let user = |name: &str| pb::AuthUserAddRequest { name: name.into(), ..Default::default() };
     let path = "/etcdserverpb.Auth/UserAdd";
     let unnamed = client.call::<_, pb::AuthUserAddResponse>(path, user(""));
-    says(unnamed, Code::InvalidArgument, "etcdserver: user name is empty");
+    assert_error(unnamed, Code::InvalidArgument, "etcdserver: user name is empty");
     let named = client.call::<_, pb::AuthUserAddResponse>(path, user("root"));
     assert_eq!(named.unwrap_err().code(), Code::Unimplemented);
     let users: pb::AuthUserListResponse =
@@ -195,15 +195,19 @@ fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
         client.call::<_, pb::DowngradeResponse>(path, request)
     };
     let wrong = "etcdserver: wrong downgrade target version format";
-    says(down("3.4.1"), Code::InvalidArgument, wrong);
-    says(down("3.4"), Code::InvalidArgument, "etcdserver: invalid downgrade target version");
+    assert_error(down("3.4.1"), Code::InvalidArgument, wrong);
+    assert_error(
+        down("3.4"),
+        Code::InvalidArgument,
+        "etcdserver: invalid downgrade target version",
+    );
 
     let ask = |service: &str| health::HealthCheckRequest { service: service.into() };
     let path = "/grpc.health.v1.Health/Check";
     let checked: health::HealthCheckResponse = client.call(path, ask("")).unwrap();
     assert_eq!(checked.status, 1);
     let unknown = client.call::<_, health::HealthCheckResponse>(path, ask("x"));
-    says(unknown, Code::NotFound, "unknown service");
+    assert_error(unknown, Code::NotFound, "unknown service");
     let watched: Vec<health::HealthCheckResponse> =
         client.answers("/grpc.health.v1.Health/Watch", ask("x"), 1);
     assert_eq!(watched[0].status, 3);
@@ -215,10 +219,10 @@ fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
         let message_request = Some(MessageRequest::FileContainingSymbol("etcdserverpb.KV".into()));
         let question =
             reflection::ServerReflectionRequest { message_request, ..Default::default() };
-        let told: Vec<reflection::ServerReflectionResponse> = client.answers(path, question, 2);
-        let [told] = &told[..] else { panic!("one answer for one question: {told:?}") };
-        let Some(MessageResponse::FileDescriptorResponse(file)) = &told.message_response else {
-            panic!("{told:?}");
+        let response: Vec<reflection::ServerReflectionResponse> = client.answers(path, question, 2);
+        let [response] = &response[..] else { panic!("one answer for one question: {response:?}") };
+        let Some(MessageResponse::FileDescriptorResponse(file)) = &response.message_response else {
+            panic!("{response:?}");
         };
         assert!(!file.file_descriptor_proto.is_empty());
     }

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::client::{Client, cluster, of_leader};
-use crate::etcd_client::{addresses, says};
+use crate::client::{Client, cluster, leader_index};
+use crate::etcd_client::{addresses, assert_error};
 use crate::kvctl_home::{Home, wait_until};
 
 #[test]
@@ -16,10 +16,10 @@ fn every_member_knows_where_the_others_serve() {
     let addresses = addresses(&home);
     for client in &clients {
         let members = client.members(true);
-        for (place, member) in members.iter().enumerate() {
-            assert_eq!(member.id, place as u64 + 1);
+        for (index, member) in members.iter().enumerate() {
+            assert_eq!(member.id, index as u64 + 1);
             assert_eq!(member.name, format!("node-{}", member.id));
-            assert_eq!(member.client_ur_ls, [format!("http://{}", addresses[place])]);
+            assert_eq!(member.client_ur_ls, [format!("http://{}", addresses[index])]);
             assert!(member.peer_ur_ls[0].starts_with("unix:///"), "{member:?}");
             assert!(!member.is_learner);
         }
@@ -40,7 +40,7 @@ fn a_new_cluster_knows_its_members_from_the_first_answer() {
 #[test]
 fn members_are_added_moved_promoted_and_removed_at_any_member() {
     let (_home, clients) = cluster(3);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let (follower, other) = (&clients[(leader + 1) % 3], &clients[(leader + 2) % 3]);
     let (first, second) = ("http://127.0.0.1:1", "http://127.0.0.1:2");
     // The cluster is unhealthy until the leader has been connected to the others for five seconds.
@@ -62,31 +62,31 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     // Three running members are a quorum of five, but not of six.
     let third = follower.add("http://127.0.0.1:3", false).unwrap().member.unwrap();
     let unstarted = "etcdserver: re-configuration failed due to not enough started members";
-    says(follower.add(second, false), Code::Unknown, unstarted);
+    assert_error(follower.add(second, false), Code::Unknown, unstarted);
     other.remove(third.id).unwrap();
     let invalid = "etcdserver: given member URLs are invalid";
-    says(follower.add("http://127.0.0.1", false), Code::InvalidArgument, invalid);
+    assert_error(follower.add("http://127.0.0.1", false), Code::InvalidArgument, invalid);
     let not_found = "etcdserver: member not found";
-    says(follower.update(77, &["nothing"]), Code::NotFound, not_found);
-    says(follower.update(4, &["nothing"]), Code::InvalidArgument, invalid);
+    assert_error(follower.update(77, &["nothing"]), Code::NotFound, not_found);
+    assert_error(follower.update(4, &["nothing"]), Code::InvalidArgument, invalid);
     let exists = "etcdserver: Peer URLs already exists";
     let of_leader = members[leader].peer_ur_ls[0].as_str();
-    says(follower.update(4, &[of_leader]), Code::FailedPrecondition, exists);
+    assert_error(follower.update(4, &[of_leader]), Code::FailedPrecondition, exists);
     follower.update(4, &[second]).unwrap();
     assert_eq!(other.members(true)[3].peer_ur_ls, [second]);
     let no_learner = "etcdserver: can only promote a learner member";
-    says(other.promote(4), Code::FailedPrecondition, no_learner);
-    says(other.promote(77), Code::NotFound, not_found);
+    assert_error(other.promote(4), Code::FailedPrecondition, no_learner);
+    assert_error(other.promote(77), Code::NotFound, not_found);
     assert_eq!(other.remove(4).unwrap().members.len(), 3);
-    says(other.remove(4), Code::NotFound, not_found);
+    assert_error(other.remove(4), Code::NotFound, not_found);
 
     let learner = follower.add(first, true).unwrap().member.unwrap();
     assert_eq!((learner.id, learner.is_learner), (6, true), "no number is given twice");
     let too_many = "etcdserver: too many learner members in cluster";
-    says(other.add(second, true), Code::FailedPrecondition, too_many);
-    says(other.add(first, true), Code::FailedPrecondition, exists);
+    assert_error(other.add(second, true), Code::FailedPrecondition, too_many);
+    assert_error(other.add(first, true), Code::FailedPrecondition, exists);
     let behind = "etcdserver: can only promote a learner member which is in sync with leader";
-    says(other.promote(6), Code::FailedPrecondition, behind);
+    assert_error(other.promote(6), Code::FailedPrecondition, behind);
     other.remove(6).unwrap();
     for client in &clients {
         assert_eq!(client.members(true).len(), 3);
@@ -179,8 +179,8 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     let own = Client::connect(&format!("127.0.0.1:{}", ports[2]));
     wait_until("it knows that it is a learner", || own.status().is_learner);
     let refused = "etcdserver: rpc not supported for learner";
-    says(own.put("", ""), Code::Unavailable, refused);
-    says(own.get("k", false), Code::Unavailable, refused);
+    assert_error(own.put("", ""), Code::Unavailable, refused);
+    assert_error(own.get("k", false), Code::Unavailable, refused);
     assert!(own.get("k", true).is_ok());
     clients[0].put("k", "of the voters").unwrap();
     wait_until("it has the key", || own.get("k", true).unwrap().count == 1);
@@ -202,7 +202,7 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
 #[test]
 fn a_dead_member_is_replaced_as_with_etcd() {
     let (home, clients) = cluster(5);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let dead = (leader + 1) % 5;
     home.ok(&["node", "stop", &(dead + 1).to_string()]);
     let other = &clients[leader];
@@ -214,7 +214,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     other.remove(6).unwrap();
 
     let (home, clients) = cluster(3);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let (other, dead) = (&clients[leader], (leader + 1) % 3);
     wait_until("the cluster is healthy", || other.add(url, true).is_ok());
     other.remove(4).unwrap();
@@ -235,7 +235,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
 #[test]
 fn the_supervisor_follows_membership_changes_by_clients() {
     let (home, clients) = cluster(3);
-    let leader = of_leader(&clients);
+    let leader = leader_index(&clients);
     let removed = (leader + 1) % 3;
     let id = removed as u64 + 1;
     let other = &clients[leader];

@@ -6,7 +6,7 @@ use kvraft::grpc::pb::etcdserverpb as pb;
 use serde_json::Value;
 
 use crate::client::{Client, cluster};
-use crate::etcdctl::{etcdctl_at, named};
+use crate::etcdctl::{etcdctl_at, program_from_env};
 use crate::kvctl_home::{Home, wait_until};
 use crate::members::{Process, free_port};
 
@@ -22,7 +22,7 @@ fn restored(home: &Home, snapshot: &str) -> (Process, String) {
     restore.push(directory.to_str().unwrap());
     let done = etcdctl_at(&client, &restore);
     assert!(done.status.success(), "{done:?}");
-    let child: Child = Command::new(named("ETCD", "etcd"))
+    let child: Child = Command::new(program_from_env("ETCD", "etcd"))
         .args(&common)
         .arg(&directory)
         .args(["--listen-peer-urls", &peer, "--listen-client-urls", &client])
@@ -51,15 +51,15 @@ fn etcd_starts_from_a_converted_snapshot() {
     let file = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
     let (saved, converted) = (file("backup.snap"), file("etcd.db"));
     home.ok(&["snapshot", "save", &saved]);
-    let told = home.json(&["snapshot", "convert", &saved, &converted]);
-    assert_eq!((&told["keys"], &told["leases"]), (&301.into(), &1.into()));
+    let report = home.json(&["snapshot", "convert", &saved, &converted]);
+    assert_eq!((&report["keys"], &report["leases"]), (&301.into(), &1.into()));
     assert!(home.fails(2, &["snapshot", "convert", &saved, &converted]).contains("--force"));
 
     let status = etcdctl_at("", &["snapshot", "status", &converted, "-w", "json"]);
     assert!(status.status.success(), "{status:?}");
     let status: Value = serde_json::from_slice(&status.stdout).unwrap();
     // The deletion was the last change, and only present keys are in the file.
-    assert_eq!(status["revision"].as_u64().unwrap() + 1, told["revision"].as_u64().unwrap());
+    assert_eq!(status["revision"].as_u64().unwrap() + 1, report["revision"].as_u64().unwrap());
 
     let (_etcd, address) = restored(&home, &converted);
     wait_until("etcd answers", || etcdctl_at(&address, &["get", "x"]).status.success());

@@ -17,7 +17,7 @@
 
 #[path = "../spec/disk.rs"]
 mod disk;
-mod found;
+mod regressions;
 mod targets;
 
 use std::path::Path;
@@ -28,7 +28,7 @@ use targets::{ALL, Target};
 /// Number of generated inputs for each target.
 const GENERATED: u64 = 3000;
 /// Maximum length of a generated input in bytes.
-const LONGEST: usize = 2048;
+const MAX_INPUT_BYTES: usize = 2048;
 
 #[test]
 fn no_target_panics_on_its_corpus_or_on_generated_inputs() {
@@ -36,10 +36,10 @@ fn no_target_panics_on_its_corpus_or_on_generated_inputs() {
         let mut known = (target.samples)();
         assert!(!known.is_empty());
         known.extend(corpus(target.name));
-        known.iter().for_each(|input| eat(target, input));
+        known.iter().for_each(|input| run_target(target, input));
         let mut random = Random::from_seed(7);
         for _ in 0..GENERATED {
-            eat(target, &made_up(&mut random, &known));
+            run_target(target, &mutate(&mut random, &known));
         }
     }
 }
@@ -48,16 +48,17 @@ fn no_target_panics_on_its_corpus_or_on_generated_inputs() {
 /// everything that a node does.
 #[test]
 fn the_raft_step_corpus_reaches_every_milestone() {
-    let lives: Vec<_> = corpus("raft_step").iter().map(|life| targets::step::live(life)).collect();
-    let lives_that = |does: fn(&targets::step::Reached) -> bool| lives.iter().any(does);
-    assert!(lives_that(|life| life.led), "win an election");
-    assert!(lives_that(|life| life.committed_as_leader), "commit");
-    assert!(lives_that(|life| life.members_changed), "begin to change the members");
-    assert!(lives_that(|life| life.served), "serve a read");
-    assert!(lives_that(|life| life.followed), "take entries");
-    assert!(lives_that(|life| life.truncated), "remove entries");
-    assert!(lives_that(|life| life.installed), "install a snapshot");
-    assert!(lives_that(|life| life.compacted), "forget entries");
+    let runs: Vec<_> =
+        corpus("raft_step").iter().map(|case| targets::step::run_script(case)).collect();
+    let any_run = |does: fn(&targets::step::Milestones) -> bool| runs.iter().any(does);
+    assert!(any_run(|case| case.led), "win an election");
+    assert!(any_run(|case| case.committed_as_leader), "commit");
+    assert!(any_run(|case| case.members_changed), "begin to change the members");
+    assert!(any_run(|case| case.served), "serve a read");
+    assert!(any_run(|case| case.followed), "take entries");
+    assert!(any_run(|case| case.truncated), "remove entries");
+    assert!(any_run(|case| case.installed), "install a snapshot");
+    assert!(any_run(|case| case.compacted), "forget entries");
 }
 
 /// A corpus directory with a misspelt name would never be used.
@@ -71,7 +72,7 @@ fn corpus_directories_belong_to_targets() {
     }
 }
 
-fn eat(target: &Target, input: &[u8]) {
+fn run_target(target: &Target, input: &[u8]) {
     if std::panic::catch_unwind(|| (target.run)(input)).is_err() {
         panic!("the target {} does not survive {input:?}", target.name);
     }
@@ -86,7 +87,7 @@ fn corpus(name: &str) -> Vec<Vec<u8>> {
 }
 
 /// Returns a known input with a few changes, or one made from nothing.
-fn made_up(random: &mut Random, known: &[Vec<u8>]) -> Vec<u8> {
+fn mutate(random: &mut Random, known: &[Vec<u8>]) -> Vec<u8> {
     let pick = |random: &mut Random| known[random.below(known.len() as u64) as usize].clone();
     let mut input = if random.chance(0.1) { Vec::new() } else { pick(random) };
     for _ in 0..1 + random.below(6) {
@@ -116,7 +117,7 @@ fn made_up(random: &mut Random, known: &[Vec<u8>]) -> Vec<u8> {
                 input.extend_from_slice(&repeated);
             }
         }
-        input.truncate(LONGEST);
+        input.truncate(MAX_INPUT_BYTES);
     }
     input
 }

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use kvraft::etcd_client::{Client, Error, Kind, Lost, Options, pb};
+use kvraft::etcd_client::{Client, Error, Kind, LeaseLost, Options, pb};
 use kvraft::types::LeaseId;
 use tonic::Code;
 
 use crate::block_on;
 use crate::proxy::Proxy;
-use crate::reference::Reference;
+use crate::reference::ReferenceEtcd;
 
 fn client(endpoints: &[&str], timeout: u64) -> Client {
     let options = Options {
@@ -30,15 +30,15 @@ async fn value(client: &Client, key: &str) -> Result<String, Error> {
 }
 
 /// Returns an address on which no server listens.
-fn nowhere() -> String {
+fn unused_address() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
 }
 
 #[test]
 fn writes_also_skip_unreachable_endpoints() {
-    let etcd = Reference::start(1, &[]);
-    let nowhere = nowhere();
+    let etcd = ReferenceEtcd::start(1, &[]);
+    let nowhere = unused_address();
     block_on(async {
         let client = client(&[&nowhere, &etcd.addresses[0]], 5_000);
         client.put(put("a", "1")).await.unwrap();
@@ -55,7 +55,7 @@ fn writes_also_skip_unreachable_endpoints() {
 
 #[test]
 fn unanswered_reads_are_retried_but_writes_are_not() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
     block_on(async {
         let client = client(&[&first.address, &second.address], 1_000);
@@ -78,7 +78,7 @@ fn unanswered_reads_are_retried_but_writes_are_not() {
 
 #[test]
 fn a_refusal_keeps_the_code_and_message_of_the_server() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     block_on(async {
         let client = client(&[&etcd.addresses[0]], 5_000);
         let refused = client.put(put("", "1")).await.unwrap_err();
@@ -93,7 +93,7 @@ fn a_refusal_keeps_the_code_and_message_of_the_server() {
 
 #[test]
 fn many_calls_share_a_connection_and_do_not_wait_for_each_other() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     block_on(async {
         let client = client(&[&etcd.addresses[0]], 20_000);
         let puts = (0..1_000).map(|n| {
@@ -112,7 +112,7 @@ fn many_calls_share_a_connection_and_do_not_wait_for_each_other() {
 
 #[test]
 fn members_are_asked_one_by_one() {
-    let etcd = Reference::start(3, &[]);
+    let etcd = ReferenceEtcd::start(3, &[]);
     block_on(async {
         let endpoints: Vec<&str> = etcd.addresses.iter().map(String::as_str).collect();
         let client = client(&endpoints, 5_000);
@@ -136,7 +136,7 @@ fn members_are_asked_one_by_one() {
 
 #[test]
 fn a_lease_that_cannot_be_renewed_counts_as_lost_before_it_ends() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let proxy = Proxy::to(&etcd.addresses[0]);
     block_on(async {
         let direct = client(&[&etcd.addresses[0]], 5_000);
@@ -154,7 +154,7 @@ fn a_lease_that_cannot_be_renewed_counts_as_lost_before_it_ends() {
         assert_eq!(kept.renewed().await, Ok(Duration::from_secs(4)));
         proxy.stall();
         let lost = kept.lost().await;
-        assert!(matches!(lost, Lost::NotRenewed(_)), "{lost}");
+        assert!(matches!(lost, LeaseLost::NotRenewed(_)), "{lost}");
         let left = direct.lease_ttl(lease.id, false).await.unwrap();
         assert!(left.is_some(), "it is lost here before it ends there");
 
@@ -169,6 +169,6 @@ fn a_lease_that_cannot_be_renewed_counts_as_lost_before_it_ends() {
         let lease = direct.lease_grant(Duration::from_secs(3), LeaseId(0)).await.unwrap();
         let kept = direct.lease_keep_alive(&lease);
         direct.lease_revoke(lease.id).await.unwrap();
-        assert_eq!(kept.lost().await, Lost::Gone);
+        assert_eq!(kept.lost().await, LeaseLost::Gone);
     });
 }

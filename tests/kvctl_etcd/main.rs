@@ -15,9 +15,9 @@ mod reference;
 mod client;
 mod commands;
 mod native;
-mod place;
 mod process;
 mod proxy;
+mod server;
 mod watching;
 
 /// Runs a future on a single thread, as kvctl and the nodes do, with what the client needs.

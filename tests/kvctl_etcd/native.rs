@@ -45,8 +45,8 @@ fn ranges_support_sort_orders_and_old_revisions() {
     assert!(future.contains("future revision"), "{future}");
     home.fails(2, &["get", "b", "a"]);
 
-    let told = home.ok(&["compact", &then]);
-    assert_eq!(told, format!("ok, compacted history before revision {then}\n"));
+    let output = home.ok(&["compact", &then]);
+    assert_eq!(output, format!("ok, compacted history before revision {then}\n"));
     assert_eq!(get(&["u/2", "--rev", &then]), "x\n");
     let before = (then.parse::<u64>().unwrap() - 1).to_string();
     let gone = home.fails(1, &["get", "u/2", "--rev", &before]);
@@ -57,8 +57,8 @@ fn ranges_support_sort_orders_and_old_revisions() {
     assert!(future.contains("future revision"), "{future}");
     home.fails(2, &["compact", "the rest"]);
     let now = put(&home, "u/1", "zzz");
-    let told = home.json(&["compact", &now]);
-    assert_eq!((&told["compacted"].to_string(), &told["revision"].to_string()), (&now, &now));
+    let output = home.json(&["compact", &now]);
+    assert_eq!((&output["compacted"].to_string(), &output["revision"].to_string()), (&now, &now));
 }
 
 #[test]
@@ -68,13 +68,16 @@ fn a_compaction_without_a_revision_goes_up_to_the_newest() {
     let now = put(&home, "k", "new");
     // The second time nothing is left to compact, which still counts as success.
     for _ in 0..2 {
-        let told = home.ok(&["compact"]);
-        assert_eq!(told, format!("ok, compacted history before revision {now}\n"));
+        let output = home.ok(&["compact"]);
+        assert_eq!(output, format!("ok, compacted history before revision {now}\n"));
     }
     let now = put(&home, "k", "newer");
     for _ in 0..2 {
-        let told = home.json(&["compact"]);
-        assert_eq!((&told["compacted"].to_string(), &told["revision"].to_string()), (&now, &now));
+        let output = home.json(&["compact"]);
+        assert_eq!(
+            (&output["compacted"].to_string(), &output["revision"].to_string()),
+            (&now, &now)
+        );
     }
     assert_eq!(home.ok(&["get", "k", "--rev", &now]), "newer\n");
 }
@@ -156,9 +159,12 @@ failure:
     assert_eq!(done["responses"][1]["prev"]["value"], "0");
     assert_eq!(done["responses"][2]["items"][0]["value"], "70", "it sees its own writes");
     assert_eq!(done["responses"][2]["items"][1]["mod_revision"], done["revision"]);
-    let told = home.ok(&["txn", file]);
-    assert!(told.starts_with("the comparisons do not hold; applied the failure branch"), "{told}");
-    assert!(told.ends_with(":\nget alice: 1 key\n  alice\t70\n"), "{told}");
+    let output = home.ok(&["txn", file]);
+    assert!(
+        output.starts_with("the comparisons do not hold; applied the failure branch"),
+        "{output}"
+    );
+    assert!(output.ends_with(":\nget alice: 1 key\n  alice\t70\n"), "{output}");
     assert_eq!(home.ok(&["txn", file, "-o", "name"]), "failure\n");
     // etcdctl's format: parts separated by empty lines, from standard input.
     let piped = home.run_with(&["txn"], b"version(new) = 0\n\nput new 1\n\nget new\n");

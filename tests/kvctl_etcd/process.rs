@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 /// Longer than any step of these tests takes.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-pub struct Running {
+pub struct BackgroundCommand {
     child: Child,
     lines: Receiver<String>,
     stdin: Option<ChildStdin>,
@@ -20,23 +20,23 @@ pub struct Running {
 
 /// Result of a command.
 #[derive(Debug)]
-pub struct Ended {
+pub struct BackgroundOutput {
     pub code: Option<i32>,
     /// Lines that the test had not read.
     pub rest: Vec<String>,
     pub err: String,
 }
 
-impl Running {
-    pub fn start(mut command: Command) -> Running {
+impl BackgroundCommand {
+    pub fn start(mut command: Command) -> BackgroundCommand {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        let (told, lines) = channel();
+        let (sender, lines) = channel();
         let out = BufReader::new(child.stdout.take().unwrap());
         std::thread::spawn(move || {
             out.lines()
                 .map_while(Result::ok)
-                .take_while(|line| told.send(line.clone()).is_ok())
+                .take_while(|line| sender.send(line.clone()).is_ok())
                 .count()
         });
         let mut err = child.stderr.take().unwrap();
@@ -46,7 +46,7 @@ impl Running {
             text
         });
         let stdin = child.stdin.take();
-        Running { child, lines, stdin, errors: Some(errors) }
+        BackgroundCommand { child, lines, stdin, errors: Some(errors) }
     }
 
     /// Returns the next line that the command prints.
@@ -54,7 +54,7 @@ impl Running {
         self.lines.recv_timeout(DEADLINE).expect("a line")
     }
 
-    pub fn type_in(&mut self, text: &str) {
+    pub fn write_input(&mut self, text: &str) {
         self.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
     }
 
@@ -63,7 +63,7 @@ impl Running {
         self.stdin = None;
     }
 
-    pub fn has_ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         self.child.try_wait().unwrap().is_some()
     }
 
@@ -72,7 +72,7 @@ impl Running {
     }
 
     /// Waits for the command to exit.
-    pub fn end(mut self) -> Ended {
+    pub fn wait_for_exit(mut self) -> BackgroundOutput {
         let mut rest = Vec::new();
         loop {
             match self.lines.recv_timeout(DEADLINE) {
@@ -83,16 +83,16 @@ impl Running {
         }
         let code = self.child.wait().unwrap().code();
         let err = self.errors.take().unwrap().join().unwrap();
-        Ended { code, rest, err }
+        BackgroundOutput { code, rest, err }
     }
 
-    pub fn interrupt(self) -> Ended {
+    pub fn interrupt(self) -> BackgroundOutput {
         self.signal(Signal::INT);
-        self.end()
+        self.wait_for_exit()
     }
 }
 
-impl Drop for Running {
+impl Drop for BackgroundCommand {
     fn drop(&mut self) {
         // Only a failed test still has a running process here; others have waited for it.
         let _ = self.child.kill();

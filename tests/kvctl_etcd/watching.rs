@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use kvraft::etcd_client::{
-    Client, Options, Told, WatchError, WatchOptions, Watcher, event_revision, is_delete, pb,
+    Client, Options, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
+    pb,
 };
 use kvraft::types::Revision;
 
 use crate::block_on;
 use crate::client::put;
 use crate::proxy::Proxy;
-use crate::reference::Reference;
+use crate::reference::ReferenceEtcd;
 
 fn client(endpoints: &[&str]) -> Client {
     Client::new(endpoints, Options::default()).unwrap()
@@ -22,14 +23,14 @@ fn everything(start: Option<Revision>) -> WatchOptions {
 }
 
 /// Returns the next message of the watch, which must arrive in time.
-async fn next(watcher: &mut Watcher) -> Result<Told, WatchError> {
-    let told = tokio::time::timeout(Duration::from_secs(20), watcher.next()).await;
-    told.expect("something to be told")
+async fn next(watcher: &mut Watcher) -> Result<WatchResponse, WatchError> {
+    let received = tokio::time::timeout(Duration::from_secs(20), watcher.next()).await;
+    received.expect("something to be told")
 }
 
-async fn standing(watcher: &mut Watcher) -> Revision {
+async fn wait_until_established(watcher: &mut Watcher) -> Revision {
     match next(watcher).await.unwrap() {
-        Told::Standing { from, .. } => from,
+        WatchResponse::Standing { from, .. } => from,
         other => panic!("{other:?}"),
     }
 }
@@ -37,12 +38,12 @@ async fn standing(watcher: &mut Watcher) -> Revision {
 #[test]
 fn reconnects_neither_skip_nor_repeat_events() {
     const WRITES: u64 = 600;
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
     block_on(async {
         let direct = client(&[&etcd.addresses[0]]);
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
-        assert_eq!(standing(&mut watcher).await, Revision(2));
+        assert_eq!(wait_until_established(&mut watcher).await, Revision(2));
         let writing = tokio::task::spawn_local(async move {
             for number in 0..WRITES / 2 {
                 direct.put(put(&format!("k{}", number % 7), &number.to_string())).await.unwrap();
@@ -57,17 +58,17 @@ fn reconnects_neither_skip_nor_repeat_events() {
                 direct.txn(txn).await.unwrap();
             }
         });
-        let (mut told, mut breaks, mut next_revision) = (0, 0, Revision(2));
+        let (mut received, mut breaks, mut next_revision) = (0, 0, Revision(2));
         while next_revision.0 < 2 + WRITES {
             match next(&mut watcher).await.unwrap() {
-                Told::Events { events, .. } => {
+                WatchResponse::Events { events, .. } => {
                     for event in &events {
                         let revision = event_revision(event);
                         assert!(revision >= next_revision && !is_delete(event));
                         assert!(revision.0 <= next_revision.0 + 1, "{revision} was skipped to");
                         next_revision = revision;
                     }
-                    told += events.len();
+                    received += events.len();
                     next_revision = Revision(next_revision.0 + 1);
                     assert_eq!(watcher.position(), Some(next_revision));
                     // Break the connections at about every fiftieth revision.
@@ -79,42 +80,46 @@ fn reconnects_neither_skip_nor_repeat_events() {
                         }
                     }
                 }
-                Told::Interrupted { .. } => {}
-                Told::Standing { from, .. } => assert_eq!(from, next_revision),
-                Told::Progress(revision) => panic!("nobody asked for {revision}"),
+                WatchResponse::Interrupted { .. } => {}
+                WatchResponse::Standing { from, .. } => assert_eq!(from, next_revision),
+                WatchResponse::Progress(revision) => panic!("nobody asked for {revision}"),
             }
         }
         writing.await.unwrap();
         assert!(breaks >= 10, "{breaks}");
-        assert_eq!(told as u64, WRITES / 2 * 3);
+        assert_eq!(received as u64, WRITES / 2 * 3);
     });
 }
 
 #[test]
 fn a_watch_fails_over_from_a_stalled_server() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
     block_on(async {
         let mut watcher = client(&[&first.address, &second.address]).watch(everything(None));
-        standing(&mut watcher).await;
+        wait_until_established(&mut watcher).await;
         first.stall();
         client(&[&etcd.addresses[0]]).put(put("a", "1")).await.unwrap();
-        let told = next(&mut watcher).await.unwrap();
-        assert!(matches!(&told, Told::Interrupted { endpoint, .. } if *endpoint == first.address));
-        assert_eq!(standing(&mut watcher).await, Revision(2));
-        let Told::Events { events, .. } = next(&mut watcher).await.unwrap() else { panic!() };
+        let received = next(&mut watcher).await.unwrap();
+        assert!(
+            matches!(&received, WatchResponse::Interrupted { endpoint, .. } if *endpoint == first.address)
+        );
+        assert_eq!(wait_until_established(&mut watcher).await, Revision(2));
+        let WatchResponse::Events { events, .. } = next(&mut watcher).await.unwrap() else {
+            panic!()
+        };
         assert_eq!(event_revision(&events[0]), Revision(2));
     });
 }
 
 #[test]
 fn a_compaction_during_a_disconnect_is_reported() {
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let proxy = Proxy::to(&etcd.addresses[0]);
     block_on(async {
         let direct = client(&[&etcd.addresses[0]]);
         let mut watcher = client(&[&proxy.address]).watch(everything(Some(Revision(1))));
-        assert_eq!(standing(&mut watcher).await, Revision(1));
+        assert_eq!(wait_until_established(&mut watcher).await, Revision(1));
         proxy.close();
         for number in 0..9 {
             direct.put(put("a", &number.to_string())).await.unwrap();
@@ -124,7 +129,7 @@ fn a_compaction_during_a_disconnect_is_reported() {
         proxy.open();
         let error = loop {
             match next(&mut watcher).await {
-                Ok(Told::Interrupted { .. } | Told::Standing { .. }) => {}
+                Ok(WatchResponse::Interrupted { .. } | WatchResponse::Standing { .. }) => {}
                 Ok(other) => panic!("{other:?}"),
                 Err(error) => break error,
             }
@@ -138,7 +143,7 @@ fn a_compaction_during_a_disconnect_is_reported() {
         });
         let error = loop {
             match next(&mut empty).await {
-                Ok(Told::Standing { .. }) => {}
+                Ok(WatchResponse::Standing { .. }) => {}
                 Ok(other) => panic!("{other:?}"),
                 Err(error) => break error,
             }

@@ -17,7 +17,7 @@ pub struct Home {
 }
 
 /// Exit code and output of a command.
-pub struct Ended {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -76,11 +76,11 @@ impl Home {
         command
     }
 
-    pub fn run(&self, arguments: &[&str]) -> Ended {
-        ended(self.command(arguments).output().unwrap())
+    pub fn run(&self, arguments: &[&str]) -> CommandOutput {
+        decode_output(self.command(arguments).output().unwrap())
     }
 
-    pub fn run_with(&self, arguments: &[&str], input: &[u8]) -> Ended {
+    pub fn run_with(&self, arguments: &[&str], input: &[u8]) -> CommandOutput {
         let mut command = self.command(arguments);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
@@ -90,7 +90,7 @@ impl Home {
         let feed = std::thread::spawn(move || drop(stdin.write_all(&input)));
         let output = child.wait_with_output().unwrap();
         feed.join().unwrap();
-        ended(output)
+        decode_output(output)
     }
 
     /// Runs a command that must succeed, and returns its standard output.
@@ -131,9 +131,9 @@ impl Drop for Home {
     }
 }
 
-pub fn ended(output: Output) -> Ended {
+pub fn decode_output(output: Output) -> CommandOutput {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    Ended {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: text(&output.stdout),
         err: text(&output.stderr),

@@ -10,7 +10,7 @@ use kvraft::config::{Address, Member, Members, NodeConfig};
 use kvraft::control::NodeStatus;
 use kvraft::kv;
 use kvraft::replica::{Consistency, Request, Response};
-use kvraft::rpc::client::{Hello, read_response, write_request};
+use kvraft::rpc::client_messages::{Hello, read_response, write_request};
 use kvraft::rpc::{Connection, Limits, connect};
 use kvraft::schema::{client_capnp, control_capnp};
 use kvraft::types::{ClusterId, NodeId};
@@ -19,7 +19,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 /// Timeout that is long enough on any machine. Only a failing test reaches it.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub const KVNODE: &str = env!("CARGO_BIN_EXE_kvnode");
 
@@ -27,7 +27,7 @@ pub const KVNODE: &str = env!("CARGO_BIN_EXE_kvnode");
 pub fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(4 * PATIENCE, test).await.expect("it hangs")
+        tokio::time::timeout(4 * TIMEOUT, test).await.expect("it hangs")
     })
 }
 
@@ -125,9 +125,9 @@ impl Cluster {
     }
 
     /// Waits for the process to exit. Returns its exit code, if it has one.
-    pub fn ended(&mut self, id: u64) -> Option<i32> {
+    pub fn wait_for_exit(&mut self, id: u64) -> Option<i32> {
         let mut child = self.nodes[id as usize - 1].take().unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = child.try_wait().unwrap() {
                 return status.code();
@@ -218,7 +218,7 @@ fn free_port() -> SocketAddr {
 
 /// Retries until the closure returns a value.
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(done) = attempt().await {
             return done;
@@ -257,7 +257,7 @@ impl Client {
     }
 
     /// Retries a put until it is acknowledged.
-    pub async fn put_surely(&self, key: &str, value: &str) {
+    pub async fn put_with_retries(&self, key: &str, value: &str) {
         eventually("acknowledge a write", async || match self.put(key, value).await {
             Response::Written(outcome) => Some(kv::Outcome::decode(&outcome).unwrap()),
             _ => None,

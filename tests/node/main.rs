@@ -1,6 +1,6 @@
 //! Real `kvnode` processes, tested through their sockets.
 
 mod cluster;
-mod life;
+mod lifecycle;
+mod malformed_input;
 mod refusals;
-mod rubbish;

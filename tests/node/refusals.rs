@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::replica::{Refused, Request, Response};
+use kvraft::replica::{RefusalReason, Request, Response};
 
 use crate::cluster::{Cluster, local};
 
 /// Asserts an exit code, and that standard error contains `words`.
-fn refused(output: &std::process::Output, code: i32, words: &str) {
+fn assert_refused(output: &std::process::Output, code: i32, words: &str) {
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{error}");
     assert!(error.contains(words), "{error}");
@@ -18,7 +18,7 @@ fn refused(output: &std::process::Output, code: i32, words: &str) {
 #[test]
 fn a_node_that_was_never_initialised_does_not_start() {
     let cluster = Cluster::configured(1);
-    refused(&cluster.run(1), 78, "there is no log here");
+    assert_refused(&cluster.run(1), 78, "there is no log here");
 }
 
 #[test]
@@ -26,15 +26,15 @@ fn a_node_whose_log_is_gone_does_not_start_under_its_old_id() {
     let mut cluster = Cluster::started(1);
     local(cluster.leader(&[1]));
     cluster.signal(1, nix::sys::signal::Signal::SIGTERM);
-    assert_eq!(cluster.ended(1), Some(0));
+    assert_eq!(cluster.wait_for_exit(1), Some(0));
     std::fs::remove_dir_all(cluster.directory(1).join("log")).unwrap();
-    refused(&cluster.run(1), 78, "new id");
+    assert_refused(&cluster.run(1), 78, "new id");
 }
 
 #[test]
 fn a_node_is_initialised_once() {
     let cluster = Cluster::initialised(1);
-    refused(&cluster.init(1), 78, "already a log");
+    assert_refused(&cluster.init(1), 78, "already a log");
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_non_member_is_not_initialised() {
     let cluster = Cluster::configured(2);
     let members = "[[member]]\nid = 2\naddress = \"unix:/tmp/x\"\n";
     std::fs::write(cluster.root.path().join("members.toml"), members).unwrap();
-    refused(&cluster.init(1), 78, "node 1 is not one of the members");
+    assert_refused(&cluster.init(1), 78, "node 1 is not one of the members");
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn two_processes_cannot_use_the_same_directory() {
     let mut cluster = Cluster::initialised(1);
     cluster.start(1);
     local(cluster.leader(&[1]));
-    refused(&cluster.run(1), 1, "is in use by process");
+    assert_refused(&cluster.run(1), 1, "is in use by process");
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_misspelt_key_is_named_with_its_line() {
     let text = std::fs::read_to_string(&path).unwrap().replace("segment_bytes", "segment_byte");
     std::fs::write(&path, text).unwrap();
     let output = cluster.run(1);
-    refused(&output, 78, "node.toml:9");
-    refused(&output, 78, "did you mean `segment_bytes`?");
+    assert_refused(&output, 78, "node.toml:9");
+    assert_refused(&output, 78, "did you mean `segment_bytes`?");
 }
 
 #[test]
@@ -76,14 +76,14 @@ fn invalid_requests_are_refused_and_the_node_keeps_serving() {
     local(async {
         cluster.leader(&[1]).await;
         let client = cluster.client(1).await;
-        let large = kvraft::rpc::client::MAX_REQUEST_BYTES + 1;
+        let large = kvraft::rpc::client_messages::MAX_REQUEST_BYTES + 1;
         for command in [Bytes::new(), Bytes::from(vec![0xff; 100]), Bytes::from(vec![0; large])] {
             let request = Request::Write { command };
             let response = client.execute(&request, Duration::from_secs(5)).await.unwrap();
-            let invalid = matches!(response, Response::Refused { why: Refused::Invalid, .. });
+            let invalid = matches!(response, Response::Refused { why: RefusalReason::Invalid, .. });
             assert!(invalid, "{response:?}");
         }
-        client.put_surely("k", "v").await;
+        client.put_with_retries("k", "v").await;
     });
 }
 
@@ -95,8 +95,9 @@ fn without_a_majority_a_write_is_not_acknowledged() {
         let client = cluster.client(1).await;
         let request = crate::cluster::put("k", "v");
         let response = client.execute(&request, Duration::from_millis(300)).await.unwrap();
-        let refused = matches!(response, Response::Refused { why: Refused::NoLeader { .. }, .. })
-            || matches!(response, Response::Refused { why: Refused::TimedOut, .. });
+        let refused =
+            matches!(response, Response::Refused { why: RefusalReason::NoLeader { .. }, .. })
+                || matches!(response, Response::Refused { why: RefusalReason::TimedOut, .. });
         assert!(refused, "{response:?}");
     });
 }

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use kvraft::consensus::raft::Message;
-use kvraft::consensus::{Change, Config, Lease, Refusal, Role};
+use kvraft::consensus::{Config, Lease, MembershipChange, Refusal, Role};
 use kvraft::types::{LogIndex, NodeId, Term};
 
 use crate::server::{
-    Server, append, configuration, confirmed, entry, matched, pre_vote, request_vote, says_matched,
-    says_yes, server, told, voters,
+    Server, append, configuration, confirmed, entry, grants_vote, is_match, matched, pre_vote,
+    recipients, request_vote, server, voters,
 };
 
-fn times_out(said: &[(NodeId, Message)]) -> Vec<u64> {
-    told(said, |m| matches!(m, Message::TimeoutNow { .. }))
+fn timeout_now_recipients(sent: &[(NodeId, Message)]) -> Vec<u64> {
+    recipients(sent, |m| matches!(m, Message::TimeoutNow { .. }))
 }
 
 /// §3.10: the leader "stops accepting new client requests", "fully updates the target server's
@@ -23,10 +23,10 @@ fn a_transfer_holds_requests_and_waits_for_the_target() {
     server.lead_with(2);
     let term = server.term();
     server.receive(3, matched(term, 1));
-    assert!(times_out(&server.transfer(3)).is_empty(), "3 lacks the no-op");
+    assert!(timeout_now_recipients(&server.transfer(3)).is_empty(), "3 lacks the no-op");
     server.propose("x=1");
     assert_eq!(server.last(), 2);
-    assert_eq!(times_out(&server.receive(3, matched(term, 2))), [3]);
+    assert_eq!(timeout_now_recipients(&server.receive(3, matched(term, 2))), [3]);
 }
 
 /// §3.10: the target "starts a new election (incrementing its term and becoming a candidate)"
@@ -36,15 +36,15 @@ fn a_transfer_holds_requests_and_waits_for_the_target() {
 fn the_target_campaigns_at_once_and_is_not_ignored() {
     let mut server = server();
     server.receive(2, append(2, (1, 1), vec![entry(2, 2)], 2));
-    let said = server.receive(2, Message::TimeoutNow { term: Term(2) });
+    let sent = server.receive(2, Message::TimeoutNow { term: Term(2) });
     let asks = |m: &Message| matches!(m, Message::RequestVote { transfer: true, .. });
-    assert_eq!((told(&said, asks), server.role()), (vec![2, 3], Role::Candidate));
+    assert_eq!((recipients(&sent, asks), server.role()), (vec![2, 3], Role::Candidate));
 
     let mut voter = crate::server::server();
     voter.receive(2, append(2, (1, 1), vec![entry(2, 2)], 2));
     let (term, last_log_index, last_log_term) = (Term(3), LogIndex(2), Term(2));
     let request = Message::RequestVote { term, last_log_index, last_log_term, transfer: true };
-    assert!(says_yes(voter.answer(3, request)));
+    assert!(grants_vote(voter.answer(3, request)));
 }
 
 /// §3.10: "if leadership transfer does not complete after about an election timeout, the prior
@@ -68,12 +68,13 @@ fn a_transfer_is_aborted_after_a_timeout() {
 /// timeout. It gets a vote only after that.
 #[test]
 fn a_learner_is_promoted_after_a_short_round() {
-    let promote = [Change::Promote { node: NodeId(4) }];
+    let promote = [MembershipChange::Promote { node: NodeId(4) }];
     for (millis, caught_up) in [(100, true), (2000, false)] {
         let mut server = server();
         server.lead_with(2);
         let term = server.term();
-        server.change(&[Change::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
+        server
+            .change(&[MembershipChange::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
         server.receive(2, matched(term, 3));
         for _ in 0..millis / 50 {
             server.receive(2, matched(term, 3));
@@ -141,8 +142,8 @@ fn a_round_confirms_only_reads_that_came_before_it() {
 fn a_follower_asks_for_the_read_index() {
     let mut follower = server();
     follower.receive(2, append(2, (1, 1), vec![entry(2, 2)], 2));
-    let said = follower.read();
-    let [(NodeId(2), Message::ReadIndex { context, .. })] = said[..] else { panic!("{said:?}") };
+    let sent = follower.read();
+    let [(NodeId(2), Message::ReadIndex { context, .. })] = sent[..] else { panic!("{sent:?}") };
     let (term, at) = (Term(2), LogIndex(2));
     follower.receive(2, Message::ReadIndexReply { term, context, at });
     assert_eq!(follower.served.len(), 1);
@@ -184,7 +185,7 @@ fn a_transfer_ends_the_lease() {
     let term = server.term();
     server.elapse(50);
     server.receive(2, confirmed(term, 2, 1));
-    assert_eq!(times_out(&server.transfer(2)), [2]);
+    assert_eq!(timeout_now_recipients(&server.transfer(2)), [2]);
     server.read();
     assert!(server.served.is_empty());
 }
@@ -196,7 +197,7 @@ fn a_restarted_server_with_leases_waits() {
     let mut server = leased();
     assert_eq!(server.answer(2, request_vote(5, (9, 4))), None);
     server.elapse(150);
-    assert!(says_yes(server.answer(2, request_vote(5, (9, 4)))));
+    assert!(grants_vote(server.answer(2, request_vote(5, (9, 4)))));
 }
 
 /// §9.6: "a candidate would only increment its term if it first learned from a majority of the
@@ -239,8 +240,8 @@ fn a_leader_sends_before_its_own_disk_is_done() {
     let term = server.term();
     server.receive(3, matched(term, 2));
     server.slow_disk = true;
-    let said = server.propose("x=1");
-    assert_eq!(told(&said, |m| matches!(m, Message::AppendEntries { .. })), [2, 3]);
+    let sent = server.propose("x=1");
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::AppendEntries { .. })), [2, 3]);
     server.receive(2, matched(term, 3));
     assert_eq!(server.commit(), 2, "one disk of three");
     server.receive(3, matched(term, 3));
@@ -253,9 +254,9 @@ fn answers_wait_for_the_disk() {
     let mut server = server();
     server.slow_disk = true;
     assert_eq!(server.answer(2, request_vote(2, (1, 1))), None);
-    let said = server.persist();
-    assert!(says_yes(said.into_iter().next().map(|(_, message)| message)));
+    let sent = server.persist();
+    assert!(grants_vote(sent.into_iter().next().map(|(_, message)| message)));
     assert_eq!(server.answer(2, append(2, (1, 1), vec![entry(2, 2)], 0)), None);
-    let said = server.persist();
-    assert!(says_matched(said.into_iter().next().map(|(_, message)| message), 2));
+    let sent = server.persist();
+    assert!(is_match(sent.into_iter().next().map(|(_, message)| message), 2));
 }

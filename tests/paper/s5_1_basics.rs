@@ -22,7 +22,7 @@ fn a_newer_term_is_adopted_and_persisted() {
 #[test]
 fn a_candidate_or_leader_of_an_old_term_becomes_a_follower() {
     let mut candidate = server();
-    candidate.stand();
+    candidate.campaign();
     assert_eq!(candidate.role(), Role::Candidate);
     candidate.receive(2, Message::RequestVoteReply { term: Term(9), granted: false });
     assert_eq!((candidate.role(), candidate.term()), (Role::Follower, 9));
@@ -62,7 +62,7 @@ fn a_request_of_an_old_term_is_rejected() {
 #[test]
 fn votes_of_another_term_do_not_count() {
     let mut server = server();
-    server.stand();
+    server.campaign();
     let term = server.term();
     server.receive(2, vote(term - 1));
     assert_eq!(server.role(), Role::Candidate);

@@ -7,7 +7,7 @@ use kvraft::consensus::{Config, Consensus, Role};
 use kvraft::types::{Instant, NodeId};
 
 use crate::server::{
-    Server, append, entry, request_vote, says_yes, server, told, vote, would_vote,
+    Server, append, entry, granted_pre_vote, grants_vote, recipients, request_vote, server, vote,
 };
 
 /// "When servers start up, they begin as followers."
@@ -25,11 +25,11 @@ fn a_leader_sends_heartbeats_to_all() {
     for id in 2..=5 {
         server.receive(id, crate::server::matched(server.term(), 2));
     }
-    let said = server.elapse(50);
+    let sent = server.elapse(50);
     let heartbeat =
         |m: &Message| matches!(m, Message::AppendEntries { entries, .. } if entries.is_empty());
-    assert_eq!(told(&said, heartbeat), [2, 3, 4, 5]);
-    assert_eq!(told(&server.elapse(50), heartbeat), [2, 3, 4, 5], "again and again");
+    assert_eq!(recipients(&sent, heartbeat), [2, 3, 4, 5]);
+    assert_eq!(recipients(&server.elapse(50), heartbeat), [2, 3, 4, 5], "again and again");
 }
 
 /// "If a follower receives no communication over a period of time called the election timeout", it
@@ -39,13 +39,13 @@ fn a_leader_sends_heartbeats_to_all() {
 fn a_follower_starts_an_election_after_its_timeout() {
     let mut server = server();
     assert!(server.elapse(149).is_empty(), "not before its time");
-    let said = server.elapse(151);
-    assert_eq!(told(&said, |m| matches!(m, Message::PreVote { .. })), [2, 3]);
+    let sent = server.elapse(151);
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::PreVote { .. })), [2, 3]);
     assert_eq!((server.role(), server.term()), (Role::PreCandidate, 1));
-    let said = server.receive(2, would_vote(2));
+    let sent = server.receive(2, granted_pre_vote(2));
     assert_eq!((server.role(), server.term()), (Role::Candidate, 2));
     assert_eq!(server.hard_state.voted_for, Some(NodeId(1)));
-    assert_eq!(told(&said, |m| matches!(m, Message::RequestVote { .. })), [2, 3]);
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::RequestVote { .. })), [2, 3]);
 }
 
 /// "A candidate wins an election if it receives votes from a majority of the servers in the full
@@ -55,7 +55,7 @@ fn winning_requires_a_majority_of_all_servers() {
     for (size, needed) in [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)] {
         let mut server = Server::new(size, &[]);
         server.elapse(300);
-        (2..=size).for_each(|id| drop(server.receive(id, would_vote(2))));
+        (2..=size).for_each(|id| drop(server.receive(id, granted_pre_vote(2))));
         for id in 2..2 + needed {
             assert_eq!(server.role(), Role::Candidate, "{} of {size}", id - 1);
             server.receive(id, vote(server.term()));
@@ -68,7 +68,7 @@ fn winning_requires_a_majority_of_all_servers() {
 #[test]
 fn a_vote_counts_once() {
     let mut server = Server::new(5, &[]);
-    server.stand();
+    server.campaign();
     server.receive(2, vote(server.term()));
     server.receive(2, vote(server.term()));
     assert_eq!(server.role(), Role::Candidate);
@@ -79,10 +79,10 @@ fn a_vote_counts_once() {
 #[test]
 fn a_server_votes_once_a_term() {
     let mut server = server();
-    assert!(says_yes(server.answer(2, request_vote(2, (1, 1)))));
-    assert!(!says_yes(server.answer(3, request_vote(2, (9, 1)))), "however good its log");
-    assert!(says_yes(server.answer(2, request_vote(2, (1, 1)))), "the answer was lost, perhaps");
-    assert!(says_yes(server.answer(3, request_vote(3, (1, 1)))), "another term, another vote");
+    assert!(grants_vote(server.answer(2, request_vote(2, (1, 1)))));
+    assert!(!grants_vote(server.answer(3, request_vote(2, (9, 1)))), "however good its log");
+    assert!(grants_vote(server.answer(2, request_vote(2, (1, 1)))), "the answer was lost, perhaps");
+    assert!(grants_vote(server.answer(3, request_vote(3, (1, 1)))), "another term, another vote");
 }
 
 /// A candidate that hears from "another server claiming to be leader" whose "term is at least as
@@ -92,7 +92,7 @@ fn a_server_votes_once_a_term() {
 fn a_candidate_yields_only_to_a_leader_of_a_current_term() {
     for (older, role) in [(0, Role::Follower), (1, Role::Candidate)] {
         let mut server = Server::new(3, &[2]);
-        server.stand();
+        server.campaign();
         let term = server.term();
         server.receive(2, append(term - older, (2, 2), vec![entry(3, term - older)], 0));
         assert_eq!((server.role(), server.term()), (role, term));
@@ -103,13 +103,13 @@ fn a_candidate_yields_only_to_a_leader_of_a_current_term() {
 #[test]
 fn a_split_vote_leads_to_a_new_election() {
     let mut server = Server::new(4, &[]);
-    server.stand();
+    server.campaign();
     let term = server.term();
     server.receive(2, vote(term));
     server.elapse(300);
     assert_eq!((server.role(), server.term()), (Role::PreCandidate, term));
-    server.receive(2, would_vote(term + 1));
-    server.receive(3, would_vote(term + 1));
+    server.receive(2, granted_pre_vote(term + 1));
+    server.receive(3, granted_pre_vote(term + 1));
     assert_eq!((server.role(), server.term()), (Role::Candidate, term + 1));
 }
 
@@ -133,6 +133,6 @@ fn timeouts_are_random_within_the_interval() {
 /// of the term.)
 #[test]
 fn a_new_leader_asserts_itself_at_once() {
-    let said = server().win();
-    assert_eq!(told(&said, |m| matches!(m, Message::AppendEntries { .. })), [2, 3]);
+    let sent = server().win();
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::AppendEntries { .. })), [2, 3]);
 }

@@ -5,7 +5,7 @@ use kvraft::consensus::raft::{AppendResult, Message};
 use kvraft::types::{LogIndex, Term};
 
 use crate::server::{
-    Server, append, entries_to, entry, matched, says_conflict, says_matched, server, told,
+    Server, append, entries_to, entry, is_conflict, is_match, matched, recipients, server,
 };
 
 /// "The leader appends the command to its log as a new entry, then issues AppendEntries RPCs in
@@ -16,11 +16,11 @@ fn a_command_is_appended_and_sent_to_all() {
     let mut server = server();
     server.lead_with(2);
     server.receive(3, matched(server.term(), 2));
-    let said = server.propose("x=1");
+    let sent = server.propose("x=1");
     for id in [2, 3] {
-        let entries = entries_to(&said, id);
-        let places: Vec<_> = entries.iter().map(|e| (e.index.0, e.term.0)).collect();
-        assert_eq!(places, [(3, server.term())], "to {id}");
+        let entries = entries_to(&sent, id);
+        let positions: Vec<_> = entries.iter().map(|e| (e.index.0, e.term.0)).collect();
+        assert_eq!(positions, [(3, server.term())], "to {id}");
         assert_eq!(entries[0].payload, Payload::Command(b"x=1"[..].into()));
     }
 }
@@ -50,7 +50,7 @@ fn followers_learn_what_is_committed() {
         Message::AppendEntries { leader_commit, .. } => *leader_commit == LogIndex(2),
         _ => false,
     };
-    assert_eq!(told(&leader.elapse(50), commits), [2, 3]);
+    assert_eq!(recipients(&leader.elapse(50), commits), [2, 3]);
 
     let mut follower = server();
     follower.receive(2, append(2, (1, 1), vec![entry(2, 2), entry(3, 2)], 1));
@@ -70,8 +70,8 @@ fn a_follower_refuses_entries_if_the_previous_one_does_not_match() {
         let mut server = Server::new(3, &[2]);
         let next = previous.0 + 1;
         let answer = server.answer(2, append(3, previous, vec![entry(next, 3)], 0));
-        assert_eq!(says_matched(answer.clone(), next), agrees, "after {previous:?}");
-        assert_eq!(says_conflict(answer), !agrees, "after {previous:?}");
+        assert_eq!(is_match(answer.clone(), next), agrees, "after {previous:?}");
+        assert_eq!(is_conflict(answer), !agrees, "after {previous:?}");
     }
 }
 
@@ -113,8 +113,8 @@ fn a_follower_commits_only_entries_that_match_the_leader() {
 #[test]
 fn a_leader_goes_back_to_where_the_logs_agree() {
     let mut server = Server::new(3, &[4, 4, 5, 5]);
-    let said = server.win();
-    let first = said.iter().find_map(|(_, message)| match message {
+    let sent = server.win();
+    let first = sent.iter().find_map(|(_, message)| match message {
         Message::AppendEntries { prev_log_index, prev_log_term, .. } => {
             Some((prev_log_index.0, prev_log_term.0))
         }
@@ -125,14 +125,14 @@ fn a_leader_goes_back_to_where_the_logs_agree() {
     let result =
         AppendResult::Conflict { rejected: LogIndex(5), term: Term(3), index: LogIndex(2) };
     let term = Term(server.term());
-    let said = server.receive(2, Message::AppendEntriesReply { term, round: 0, result });
-    let probe = said.iter().find_map(|(_, message)| match message {
+    let sent = server.receive(2, Message::AppendEntriesReply { term, round: 0, result });
+    let probe = sent.iter().find_map(|(_, message)| match message {
         Message::AppendEntries { prev_log_index, .. } => Some(prev_log_index.0),
         _ => None,
     });
     assert_eq!(probe, Some(1), "one answer for the whole term");
-    let said = server.receive(2, matched(server.term(), 1));
-    assert_eq!(entries_to(&said, 2).first().map(|entry| entry.index.0), Some(2));
+    let sent = server.receive(2, matched(server.term(), 1));
+    assert_eq!(entries_to(&sent, 2).first().map(|entry| entry.index.0), Some(2));
 }
 
 /// "A leader never overwrites or deletes entries in its own log" (Leader Append-Only, figure 3).
@@ -155,9 +155,9 @@ fn a_leader_retries_indefinitely() {
     server.lead_with(2);
     for _ in 0..20 {
         server.receive(2, matched(server.term(), 2));
-        let said = server.elapse(50);
-        assert!(told(&said, |m| matches!(m, Message::AppendEntries { .. })).contains(&3));
+        let sent = server.elapse(50);
+        assert!(recipients(&sent, |m| matches!(m, Message::AppendEntries { .. })).contains(&3));
     }
-    let said = server.receive(3, matched(server.term(), 1));
-    assert_eq!(entries_to(&said, 3).len(), 1, "what it lacks, at its first word");
+    let sent = server.receive(3, matched(server.term(), 1));
+    assert_eq!(entries_to(&sent, 3).len(), 1, "what it lacks, at its first word");
 }

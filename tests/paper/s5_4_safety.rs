@@ -1,6 +1,6 @@
 //! Section 5.4: safety.
 
-use crate::server::{Server, append, entry, matched, request_vote, says_yes};
+use crate::server::{Server, append, entry, grants_vote, matched, request_vote};
 
 /// §5.4.1: "the voter denies its vote if its own log is more up-to-date than that of the
 /// candidate": "the log with the later term is more up-to-date"; "if the logs end with the same
@@ -17,7 +17,7 @@ fn a_voter_denies_a_candidate_whose_log_is_older() {
     ];
     for (last, granted) in cases {
         let mut server = Server::new(3, &[2, 2]);
-        assert_eq!(says_yes(server.answer(2, request_vote(5, last))), granted, "{last:?}");
+        assert_eq!(grants_vote(server.answer(2, request_vote(5, last))), granted, "{last:?}");
         assert_eq!(server.term(), 5, "denied or not, the term is newer");
     }
 }

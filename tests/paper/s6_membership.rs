@@ -1,12 +1,12 @@
 //! Section 6: cluster membership changes.
 
 use kvraft::consensus::raft::Message;
-use kvraft::consensus::{Change, Configuration, Payload, Refusal, Role};
+use kvraft::consensus::{Configuration, MembershipChange, Payload, Refusal, Role};
 use kvraft::types::NodeId;
 
 use crate::server::{
-    Server, append, configuration, entry, matched, request_vote, says_yes, server, told, vote,
-    voters,
+    Server, append, configuration, entry, grants_vote, matched, recipients, request_vote, server,
+    vote, voters,
 };
 
 fn joint(new: &[u64], old: &[u64]) -> Configuration {
@@ -33,8 +33,8 @@ fn an_election_needs_both_majorities() {
     let mut server = server();
     let change = configuration(2, 2, joint(&[1, 4, 5], &[1, 2, 3]));
     server.receive(2, append(2, (1, 1), vec![change], 0));
-    let said = server.stand();
-    assert_eq!(told(&said, |m| matches!(m, Message::RequestVote { .. })), [2, 3, 4, 5]);
+    let sent = server.campaign();
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::RequestVote { .. })), [2, 3, 4, 5]);
     let term = server.term();
     server.receive(4, vote(term));
     server.receive(5, vote(term));
@@ -50,10 +50,13 @@ fn a_joint_configuration_needs_both_majorities_to_commit() {
     let mut server = server();
     server.lead_with(2);
     let term = server.term();
-    server.change(&[Change::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
+    server.change(&[MembershipChange::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
     server.receive(2, matched(term, 3));
     server.receive(4, matched(term, 3));
-    server.change(&[Change::Promote { node: NodeId(4) }, Change::Remove { node: NodeId(3) }]);
+    server.change(&[
+        MembershipChange::Promote { node: NodeId(4) },
+        MembershipChange::Remove { node: NodeId(3) },
+    ]);
     assert_eq!(server.status().configuration.voters, voters([1, 2, 4]).voters);
     assert_eq!(server.status().configuration.outgoing, voters([1, 2, 3]).voters);
     server.receive(4, matched(term, 4));
@@ -71,9 +74,9 @@ fn a_learner_gets_entries_but_does_not_count_for_a_majority() {
     let mut server = server();
     server.lead_with(2);
     let term = server.term();
-    server.change(&[Change::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
-    let said = server.receive(4, matched(term, 2));
-    assert_eq!(crate::server::entries_to(&said, 4).len(), 1, "the leader sends it what it lacks");
+    server.change(&[MembershipChange::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
+    let sent = server.receive(4, matched(term, 2));
+    assert_eq!(crate::server::entries_to(&sent, 4).len(), 1, "the leader sends it what it lacks");
     server.receive(4, matched(term, 3));
     assert_eq!(server.commit(), 2);
     server.receive(3, matched(term, 3));
@@ -87,16 +90,16 @@ fn a_leader_that_is_removed_does_not_count_and_steps_down() {
     let mut server = server();
     server.lead_with(2);
     let term = server.term();
-    server.change(&[Change::Remove { node: NodeId(1) }]);
+    server.change(&[MembershipChange::Remove { node: NodeId(1) }]);
     server.receive(2, matched(term, 3));
     server.receive(3, matched(term, 3));
     assert_eq!((server.commit(), server.last()), (3, 4), "C_new is appended");
     server.receive(2, matched(term, 4));
     assert_eq!((server.commit(), server.role()), (3, Role::Leader), "one of {{2, 3}}");
-    let said = server.receive(3, matched(term, 4));
+    let sent = server.receive(3, matched(term, 4));
     assert_eq!(server.commit(), 4);
     assert_ne!(server.role(), Role::Leader);
-    assert_eq!(told(&said, |m| matches!(m, Message::TimeoutNow { .. })).len(), 1);
+    assert_eq!(recipients(&sent, |m| matches!(m, Message::TimeoutNow { .. })).len(), 1);
 }
 
 /// "If a server receives a RequestVote RPC within the minimum election timeout of hearing from a
@@ -109,7 +112,7 @@ fn a_server_with_a_live_leader_ignores_candidates() {
     assert_eq!(server.answer(3, request_vote(9, (9, 8))), None);
     assert_eq!(server.term(), 2);
     server.elapse(1);
-    assert!(says_yes(server.answer(3, request_vote(9, (9, 8)))));
+    assert!(grants_vote(server.answer(3, request_vote(9, (9, 8)))));
 }
 
 /// A configuration is no longer used once its entry is removed. If two are removed at once, the one
@@ -130,7 +133,7 @@ fn two_changes_roll_back_together() {
 /// (dissertation §4.1, and its erratum of 2015).
 #[test]
 fn a_change_waits_for_the_previous_one_and_for_the_no_op() {
-    let remove = |id| [Change::Remove { node: NodeId(id) }];
+    let remove = |id| [MembershipChange::Remove { node: NodeId(id) }];
     let mut server = Server::new(5, &[]);
     server.win();
     server.change(&remove(2));

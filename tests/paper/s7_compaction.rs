@@ -2,31 +2,31 @@
 
 use bytes::Bytes;
 use kvraft::consensus::raft::{Message, SnapshotResult};
-use kvraft::consensus::{Chunk, Effect, Input, SnapshotMark};
+use kvraft::consensus::{Effect, Input, SnapshotChunk, SnapshotMetadata};
 use kvraft::types::{LogIndex, NodeId, Term};
 
-use crate::server::{Server, append, entry, matched, says_matched, voters};
+use crate::server::{Server, append, entry, is_match, matched, voters};
 
-fn part(term: u64, place: (u64, u64), offset: u64, data: &[u8], done: bool) -> Message {
+fn part(term: u64, position: (u64, u64), offset: u64, data: &[u8], done: bool) -> Message {
     Message::InstallSnapshot {
         term: Term(term),
-        snapshot_index: LogIndex(place.0),
-        snapshot_term: Term(place.1),
+        snapshot_index: LogIndex(position.0),
+        snapshot_term: Term(position.1),
         offset,
         data: Bytes::copy_from_slice(data),
         done,
     }
 }
 
-fn mark(index: u64, term: u64) -> SnapshotMark {
-    SnapshotMark { index: LogIndex(index), term: Term(term), configuration: voters(1..=3) }
+fn mark(index: u64, term: u64) -> SnapshotMetadata {
+    SnapshotMetadata { index: LogIndex(index), term: Term(term), configuration: voters(1..=3) }
 }
 
-fn says_installed(said: &[(NodeId, Message)]) -> bool {
+fn reports_installed(sent: &[(NodeId, Message)]) -> bool {
     let installed = |message: &Message| {
         matches!(message, Message::InstallSnapshotReply { result: SnapshotResult::Installed, .. })
     };
-    said.iter().any(|(_, message)| installed(message))
+    sent.iter().any(|(_, message)| installed(message))
 }
 
 /// "Each server takes snapshots independently, covering just the committed entries in its log";
@@ -41,7 +41,7 @@ fn a_follower_takes_its_own_snapshot_and_discards_entries() {
     let status = server.status();
     assert_eq!((status.first_index, status.snapshot_index), (LogIndex(4), LogIndex(3)));
     // The last included term is remembered "to support the AppendEntries consistency check".
-    assert!(says_matched(server.answer(2, append(2, (3, 2), vec![entry(4, 2)], 3)), 4));
+    assert!(is_match(server.answer(2, append(2, (3, 2), vec![entry(4, 2)], 3)), 4));
 
     let mut tail = Server::keeping(1, &[2, 2, 2]);
     tail.receive(2, append(2, (4, 2), vec![], 3));
@@ -70,10 +70,10 @@ fn a_leader_sends_a_snapshot_instead_of_discarded_entries() {
         _ => None,
     });
     assert_eq!(asked, Some((NodeId(3), LogIndex(2), 0)), "{:?}", server.others);
-    let chunk = Some(Chunk { data: b"half"[..].into(), done: false });
+    let chunk = Some(SnapshotChunk { data: b"half"[..].into(), done: false });
     let (to, index) = (NodeId(3), LogIndex(2));
-    let said = server.step(Input::SnapshotRead { to, index, offset: 0, chunk });
-    assert_eq!(said, [(NodeId(3), part(term, (2, term), 0, b"half", false))]);
+    let sent = server.step(Input::SnapshotRead { to, index, offset: 0, chunk });
+    assert_eq!(sent, [(NodeId(3), part(term, (2, term), 0, b"half", false))]);
 }
 
 /// Figure 13, steps 2 to 4: chunks are written at their offsets, in order and without gaps.
@@ -101,12 +101,12 @@ fn a_snapshot_replaces_a_log_that_does_not_hold_its_last_entry() {
     let mut server = Server::keeping(0, &[2, 2]);
     server.receive(2, part(3, (9, 3), 0, b"state", true));
     server.slow_disk = true;
-    let said = server.step(Input::SnapshotReceived { snapshot: mark(9, 3) });
-    assert!(!says_installed(&said), "not before it is durable");
+    let sent = server.step(Input::SnapshotReceived { snapshot: mark(9, 3) });
+    assert!(!reports_installed(&sent), "not before it is durable");
     let status = server.status();
     assert_eq!((status.last_index.0, status.last_term.0, status.commit_index.0), (9, 3, 9));
     assert!(server.others.contains(&Effect::InstallSnapshot { index: LogIndex(9) }));
-    assert!(says_installed(&server.persist()));
+    assert!(reports_installed(&server.persist()));
     assert!(server.log.is_empty());
 }
 
@@ -115,8 +115,8 @@ fn a_snapshot_replaces_a_log_that_does_not_hold_its_last_entry() {
 #[test]
 fn a_log_that_holds_the_snapshots_last_entry_is_kept() {
     let mut server = Server::keeping(0, &[2, 2, 2]);
-    let said = server.receive(2, part(3, (3, 2), 0, b"state", true));
-    assert!(says_installed(&said));
+    let sent = server.receive(2, part(3, (3, 2), 0, b"state", true));
+    assert!(reports_installed(&sent));
     assert_eq!((server.terms(), server.commit()), (vec![1, 2, 2, 2], 3));
     assert!(server.others.iter().all(|it| !matches!(it, Effect::WriteSnapshot { .. })));
 }
@@ -129,8 +129,8 @@ fn an_old_snapshot_changes_nothing() {
     server.receive(2, append(2, (4, 2), vec![], 4));
     server.step(Input::SnapshotSaved { index: LogIndex(4) });
     server.others.clear();
-    let said = server.receive(2, part(2, (2, 2), 0, b"state", true));
-    assert!(says_installed(&said));
+    let sent = server.receive(2, part(2, (2, 2), 0, b"state", true));
+    assert!(reports_installed(&sent));
     assert_eq!((server.commit(), server.others.len()), (4, 0));
 }
 

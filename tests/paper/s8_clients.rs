@@ -4,7 +4,7 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Payload, Refusal};
 use kvraft::types::{LogIndex, NodeId};
 
-use crate::server::{append, confirmed, entries_to, matched, server, told};
+use crate::server::{append, confirmed, entries_to, matched, recipients, server};
 
 /// "If the client's first choice is not the leader, that server will reject the client's request
 /// and supply information about the most recent leader it has heard from."
@@ -22,8 +22,8 @@ fn a_follower_refuses_and_names_the_leader() {
 #[test]
 fn a_term_opens_with_a_no_op() {
     let mut server = server();
-    let said = server.win();
-    let entries = entries_to(&said, 2);
+    let sent = server.win();
+    let entries = entries_to(&sent, 2);
     assert_eq!(entries.len(), 1);
     assert_eq!((entries[0].payload.clone(), entries[0].term.0), (Payload::Noop, server.term()));
 }
@@ -52,9 +52,9 @@ fn a_read_asks_a_majority_and_writes_nothing() {
     server.win();
     let term = server.term();
     (2..=5).for_each(|id| drop(server.receive(id, matched(term, 2))));
-    let said = server.read();
+    let sent = server.read();
     let round = |m: &Message| matches!(m, Message::AppendEntries { round: 1, .. });
-    assert_eq!(told(&said, round), [2, 3, 4, 5]);
+    assert_eq!(recipients(&sent, round), [2, 3, 4, 5]);
     server.receive(2, confirmed(term, 2, 0));
     server.receive(3, confirmed(term, 2, 0));
     assert!(server.served.is_empty(), "answers to heartbeats from before the read");

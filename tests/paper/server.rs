@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvraft::consensus::raft::{AppendResult, HardState, Message, Raft};
 use kvraft::consensus::{
-    Change, Config, Configuration, Consensus, Effect, Entry, Input, Payload, Persist, Proposal,
-    Refusal, Role, Saved, SnapshotMark, Status,
+    Config, Configuration, Consensus, Effect, Entry, Input, MembershipChange, Payload, Persist,
+    PersistedState, Proposal, Refusal, Role, SnapshotMetadata, Status,
 };
-use kvraft::types::{Instant, LogIndex, NodeId, Seq, Term, Ticket};
+use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 /// Server 1 of a group. See the [module](self).
 pub struct Server {
@@ -21,16 +21,16 @@ pub struct Server {
     /// True if writes are pending until `persist` is called.
     pub slow_disk: bool,
     pub writes: Vec<Persist<HardState>>,
-    held: Vec<(Seq, NodeId, Message)>,
-    said: Vec<(NodeId, Message)>,
+    held: Vec<(WriteId, NodeId, Message)>,
+    sent: Vec<(NodeId, Message)>,
     /// Entries that the state machine has applied.
     pub applied: Vec<Entry>,
-    pub refused: Vec<(Ticket, Refusal)>,
+    pub refused: Vec<(RequestId, Refusal)>,
     /// Reads that may be served, and the index that must be applied first.
-    pub served: Vec<(Ticket, LogIndex)>,
+    pub served: Vec<(RequestId, LogIndex)>,
     /// Effects that are only recorded: snapshots, compactions, rejections.
     pub others: Vec<Effect<Raft>>,
-    tickets: u64,
+    last_request_id: u64,
 }
 
 /// Returns a configuration with these voters.
@@ -82,16 +82,16 @@ impl Server {
                 configurations.push((entry.index, configuration.clone()));
             }
         }
-        let saved = Saved {
+        let saved = PersistedState {
             hard_state: hard_state.clone(),
-            snapshot: SnapshotMark::default(),
+            snapshot: SnapshotMetadata::default(),
             log_start: (LogIndex(0), Term(0)),
             configurations,
             term_runs,
             last_index: log.last().map(|entry| entry.index).unwrap_or_default(),
         };
         let raft = Raft::recover(now, config, saved);
-        let (writes, held, said) = (Vec::new(), Vec::new(), Vec::new());
+        let (writes, held, sent) = (Vec::new(), Vec::new(), Vec::new());
         let (applied, refused, served, others) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let (slow_disk, tickets) = (false, 0);
         Server {
@@ -102,12 +102,12 @@ impl Server {
             slow_disk,
             writes,
             held,
-            said,
+            sent,
             applied,
             refused,
             served,
             others,
-            tickets,
+            last_request_id: tickets,
         }
     }
 
@@ -116,19 +116,19 @@ impl Server {
         Server::start(config, self.now, self.log, self.hard_state)
     }
 
-    fn ticket(&mut self) -> Ticket {
-        self.tickets += 1;
-        Ticket(self.tickets)
+    fn next_request_id(&mut self) -> RequestId {
+        self.last_request_id += 1;
+        RequestId(self.last_request_id)
     }
 
     /// Passes an event to the core, and returns the messages that the server sends. Messages that
     /// wait for the disk are not included.
     pub fn step(&mut self, input: Input<Raft>) -> Vec<(NodeId, Message)> {
-        self.carry_out(input);
-        std::mem::take(&mut self.said)
+        self.execute(input);
+        std::mem::take(&mut self.sent)
     }
 
-    fn carry_out(&mut self, input: Input<Raft>) {
+    fn execute(&mut self, input: Input<Raft>) {
         let before = self.raft.checkpoint();
         let effects = self.raft.step(self.now, input);
         self.raft.assert_invariants(&before);
@@ -136,7 +136,7 @@ impl Server {
         for effect in effects {
             match effect {
                 Effect::Persist(write) => self.writes.push(write),
-                Effect::Send { to, message, after: None } => self.said.push((to, message)),
+                Effect::Send { to, message, after: None } => self.sent.push((to, message)),
                 Effect::Send { to, message, after: Some(seq) } => {
                     self.held.push((seq, to, message));
                 }
@@ -151,8 +151,8 @@ impl Server {
                     let entries = all.filter(|e| e.index >= from && e.index <= to).cloned();
                     inputs.push(Input::LogRead { from, entries: entries.collect() });
                 }
-                Effect::Refuse { ticket, why } => self.refused.push((ticket, why)),
-                Effect::ServeRead { ticket, at } => self.served.push((ticket, at)),
+                Effect::Refuse { ticket: request_id, why } => self.refused.push((request_id, why)),
+                Effect::ServeRead { ticket: request_id, at } => self.served.push((request_id, at)),
                 Effect::Accepted { .. } => {}
                 other => self.others.push(other),
             }
@@ -160,7 +160,7 @@ impl Server {
         if !self.slow_disk {
             self.finish_writes();
         }
-        inputs.into_iter().for_each(|input| self.carry_out(input));
+        inputs.into_iter().for_each(|input| self.execute(input));
     }
 
     fn finish_writes(&mut self) {
@@ -176,15 +176,15 @@ impl Server {
             let (ready, held): (Vec<_>, Vec<_>) =
                 std::mem::take(&mut self.held).into_iter().partition(|held| held.0 <= write.seq);
             self.held = held;
-            self.said.extend(ready.into_iter().map(|(_, to, message)| (to, message)));
-            self.carry_out(Input::Persisted { seq: write.seq });
+            self.sent.extend(ready.into_iter().map(|(_, to, message)| (to, message)));
+            self.execute(Input::Persisted { seq: write.seq });
         }
     }
 
     /// Completes all pending writes, and returns the messages that waited for them.
     pub fn persist(&mut self) -> Vec<(NodeId, Message)> {
         self.finish_writes();
-        std::mem::take(&mut self.said)
+        std::mem::take(&mut self.sent)
     }
 
     pub fn receive(&mut self, from: u64, message: Message) -> Vec<(NodeId, Message)> {
@@ -193,8 +193,8 @@ impl Server {
 
     /// Returns the server's response to `message`.
     pub fn answer(&mut self, from: u64, message: Message) -> Option<Message> {
-        let said = self.receive(from, message);
-        said.into_iter().find(|(to, _)| to.0 == from).map(|(_, message)| message)
+        let sent = self.receive(from, message);
+        sent.into_iter().find(|(to, _)| to.0 == from).map(|(_, message)| message)
     }
 
     /// Advances the time from deadline to deadline, and returns the messages that the server sends.
@@ -202,57 +202,57 @@ impl Server {
         let end = self.now + Duration::from_millis(millis);
         while let Some(due) = self.raft.next_deadline().filter(|due| *due <= end) {
             self.now = due.max(self.now);
-            self.carry_out(Input::Elapsed);
+            self.execute(Input::Elapsed);
         }
         self.now = end;
-        std::mem::take(&mut self.said)
+        std::mem::take(&mut self.sent)
     }
 
     pub fn propose(&mut self, command: &str) -> Vec<(NodeId, Message)> {
-        let ticket = self.ticket();
+        let request_id = self.next_request_id();
         let command = Bytes::copy_from_slice(command.as_bytes());
-        self.step(Input::Propose(vec![Proposal { ticket, command }]))
+        self.step(Input::Propose(vec![Proposal { ticket: request_id, command }]))
     }
 
     pub fn read(&mut self) -> Vec<(NodeId, Message)> {
-        let ticket = self.ticket();
-        self.step(Input::Read { ticket })
+        let request_id = self.next_request_id();
+        self.step(Input::Read { ticket: request_id })
     }
 
     pub fn transfer(&mut self, to: u64) -> Vec<(NodeId, Message)> {
-        let ticket = self.ticket();
-        self.step(Input::Transfer { ticket, to: Some(NodeId(to)) })
+        let request_id = self.next_request_id();
+        self.step(Input::Transfer { ticket: request_id, to: Some(NodeId(to)) })
     }
 
-    pub fn change(&mut self, changes: &[Change]) -> Vec<(NodeId, Message)> {
-        let (ticket, changes) = (self.ticket(), changes.to_vec());
-        self.step(Input::ChangeMembership { ticket, changes })
+    pub fn change(&mut self, changes: &[MembershipChange]) -> Vec<(NodeId, Message)> {
+        let (request_id, changes) = (self.next_request_id(), changes.to_vec());
+        self.step(Input::ChangeMembership { ticket: request_id, changes })
     }
 
     /// Makes the server a candidate: its election timeout elapses, and it receives all pre-votes.
     /// Returns its messages.
-    pub fn stand(&mut self) -> Vec<(NodeId, Message)> {
+    pub fn campaign(&mut self) -> Vec<(NodeId, Message)> {
         while self.role() != Role::PreCandidate {
             self.elapse(10);
         }
         let next_term = self.term() + 1;
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         for id in 2..=5 {
-            said.extend(self.receive(id, would_vote(next_term)));
+            sent.extend(self.receive(id, granted_pre_vote(next_term)));
         }
-        said
+        sent
     }
 
     /// Makes the server the leader, and returns its first messages.
     pub fn win(&mut self) -> Vec<(NodeId, Message)> {
-        self.stand();
+        self.campaign();
         let term = self.term();
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         for id in 2..=5 {
-            said.extend(self.receive(id, vote(term)));
+            sent.extend(self.receive(id, vote(term)));
         }
         assert_eq!(self.role(), Role::Leader);
-        said
+        sent
     }
 
     /// Makes the server the leader, and commits its no-op with the response of `id`.
@@ -289,7 +289,7 @@ impl Server {
     }
 }
 
-pub fn would_vote(next_term: u64) -> Message {
+pub fn granted_pre_vote(next_term: u64) -> Message {
     let (term, next_term) = (Term(next_term - 1), Term(next_term));
     Message::PreVoteReply { term, next_term, granted: true }
 }
@@ -331,33 +331,33 @@ pub fn confirmed(term: u64, index: u64, round: u64) -> Message {
 }
 
 /// Returns true if a response to AppendEntries reports that the logs match up to `index`.
-pub fn says_matched(answer: Option<Message>, index: u64) -> bool {
+pub fn is_match(answer: Option<Message>, index: u64) -> bool {
     let Some(Message::AppendEntriesReply { result, .. }) = answer else { return false };
     result == AppendResult::Matched(LogIndex(index))
 }
 
 /// Returns true if a response to AppendEntries reports that the previous entry is missing.
-pub fn says_conflict(answer: Option<Message>) -> bool {
+pub fn is_conflict(answer: Option<Message>) -> bool {
     let Some(Message::AppendEntriesReply { result, .. }) = answer else { return false };
     matches!(result, AppendResult::Conflict { .. })
 }
 
 /// Returns true if a response to RequestVote grants the vote.
-pub fn says_yes(answer: Option<Message>) -> bool {
+pub fn grants_vote(answer: Option<Message>) -> bool {
     matches!(answer, Some(Message::RequestVoteReply { granted: true, .. }))
 }
 
 /// Returns the receivers of the messages for which `is` returns true.
-pub fn told(said: &[(NodeId, Message)], is: impl Fn(&Message) -> bool) -> Vec<u64> {
-    let mut ids: Vec<u64> = said.iter().filter(|(_, m)| is(m)).map(|(to, _)| to.0).collect();
+pub fn recipients(sent: &[(NodeId, Message)], is: impl Fn(&Message) -> bool) -> Vec<u64> {
+    let mut ids: Vec<u64> = sent.iter().filter(|(_, m)| is(m)).map(|(to, _)| to.0).collect();
     ids.sort_unstable();
     ids.dedup();
     ids
 }
 
 /// Returns the entries that were sent to `id`.
-pub fn entries_to(said: &[(NodeId, Message)], id: u64) -> Vec<Entry> {
-    let to_it = said.iter().filter(|(to, _)| to.0 == id);
+pub fn entries_to(sent: &[(NodeId, Message)], id: u64) -> Vec<Entry> {
+    let to_it = sent.iter().filter(|(to, _)| to.0 == id);
     to_it
         .flat_map(|(_, message)| match message {
             Message::AppendEntries { entries, .. } => entries.clone(),

@@ -18,7 +18,7 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    pub fn beside(home: &Home) -> Prometheus {
+    pub fn of_cluster(home: &Home) -> Prometheus {
         let status = home.json(&["ops", "status"]);
         let all = status["side_cars"].as_array().unwrap();
         let it = all.iter().find(|it| it["name"] == "prometheus").unwrap();

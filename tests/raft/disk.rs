@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use kvraft::consensus::raft::{HardState, Raft};
-use kvraft::consensus::{Chunk, Entry, Payload, Persist, Saved, SnapshotMark};
-use kvraft::types::{LogIndex, Seq, Term};
+use kvraft::consensus::{Entry, Payload, Persist, PersistedState, SnapshotChunk, SnapshotMetadata};
+use kvraft::types::{LogIndex, Term, WriteId};
 
 #[derive(Clone, Default)]
 pub struct Disk {
@@ -12,7 +12,7 @@ pub struct Disk {
     pub log: Log,
     pub writing: VecDeque<Persist<HardState>>,
     /// Complete snapshots by index.
-    pub snapshots: BTreeMap<LogIndex, SnapshotMark>,
+    pub snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
     /// Index and data of the snapshot that is being received.
     pub received: Option<(LogIndex, Vec<u8>)>,
 }
@@ -21,7 +21,7 @@ pub struct Disk {
 #[derive(Clone, Default)]
 pub struct Log {
     pub start: (LogIndex, Term),
-    pub snapshot: SnapshotMark,
+    pub snapshot: SnapshotMetadata,
     pub entries: Vec<Entry>,
 }
 
@@ -42,12 +42,12 @@ impl Log {
         self.entries.last().map_or(self.start.0, |entry| entry.index)
     }
 
-    fn place(&self, index: LogIndex) -> usize {
+    fn position(&self, index: LogIndex) -> usize {
         (index.0 - self.start.0.0 - 1) as usize
     }
 
     pub fn get(&self, index: LogIndex) -> Option<&Entry> {
-        (index > self.start.0).then(|| self.entries.get(self.place(index)))?
+        (index > self.start.0).then(|| self.entries.get(self.position(index)))?
     }
 
     /// Returns the entries `from..=to`; none if the first is discarded.
@@ -68,8 +68,8 @@ impl Log {
             self.snapshot = snapshot.clone();
         }
         if let Some(from) = write.truncate_from {
-            let place = self.place(from);
-            self.entries.truncate(place);
+            let position = self.position(from);
+            self.entries.truncate(position);
         }
         for entry in &write.entries {
             assert_eq!(entry.index, self.last_index().next(), "an entry adjoins the log");
@@ -80,7 +80,7 @@ impl Log {
 
 impl Disk {
     /// Completes the oldest write and returns its number.
-    pub fn finish_one(&mut self) -> Option<Seq> {
+    pub fn finish_one(&mut self) -> Option<WriteId> {
         let write = self.writing.pop_front()?;
         self.log.write(&write);
         if let Some(snapshot) = &write.snapshot {
@@ -107,20 +107,25 @@ impl Disk {
         self.log.start = (to, term);
     }
 
-    pub fn read_snapshot(&self, index: LogIndex, offset: u64, max_bytes: usize) -> Option<Chunk> {
+    pub fn read_snapshot(
+        &self,
+        index: LogIndex,
+        offset: u64,
+        max_bytes: usize,
+    ) -> Option<SnapshotChunk> {
         self.snapshots.get(&index)?;
         let bytes = content(index);
         let rest = bytes.get(offset as usize..)?;
         let part = &rest[..rest.len().min(max_bytes)];
-        Some(Chunk { data: part.to_vec().into(), done: part.len() == rest.len() })
+        Some(SnapshotChunk { data: part.to_vec().into(), done: part.len() == rest.len() })
     }
 
     /// Stores a chunk of a snapshot. The last chunk completes the snapshot `mark`.
     pub fn receive(
         &mut self,
-        mark: SnapshotMark,
+        mark: SnapshotMetadata,
         offset: u64,
-        Chunk { data, done }: Chunk,
+        SnapshotChunk { data, done }: SnapshotChunk,
     ) -> Received {
         let index = mark.index;
         if offset == 0 {
@@ -150,7 +155,7 @@ impl Disk {
         self.received = None;
     }
 
-    pub fn saved(&self) -> Saved<Raft> {
+    pub fn saved(&self) -> PersistedState<Raft> {
         let mut term_runs: Vec<(LogIndex, Term)> = Vec::new();
         let mut configurations = Vec::new();
         for entry in &self.log.entries {
@@ -161,7 +166,7 @@ impl Disk {
                 configurations.push((entry.index, configuration.clone()));
             }
         }
-        Saved {
+        PersistedState {
             hard_state: self.hard_state.clone(),
             snapshot: self.log.snapshot.clone(),
             log_start: self.log.start,

@@ -9,12 +9,13 @@ use kvraft::types::{LogIndex, Term};
 /// Parses a message: its kind, and its numbers in the order of its fields.
 pub fn message(words: &[&str]) -> Result<Message, Box<dyn Error>> {
     let (kind, numbers) = words.split_first().ok_or("forge what?")?;
-    let number = |place: usize| -> Result<u64, Box<dyn Error>> {
-        let word = numbers.get(place).ok_or_else(|| format!("forge {kind}: number {place}?"))?;
+    let number = |position: usize| -> Result<u64, Box<dyn Error>> {
+        let word =
+            numbers.get(position).ok_or_else(|| format!("forge {kind}: number {position}?"))?;
         Ok(word.parse()?)
     };
-    let term = |place| number(place).map(Term);
-    let index = |place| number(place).map(LogIndex);
+    let term = |position| number(position).map(Term);
+    let index = |position| number(position).map(LogIndex);
     let reply = |round, result| -> Result<Message, Box<dyn Error>> {
         Ok(Message::AppendEntriesReply { term: term(0)?, round, result })
     };

@@ -12,11 +12,11 @@ use std::error::Error;
 use bytes::Bytes;
 use kvraft::consensus::raft::{HardState, Message, Raft};
 use kvraft::consensus::{
-    Change, Config, Configuration, Consensus, Effect, Entry, Input, Lease, Payload, Persist,
-    Proposal, Role, SnapshotMark,
+    Config, Configuration, Consensus, Effect, Entry, Input, Lease, MembershipChange, Payload,
+    Persist, Proposal, Role, SnapshotMetadata,
 };
-use kvraft::museum::Bugs;
-use kvraft::types::{Instant, LogIndex, NodeId, Seq, Term, Ticket};
+use kvraft::known_bugs::EnabledBug;
+use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 use crate::disk::{Disk, Log, Received};
 use crate::words;
@@ -27,14 +27,14 @@ type Outcome = Result<(), Box<dyn Error>>;
 #[derive(Clone, Copy, Default)]
 pub struct Setup {
     /// True if writes are pending until the test completes them.
-    pub disks_by_hand: bool,
+    pub manual_disks: bool,
     /// True if leaders use leases for reads.
     pub leases: bool,
     /// Number of entries kept in the log although a snapshot covers them.
     pub keep_entries: u64,
     /// Bytes of a snapshot per message; ten by default.
     pub chunk: Option<usize>,
-    pub bugs: Bugs,
+    pub bugs: EnabledBug,
 }
 
 /// Cores, their disks, and the messages between them.
@@ -45,20 +45,20 @@ pub struct Group {
     nodes: BTreeMap<NodeId, Node>,
     messages: VecDeque<(NodeId, NodeId, Message)>,
     /// Messages that the network holds back.
-    kept_back: Vec<(NodeId, NodeId, Message)>,
+    held_messages: Vec<(NodeId, NodeId, Message)>,
     /// Sets of nodes that can communicate with each other; empty if all can.
     partition: Vec<BTreeSet<NodeId>>,
     /// Links that are cut in one direction.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    told: String,
+    trace: String,
     /// Leader of each term so far (Election Safety).
     leaders: BTreeMap<Term, NodeId>,
     /// Entry applied at each index so far, by any node (State Machine Safety).
     applied: BTreeMap<LogIndex, Entry>,
     /// All snapshots so far, of any node.
-    snapshots: BTreeMap<LogIndex, SnapshotMark>,
+    snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
     /// Last entry that any node had applied when each read arrived. The read must not miss it.
-    read_from: BTreeMap<Ticket, LogIndex>,
+    read_from: BTreeMap<RequestId, LogIndex>,
     /// Number of reads served, so that tests can check that there were any.
     pub served: u64,
     /// Numbers of installed snapshots and of completed membership changes, for the same purpose.
@@ -71,7 +71,7 @@ struct Node {
     raft: Option<Raft>,
     disk: Disk,
     /// Messages that wait for a disk write.
-    held: Vec<(Seq, NodeId, Message)>,
+    held: Vec<(WriteId, NodeId, Message)>,
     restarts: u64,
 }
 
@@ -123,21 +123,26 @@ impl Group {
     }
 
     /// Returns the events since the last call.
-    pub fn told(&mut self) -> String {
-        std::mem::take(&mut self.told)
+    pub fn take_trace(&mut self) -> String {
+        std::mem::take(&mut self.trace)
     }
 
-    fn tell(&mut self, line: String) {
-        self.told.push_str(&line);
-        self.told.push('\n');
+    fn trace_line(&mut self, line: String) {
+        self.trace.push_str(&line);
+        self.trace.push('\n');
     }
 
-    pub fn transfer(&mut self, id: NodeId, ticket: Ticket, to: Option<NodeId>) -> Outcome {
-        self.step(id, Input::Transfer { ticket, to })
+    pub fn transfer(&mut self, id: NodeId, request_id: RequestId, to: Option<NodeId>) -> Outcome {
+        self.step(id, Input::Transfer { ticket: request_id, to })
     }
 
-    pub fn change(&mut self, id: NodeId, ticket: Ticket, changes: Vec<Change>) -> Outcome {
-        self.step(id, Input::ChangeMembership { ticket, changes })
+    pub fn change(
+        &mut self,
+        id: NodeId,
+        request_id: RequestId,
+        changes: Vec<MembershipChange>,
+    ) -> Outcome {
+        self.step(id, Input::ChangeMembership { ticket: request_id, changes })
     }
 
     /// Makes `id` take a snapshot, if it has new entries that are applied and durable.
@@ -158,11 +163,11 @@ impl Group {
             _ => None,
         });
         let configuration = newest.unwrap_or_else(|| log.snapshot.configuration.clone());
-        let mark = SnapshotMark { index, term, configuration };
+        let mark = SnapshotMetadata { index, term, configuration };
         let known = self.snapshots.entry(index).or_insert_with(|| mark.clone());
         assert_eq!(*known, mark, "all take the same snapshot");
         node.disk.snapshots.insert(index, mark);
-        self.tell(format!("{id} takes a snapshot of {index}/{term}"));
+        self.trace_line(format!("{id} takes a snapshot of {index}/{term}"));
         self.step(id, Input::SnapshotSaved { index })
     }
 
@@ -170,15 +175,15 @@ impl Group {
         self.step(id, Input::Campaign)
     }
 
-    pub fn propose(&mut self, id: NodeId, ticket: Ticket, command: &str) -> Outcome {
+    pub fn propose(&mut self, id: NodeId, request_id: RequestId, command: &str) -> Outcome {
         let command = Bytes::copy_from_slice(command.as_bytes());
-        self.step(id, Input::Propose(vec![Proposal { ticket, command }]))
+        self.step(id, Input::Propose(vec![Proposal { ticket: request_id, command }]))
     }
 
-    pub fn read(&mut self, id: NodeId, ticket: Ticket) -> Outcome {
+    pub fn read(&mut self, id: NodeId, request_id: RequestId) -> Outcome {
         let applied = self.applied.keys().next_back().copied().unwrap_or_default();
-        self.read_from.insert(ticket, applied);
-        self.step(id, Input::Read { ticket })
+        self.read_from.insert(request_id, applied);
+        self.step(id, Input::Read { ticket: request_id })
     }
 
     /// Advances the time in steps of ten milliseconds, and triggers the deadlines of all nodes.
@@ -282,7 +287,7 @@ impl Group {
         let after = raft.status();
         let (committed, members) = (after.commit_index, after.configuration.clone());
         if (before.role, before.term) != (after.role, after.term) {
-            self.tell(format!("{id} is {} of term {}", after.role, after.term));
+            self.trace_line(format!("{id} is {} of term {}", after.role, after.term));
         }
         if after.role == Role::Leader {
             let leader = *self.leaders.entry(after.term).or_insert(id);
@@ -300,11 +305,11 @@ impl Group {
             self.write(id, write.clone());
         }
         if removed {
-            self.assert_members_stand_in_the_log(id, &members);
+            self.assert_configuration_matches_log(id, &members);
             self.assert_committed_is_in_the_log(id, committed);
         }
         for effect in effects {
-            self.carry_out(id, effect)?;
+            self.execute(id, effect)?;
         }
         self.assert_log_matching();
         Ok(())
@@ -316,10 +321,10 @@ impl Group {
         }
     }
 
-    fn carry_out(&mut self, id: NodeId, effect: Effect<Raft>) -> Outcome {
+    fn execute(&mut self, id: NodeId, effect: Effect<Raft>) -> Outcome {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         match effect {
-            Effect::Persist(_) if self.setup.disks_by_hand => {}
+            Effect::Persist(_) if self.setup.manual_disks => {}
             Effect::Persist(_) => self.persist(id)?,
             Effect::Send { to, message, after } => {
                 let durable = node
@@ -342,7 +347,7 @@ impl Group {
                     let known = self.applied.entry(entry.index).or_insert(entry.clone());
                     assert_eq!(*known, entry, "all apply the same (State Machine Safety)");
                 }
-                self.tell(format!("{id} applies {}", words.join(", ")));
+                self.trace_line(format!("{id} applies {}", words.join(", ")));
                 self.step(id, Input::Applied { index })?;
             }
             Effect::ReadLog { from, to, .. } => {
@@ -350,16 +355,16 @@ impl Group {
                 let entries = node.disk.effective_log().read(from, to);
                 self.step(id, Input::LogRead { from, entries })?;
             }
-            Effect::Accepted { ticket, index, term } => {
-                self.tell(format!("{id} takes request {ticket} as entry {index}/{term}"));
+            Effect::Accepted { ticket: request_id, index, term } => {
+                self.trace_line(format!("{id} takes request {request_id} as entry {index}/{term}"));
             }
-            Effect::ServeRead { ticket, at } => {
-                assert!(at >= self.read_from[&ticket], "read {ticket} is stale");
+            Effect::ServeRead { ticket: request_id, at } => {
+                assert!(at >= self.read_from[&request_id], "read {request_id} is stale");
                 self.served += 1;
-                self.tell(format!("{id} serves read {ticket} at {at}"));
+                self.trace_line(format!("{id} serves read {request_id} at {at}"));
             }
-            Effect::Refuse { ticket, why } => {
-                self.tell(format!("{id} refuses request {ticket}: {why:?}"));
+            Effect::Refuse { ticket: request_id, why } => {
+                self.trace_line(format!("{id} refuses request {request_id}: {why:?}"));
             }
             Effect::ReadSnapshot { to, index, offset, max_bytes } => {
                 let chunk = node.disk.read_snapshot(index, offset, max_bytes);
@@ -378,35 +383,35 @@ impl Group {
             Effect::InstallSnapshot { index } => {
                 assert!(node.disk.snapshots.contains_key(&index));
                 self.installed += 1;
-                self.tell(format!("{id} installs the snapshot of {index}"));
+                self.trace_line(format!("{id} installs the snapshot of {index}"));
             }
             Effect::Compact { to } => {
                 node.disk.compact(to);
-                self.tell(format!("{id} forgets entries up to {to}"));
+                self.trace_line(format!("{id} forgets entries up to {to}"));
             }
             Effect::PeerRejected { from, why } => {
-                self.tell(format!("{id} rejects a message of {from}: {why}"));
+                self.trace_line(format!("{id} rejects a message of {from}: {why}"));
             }
         }
         Ok(())
     }
 
     /// Prints one line per node.
-    pub fn tell_status(&mut self) {
+    pub fn trace_status(&mut self) {
         let lines: Vec<String> = self.nodes.iter().map(|(id, node)| status(*id, node)).collect();
         for line in lines {
-            self.tell(line);
+            self.trace_line(line);
         }
     }
 
-    pub fn tell_messages(&mut self) {
+    pub fn trace_messages(&mut self) {
         let lines: Vec<String> = self
             .messages
             .iter()
             .map(|(from, to, message)| format!("{from} → {to}: {}", words::message(message)))
             .collect();
         for line in lines {
-            self.tell(line);
+            self.trace_line(line);
         }
     }
 }

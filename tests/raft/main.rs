@@ -4,10 +4,10 @@
 //! `UPDATE_GOLDENFILES=1 cargo test --test raft` updates the expected output. Review the changes
 //! like code.
 
-mod chance;
 mod disk;
 mod forge;
 mod group;
+mod random_runs;
 mod words;
 
 use std::error::Error;
@@ -15,15 +15,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use goldenscript::{Command, Context, Runner};
 use group::{Group, Setup};
-use kvraft::consensus::Change;
-use kvraft::museum::{Bug, Bugs};
-use kvraft::types::{NodeId, Ticket};
+use kvraft::consensus::MembershipChange;
+use kvraft::known_bugs::{Bug, EnabledBug};
+use kvraft::types::{NodeId, RequestId};
 
 /// Runs a script's commands on one group.
 #[derive(Default)]
 struct Script {
     group: Group,
-    next_ticket: u64,
+    next_request_id: u64,
 }
 
 impl Runner for Script {
@@ -33,25 +33,25 @@ impl Runner for Script {
         if command.name == "expect-break" {
             return self.expect_break(command);
         }
-        self.carry_out(command)?;
-        Ok(self.group.told())
+        self.execute(command)?;
+        Ok(self.group.take_trace())
     }
 }
 
 impl Script {
-    fn carry_out(&mut self, command: &Command) -> Result<(), Box<dyn Error>> {
+    fn execute(&mut self, command: &Command) -> Result<(), Box<dyn Error>> {
         let mut args = command.consume_args();
         let setup = setup(&mut args)?;
         let logs = args.take_key("logs").map(str::to_owned);
         let words: Vec<&str> = std::iter::from_fn(|| args.next_pos()).collect();
-        let word = |place: usize| words.get(place).copied().ok_or("a word is missing");
-        let node = |place: usize| -> Result<NodeId, Box<dyn Error>> {
-            Ok(NodeId(words.get(place).ok_or("which node?")?.parse()?))
+        let word = |position: usize| words.get(position).copied().ok_or("a word is missing");
+        let node = |position: usize| -> Result<NodeId, Box<dyn Error>> {
+            Ok(NodeId(words.get(position).ok_or("which node?")?.parse()?))
         };
         let group = &mut self.group;
-        let mut ticket = || {
-            self.next_ticket += 1;
-            Ticket(self.next_ticket)
+        let mut request_id = || {
+            self.next_request_id += 1;
+            RequestId(self.next_request_id)
         };
         match command.name.as_str() {
             "cluster" => *group = Group::new(word(0)?.parse()?, setup, logs.as_deref())?,
@@ -59,20 +59,20 @@ impl Script {
             "propose" => {
                 for arg in &command.args[1..] {
                     // `x=1` is parsed as a key and a value, and printed as it was written.
-                    group.propose(node(0)?, ticket(), &arg.to_string())?;
+                    group.propose(node(0)?, request_id(), &arg.to_string())?;
                 }
             }
             "join" => group.join(node(0)?),
             "member" => {
                 let changes: Result<Vec<_>, _> = words[1..].chunks(2).map(change).collect();
-                group.change(node(0)?, ticket(), changes?)?;
+                group.change(node(0)?, request_id(), changes?)?;
             }
             "transfer" => {
                 let to = words.get(1).map(|_| node(1)).transpose()?;
-                group.transfer(node(0)?, ticket(), to)?;
+                group.transfer(node(0)?, request_id(), to)?;
             }
             "snapshot" => group.snapshot(node(0)?)?,
-            "read" => group.read(node(0)?, ticket())?,
+            "read" => group.read(node(0)?, request_id())?,
             "deliver" if words.is_empty() => group.deliver_all()?,
             "deliver" => group.deliver(node(0)?, node(1)?)?,
             "duplicate" => group.duplicate(node(0)?, node(1)?),
@@ -92,8 +92,8 @@ impl Script {
             "forge" => {
                 group.forge(node(0)?, node(1)?, forge::message(words.get(2..).unwrap_or(&[]))?)?;
             }
-            "status" => group.tell_status(),
-            "messages" => group.tell_messages(),
+            "status" => group.trace_status(),
+            "messages" => group.trace_messages(),
             other => return Err(format!("unknown command {other}").into()),
         }
         Ok(())
@@ -106,43 +106,43 @@ impl Script {
         let name = command.args.first().ok_or("expect-break of what?")?;
         command.name = name.to_string();
         command.args.remove(0);
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.carry_out(&command)));
+        let outcome = catch_unwind(AssertUnwindSafe(|| self.execute(&command)));
         let Err(panic) = outcome else {
             return Err(format!("nothing broke: {outcome:?}").into());
         };
-        let said = panic.downcast_ref::<String>().cloned();
-        let said = said.or_else(|| panic.downcast_ref::<&str>().map(|said| said.to_string()));
-        let said = said.unwrap_or_default();
-        let first = said.lines().next().unwrap_or_default();
+        let text = panic.downcast_ref::<String>().cloned();
+        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
+        let text = text.unwrap_or_default();
+        let first = text.lines().next().unwrap_or_default();
         // Removes the details that `assert_eq` adds.
         let property = first.split_once("failed: ").map_or(first, |(_, property)| property);
-        Ok(format!("{}BROKEN: {property}\n", self.group.told()))
+        Ok(format!("{}BROKEN: {property}\n", self.group.take_trace()))
     }
 }
 
 /// Parses the options of the command `cluster`.
 fn setup(args: &mut goldenscript::ArgumentConsumer) -> Result<Setup, Box<dyn Error>> {
     Ok(Setup {
-        disks_by_hand: args.take_key("disks") == Some("by-hand"),
+        manual_disks: args.take_key("disks") == Some("by-hand"),
         leases: args.take_key("reads") == Some("by-lease"),
         keep_entries: args.take_key("keep").map_or(Ok(0), str::parse)?,
         chunk: args.take_key("chunk").map(str::parse).transpose()?,
         bugs: match args.take_key("bug") {
-            Some(bug) => Bugs::only(bug.parse::<Bug>()?),
-            None => Bugs::none(),
+            Some(bug) => EnabledBug::only(bug.parse::<Bug>()?),
+            None => EnabledBug::none(),
         },
     })
 }
 
 /// Parses a membership change: `add 4`, `promote 4`, `demote 4` or `remove 4`.
-fn change(words: &[&str]) -> Result<Change, Box<dyn Error>> {
+fn change(words: &[&str]) -> Result<MembershipChange, Box<dyn Error>> {
     let [verb, id] = words else { return Err("change whom, and how?".into()) };
     let node = NodeId(id.parse()?);
     Ok(match *verb {
-        "add" => Change::AddLearner { node, address: format!("unix:/{id}") },
-        "promote" => Change::Promote { node },
-        "demote" => Change::Demote { node },
-        "remove" => Change::Remove { node },
+        "add" => MembershipChange::AddLearner { node, address: format!("unix:/{id}") },
+        "promote" => MembershipChange::Promote { node },
+        "demote" => MembershipChange::Demote { node },
+        "remove" => MembershipChange::Remove { node },
         other => return Err(format!("{other} is no change").into()),
     })
 }
@@ -259,9 +259,9 @@ fn every_known_bug_of_the_core_has_a_script() {
             "divergent-apply",
         ];
         let script = format!("tests/raft/scripts/museum_{}", slug.replace('-', "_"));
-        let told =
+        let has_script =
             std::fs::read_to_string(&script).is_ok_and(|s| s.contains(&format!("bug={slug}")));
-        assert!(told != elsewhere.contains(&slug), "{script} for {slug}: {told}");
+        assert!(has_script != elsewhere.contains(&slug), "{script} for {slug}: {has_script}");
     }
 }
 

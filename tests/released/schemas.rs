@@ -15,14 +15,14 @@ fn no_released_field_changes_its_number_or_type() {
         let path = format!("{}/schema/{name}.capnp", env!("CARGO_MANIFEST_DIR"));
         let present = fields(&std::fs::read_to_string(path).unwrap());
         for ((scope, number), released) in fields(&fixture(&format!("schema/{name}.capnp"))) {
-            let place = format!("{name}.capnp, {scope} {number}");
-            let now = present.get(&(scope, number)).unwrap_or_else(|| panic!("{place} is gone"));
+            let location = format!("{name}.capnp, {scope} {number}");
+            let now = present.get(&(scope, number)).unwrap_or_else(|| panic!("{location} is gone"));
             // A method may gain parameters and results.
             let is_kept = match released.contains('(') {
                 true => parameters(&released).all(|it| parameters(now).any(|now| now == it)),
                 false => *now == released,
             };
-            assert!(is_kept, "{place} was `{released}`, and is `{now}`");
+            assert!(is_kept, "{location} was `{released}`, and is `{now}`");
             count += 1;
         }
     }

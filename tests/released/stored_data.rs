@@ -16,7 +16,7 @@ fn answer(mut json: Value) -> Value {
 }
 
 /// Compares the keys, history and leases of the cluster `name` with the fixtures.
-fn holds_the_released_data(home: &Home, name: &str) {
+fn assert_released_data(home: &Home, name: &str) {
     let exported = home.ok(&["--name", name, "export"]);
     let expected = fixture("expected.jsonl");
     assert_eq!(exported.lines().count(), expected.lines().count());
@@ -47,7 +47,7 @@ fn a_released_cluster_starts_with_all_its_data() {
         .status();
     assert!(unpacked.is_ok_and(|status| status.success()), "tar and xz must be installed");
     home.ok(&["--name", "released", "cluster", "up"]);
-    holds_the_released_data(&home, "released");
+    assert_released_data(&home, "released");
     let members = home.ok(&["--name", "released", "member", "list", "-o", "name"]);
     assert_eq!(members, "2\n3\n4\n");
     // The current programs must also read the files after they have written to them.
@@ -60,5 +60,5 @@ fn a_released_backup_is_restored() {
     let home = Home::new();
     let file = fixture_path("saved.snap");
     home.ok(&["snapshot", "restore", &file, "--name", "copy", "-n", "3"]);
-    holds_the_released_data(&home, "copy");
+    assert_released_data(&home, "copy");
 }

@@ -1,6 +1,6 @@
 //! Limits on the log kept for slow followers: in bytes, not only in entries.
 
-use kvraft::replica::{Order, OrderResult};
+use kvraft::replica::{AdminRequest, AdminResult};
 use kvraft::storage::LogStatus;
 use kvraft::types::{NodeId, Random};
 
@@ -46,9 +46,9 @@ fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> Told {
     for id in world.ids() {
         let log = log(&world, id);
         assert!(log.compacted_bytes > 2 * BOUND, "node {id} has forgotten nothing: {log:?}");
-        let ticket = world.order(id, Order::TakeSnapshot)?;
+        let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
         let result = world.outcome(&mut random, ticket)?;
-        assert!(matches!(result, OrderResult::Done(_)), "{result:?}");
+        assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
     }
     world.peace(&mut random)?;
     for id in world.ids() {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft::replica::{Event, OrderResult, Replica, Request, Response};
-use kvraft::types::{NodeId, Random, Ticket};
+use kvraft::replica::{AdminResult, Event, Replica, Request, Response};
+use kvraft::types::{NodeId, Random, RequestId};
 
 use crate::clients::TIMEOUT;
 use crate::world::World;
@@ -79,7 +79,11 @@ impl World {
     }
 
     /// Waits for the result of an admin request.
-    pub fn outcome(&mut self, random: &mut Random, ticket: Ticket) -> Result<OrderResult, String> {
+    pub fn outcome(
+        &mut self,
+        random: &mut Random,
+        ticket: RequestId,
+    ) -> Result<AdminResult, String> {
         self.calm(random, 1_000, |world| world.orders.contains_key(&ticket))?;
         Ok(self.orders[&ticket].clone())
     }
@@ -137,7 +141,7 @@ impl World {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, String> {
-        let ticket = Ticket(u64::MAX - 1);
+        let ticket = RequestId(u64::MAX - 1);
         self.turn(id, Event::Client { ticket, request, timeout, trace: None })?;
         self.calm(random, 1_000, |world| world.alone.is_some())?;
         self.alone.take().ok_or_else(|| "it was there just now".into())
@@ -145,7 +149,7 @@ impl World {
 
     /// Sends a request to `id` without waiting for the answer.
     pub fn order_write(&mut self, id: NodeId, request: Request) -> Result<(), String> {
-        let ticket = Ticket(u64::MAX - 1);
+        let ticket = RequestId(u64::MAX - 1);
         let turn = self.turn(id, Event::Client { ticket, request, timeout: TIMEOUT, trace: None });
         self.alone = None;
         turn

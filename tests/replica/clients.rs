@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvraft::kv::{Answer, Command, Effect, Operation, Outcome, Query, SessionId, SessionStamp};
-use kvraft::replica::{Consistency, Refused, Request, Response};
-use kvraft::types::{LogIndex, NodeId, Random, Revision, Ticket};
+use kvraft::kv::{
+    Answer, Command, Operation, OperationResult, Outcome, Query, SessionId, SessionStamp,
+};
+use kvraft::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft::types::{LogIndex, NodeId, Random, RequestId, Revision};
 
 pub const TIMEOUT: Duration = Duration::from_millis(400);
 
@@ -19,7 +21,7 @@ struct Client {
     /// Command of the write in flight, or of one that must be retried.
     write: Option<Bytes>,
     /// Request whose answer the client awaits.
-    waiting: Option<Ticket>,
+    waiting: Option<RequestId>,
     /// Newest revision that was acknowledged or read. Later reads must not be older.
     seen: Revision,
 }
@@ -39,7 +41,7 @@ enum UnderWay {
 
 pub struct Clients {
     clients: Vec<Client>,
-    under_way: BTreeMap<Ticket, UnderWay>,
+    under_way: BTreeMap<RequestId, UnderWay>,
     last: u64,
 }
 
@@ -62,10 +64,10 @@ impl Clients {
     }
 
     /// Lets a random client read, or write if it can. Returns its request.
-    pub fn ask(&mut self, random: &mut Random) -> Option<(Ticket, Request)> {
+    pub fn ask(&mut self, random: &mut Random) -> Option<(RequestId, Request)> {
         let place = random.below(self.clients.len() as u64) as usize;
         self.last += 1;
-        let ticket = Ticket(self.last);
+        let ticket = RequestId(self.last);
         let client = &mut self.clients[place];
         if random.chance(0.3) {
             let query = Query::Get { key: client.key.clone() }.encode();
@@ -86,7 +88,7 @@ impl Clients {
     }
 
     /// Handles an answer. An error names the guarantee that the answer breaks.
-    pub fn answered(&mut self, ticket: Ticket, response: Response) -> Result<(), String> {
+    pub fn answered(&mut self, ticket: RequestId, response: Response) -> Result<(), String> {
         match self.under_way.remove(&ticket) {
             Some(UnderWay::Write { client }) => self.clients[client].written(response),
             Some(UnderWay::Read { client, count, seen }) => {
@@ -97,7 +99,7 @@ impl Clients {
     }
 
     /// Gives up requests whose node has crashed and will not answer.
-    pub fn lost(&mut self, tickets: Vec<Ticket>) {
+    pub fn lost(&mut self, tickets: Vec<RequestId>) {
         for ticket in tickets {
             if let Some(UnderWay::Write { client }) = self.under_way.remove(&ticket) {
                 self.clients[client].waiting = None;
@@ -149,7 +151,7 @@ impl Client {
         match response {
             Response::Written(outcome) => {
                 let outcome = Outcome::decode(&outcome).map_err(|error| error.to_string())?;
-                if !matches!(outcome.effect, Effect::Put { .. }) {
+                if !matches!(outcome.effect, OperationResult::Put { .. }) {
                     return Err(format!("a put was answered by {:?}", outcome.effect));
                 }
                 self.write = None;
@@ -158,7 +160,7 @@ impl Client {
             }
             // The client retries the same command.
             Response::Unknown(_) => Ok(()),
-            Response::Refused { why: Refused::Invalid, message } => Err(message),
+            Response::Refused { why: RefusalReason::Invalid, message } => Err(message),
             Response::Refused { .. } => Ok(()),
             Response::Answer(_) | Response::Member(_) => {
                 Err("a write was answered like something else".into())

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvraft::kv::{
-    Answer, Command, Effect, Operation, Outcome, PutRequest, RequestOp, SessionId, SessionStamp,
-    Transaction,
+    Answer, Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, SessionId,
+    SessionStamp, Transaction,
 };
-use kvraft::replica::{Event, LeaseAsk, Order, Refused, Request, Response};
-use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, Ticket};
+use kvraft::replica::{AdminRequest, Event, LeaseRequest, RefusalReason, Request, Response};
+use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
 
 use crate::clients::TIMEOUT;
 use crate::world::World;
@@ -26,7 +26,7 @@ const BELIEVED: Duration = Duration::from_millis(500);
 /// First request id of the clients with leases.
 const FIRST: u64 = 1 << 40;
 
-pub fn is_about_a_lease(ticket: Ticket) -> bool {
+pub fn is_about_a_lease(ticket: RequestId) -> bool {
     (FIRST..u64::MAX - 8).contains(&ticket.0)
 }
 
@@ -34,7 +34,7 @@ pub fn is_about_a_lease(ticket: Ticket) -> bool {
 #[derive(Default)]
 pub struct Book {
     lives: Vec<Life>,
-    under_way: BTreeMap<Ticket, Asked>,
+    under_way: BTreeMap<RequestId, Asked>,
     asked: u64,
     /// Newest entry that any replica has applied.
     newest: LogIndex,
@@ -88,12 +88,12 @@ impl Book {
         self.newest = index;
         let Ok(Command { session, operation }) = Command::decode(command) else { return };
         match (operation, &outcome.effect) {
-            (Operation::LeaseGrant { id, ttl }, Effect::LeaseGranted) => {
+            (Operation::LeaseGrant { id, ttl }, OperationResult::LeaseGranted) => {
                 let mut lives = self.lives.iter_mut();
                 let life = lives.find(|life| life.id == id && life.ttl == ttl);
                 life.into_iter().for_each(|life| life.has_begun = true);
             }
-            (Operation::LeaseRevoke { id }, Effect::LeaseRevoked { .. }) => {
+            (Operation::LeaseRevoke { id }, OperationResult::LeaseRevoked { .. }) => {
                 let mut lives = self.lives.iter_mut();
                 let is_it = |life: &&mut Life| life.has_begun && life.ended.is_none();
                 if let Some(life) = lives.find(|life| life.id == id && is_it(life)) {
@@ -107,22 +107,22 @@ impl Book {
         }
     }
 
-    fn ask(&mut self, now: Instant, life: usize, what: What) -> (Ticket, Request) {
-        let ticket = Ticket(FIRST + self.asked);
+    fn ask(&mut self, now: Instant, life: usize, what: What) -> (RequestId, Request) {
+        let ticket = RequestId(FIRST + self.asked);
         self.asked += 1;
         self.under_way.insert(ticket, Asked { life, called: now, what });
         let Life { id, ttl, .. } = self.lives[life];
         let request = match what {
             What::Grant => write(Operation::LeaseGrant { id, ttl }),
-            What::KeepAlive => Request::Lease { id, ask: LeaseAsk::KeepAlive },
-            What::TimeToLive => Request::Lease { id, ask: LeaseAsk::TimeToLive },
+            What::KeepAlive => Request::Lease { id, ask: LeaseRequest::KeepAlive },
+            What::TimeToLive => Request::Lease { id, ask: LeaseRequest::TimeToLive },
             What::Revoke => revoke(id, self.asked),
         };
         (ticket, request)
     }
 
     /// Grants a lease with a new id, or with that of a lease that is being revoked.
-    fn grant(&mut self, now: Instant, name: Option<LeaseId>) -> (Ticket, Request) {
+    fn grant(&mut self, now: Instant, name: Option<LeaseId>) -> (RequestId, Request) {
         let id = name.unwrap_or(LeaseId(1 + self.lives.len() as u64));
         let before = self.lives.iter().filter(|life| life.id == id).count() as u64;
         self.lives.push(Life {
@@ -138,7 +138,7 @@ impl Book {
     }
 
     /// Returns the requests of a random client. It mostly renews a lease, often at the last moment.
-    fn act(&mut self, now: Instant, random: &mut Random) -> Vec<(Ticket, Request)> {
+    fn act(&mut self, now: Instant, random: &mut Random) -> Vec<(RequestId, Request)> {
         let mine = |life: &Life| life.is_granted && !life.is_given_up && life.ended.is_none();
         let living: Vec<_> = (0..self.lives.len()).filter(|at| mine(&self.lives[*at])).collect();
         if living.len() < 3 || random.chance(0.05) {
@@ -159,14 +159,14 @@ impl Book {
         }
     }
 
-    pub fn answered(&mut self, ticket: Ticket, response: &Response) -> Told {
+    pub fn answered(&mut self, ticket: RequestId, response: &Response) -> Told {
         let asked = self.under_way.remove(&ticket);
         let Asked { life, called, what } = asked.ok_or("a ticket is answered twice")?;
         let life = &mut self.lives[life];
         match (what, response) {
             (What::Grant, Response::Written(outcome)) => {
                 let outcome = Outcome::decode(outcome).map_err(|error| error.to_string())?;
-                if outcome.effect == Effect::LeaseGranted {
+                if outcome.effect == OperationResult::LeaseGranted {
                     life.is_granted = true;
                     life.kept.push(called);
                 }
@@ -189,7 +189,7 @@ impl Book {
                     None => self.told_gone += 1,
                 }
             }
-            (_, Response::Refused { why: Refused::Invalid, message }) => {
+            (_, Response::Refused { why: RefusalReason::Invalid, message }) => {
                 return Err(message.clone());
             }
             _ => {}
@@ -228,7 +228,7 @@ fn revoke(id: LeaseId, number: u64) -> Request {
 }
 
 fn keep_alive(id: u64) -> Request {
-    Request::Lease { id: LeaseId(id), ask: LeaseAsk::KeepAlive }
+    Request::Lease { id: LeaseId(id), ask: LeaseRequest::KeepAlive }
 }
 
 fn put(key: &'static str, lease: u64) -> RequestOp {
@@ -287,7 +287,7 @@ impl World {
                 }
             }
             1988 => self.cut = Some(self.somebody(random)),
-            1989 => drop(self.order(id, Order::Transfer { to: None })?),
+            1989 => drop(self.order(id, AdminRequest::Transfer { to: None })?),
             _ => {
                 self.cut = None;
                 self.resume(id)?;
@@ -446,7 +446,7 @@ fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> Told {
     let next = NodeId(leader.0 % 3 + 1);
     let remaining = noted(&world, next).map(|lease| lease.remaining);
     assert!(matches!(remaining, Some(695..=705)), "{remaining:?}");
-    let ticket = world.order(leader, Order::Transfer { to: Some(next) })?;
+    let ticket = world.order(leader, AdminRequest::Transfer { to: Some(next) })?;
     world.outcome(&mut random, ticket)?;
     let ask = |ask| Request::Lease { id: LeaseId(7), ask };
     let left = |world: &mut World, random: &mut Random, ask| -> Result<u64, String> {
@@ -455,9 +455,9 @@ fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> Told {
         let answer = Answer::decode(&answer).map_err(|error| error.to_string())?;
         answer.leases.first().map(|lease| lease.remaining).ok_or("it is gone".into())
     };
-    let about = left(&mut world, &mut random, ask(LeaseAsk::TimeToLive))?;
+    let about = left(&mut world, &mut random, ask(LeaseRequest::TimeToLive))?;
     assert!((690..=705).contains(&about), "{about}");
-    let about = left(&mut world, &mut random, ask(LeaseAsk::KeepAlive))?;
+    let about = left(&mut world, &mut random, ask(LeaseRequest::KeepAlive))?;
     assert!(about >= 999, "{about}");
     world.idle(&mut random, 100 * MILLI)?;
     for id in world.ids() {
@@ -474,7 +474,7 @@ fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> Told {
     let (old, others) = (NodeId(1), NodeId(2));
     while world.leader(&mut random)? != old {
         let leader = world.leader(&mut random)?;
-        let ticket = world.order(leader, Order::Transfer { to: Some(old) })?;
+        let ticket = world.order(leader, AdminRequest::Transfer { to: Some(old) })?;
         world.outcome(&mut random, ticket)?;
     }
     let grant = write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 });
@@ -482,7 +482,7 @@ fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> Told {
     world.pause(old);
     world.cut = Some(others);
     world.idle(&mut random, Duration::from_secs(1))?;
-    let ticket = Ticket(u64::MAX - 1);
+    let ticket = RequestId(u64::MAX - 1);
     let ask = Event::Client { ticket, request: keep_alive(7), timeout: TIMEOUT, trace: None };
     world.turn(old, ask)?;
     world.resume(old)?;

@@ -16,7 +16,7 @@ mod repair;
 mod stories;
 mod world;
 
-use kvraft::replica::{OrderResult, Refused, Response};
+use kvraft::replica::{AdminResult, RefusalReason, Response};
 use kvraft::types::{NodeId, Random};
 use world::World;
 
@@ -47,12 +47,12 @@ fn live(seed: u64) -> Result<Totals, String> {
         relayed: world.relayed(),
         snapshots: world.total(|counters| counters.snapshots_taken),
         installed: world.total(|counters| counters.snapshots_installed),
-        orders_done: world.orders.values().filter(|o| matches!(o, OrderResult::Done(_))).count()
+        orders_done: world.orders.values().filter(|o| matches!(o, AdminResult::Done(_))).count()
             as u64,
         orders_not_done: world
             .orders
             .values()
-            .filter(|o| !matches!(o, OrderResult::Done(_)))
+            .filter(|o| !matches!(o, AdminResult::Done(_)))
             .count() as u64,
     })
 }
@@ -136,12 +136,15 @@ fn a_full_disk_refuses_writes_and_recovers() {
     let refused = loop {
         match put(&mut world) {
             Response::Written(_) => written += 1,
-            Response::Refused { why: Refused::Busy { .. }, .. } => {}
+            Response::Refused { why: RefusalReason::Busy { .. }, .. } => {}
             other => break other,
         }
         assert!(written < 1000, "a disk without space takes everything");
     };
-    assert!(matches!(refused, Response::Refused { why: Refused::NoSpace, .. }), "{refused:?}");
+    assert!(
+        matches!(refused, Response::Refused { why: RefusalReason::NoSpace, .. }),
+        "{refused:?}"
+    );
     let Response::Answer(answer) = world.ask_alone(clients::get()) else {
         panic!("a full disk does not keep anybody from reading");
     };

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use kvraft::kv::{Command, Operation};
-use kvraft::replica::{Event, LeaseAsk, MemberOrder, MemberResult, Request, Response};
-use kvraft::types::{LeaseId, NodeId, Random, Ticket};
+use kvraft::replica::{Event, LeaseRequest, MemberRequest, MemberResult, Request, Response};
+use kvraft::types::{LeaseId, NodeId, Random, RequestId};
 
 use crate::world::World;
 
@@ -27,7 +27,7 @@ fn a_member_update_without_effect_still_needs_a_majority() -> Result<(), String>
     let (mut world, mut random) = newest(31)?;
     let leader = world.leader(&mut random)?;
     let (node, address) = (NodeId(1), "unix:/new".to_owned());
-    let update = Request::Member(MemberOrder::Update { node, address });
+    let update = Request::Member(MemberRequest::Update { node, address });
     let done = Response::Member(MemberResult::Done { node });
     for _ in ["it moves", "it is there"] {
         assert_eq!(world.ask(&mut random, leader, update.clone())?, done);
@@ -46,12 +46,12 @@ fn a_member_update_without_effect_still_needs_a_majority() -> Result<(), String>
 fn a_request_is_resent_to_a_restarted_and_reelected_leader() -> Result<(), String> {
     let (mut world, mut random) = newest(32)?;
     let leader = world.leader(&mut random)?;
-    let (id, ask) = (LeaseId(7), LeaseAsk::KeepAlive);
+    let (id, ask) = (LeaseId(7), LeaseRequest::KeepAlive);
     let grant = Command { session: None, operation: Operation::LeaseGrant { id, ttl: 60 } };
     world.ask(&mut random, leader, Request::Write { command: grant.encode() })?;
     let other = NodeId(leader.0 % 3 + 1);
     world.network.clear();
-    let (ticket, timeout) = (Ticket(u64::MAX - 1), Duration::from_secs(5));
+    let (ticket, timeout) = (RequestId(u64::MAX - 1), Duration::from_secs(5));
     let request = Request::Lease { id, ask };
     world.turn(other, Event::Client { ticket, request, timeout, trace: None })?;
     world.network.clear();

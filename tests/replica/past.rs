@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use kvraft::kv::{Command, Effect, Operation, Outcome, PutRequest, RequestOp, Transaction};
-use kvraft::replica::{Refused, Replica, Request, Response};
+use kvraft::kv::{
+    Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, Transaction,
+};
+use kvraft::replica::{RefusalReason, Replica, Request, Response};
 use kvraft::types::{LogIndex, NodeId, Random, Revision};
 
 use crate::clients;
@@ -43,13 +45,13 @@ fn compact(revision: Revision) -> Request {
 
 fn is_compacted(response: &Response) -> bool {
     let Response::Written(outcome) = response else { return false };
-    Outcome::decode(outcome).is_ok_and(|outcome| outcome.effect == Effect::Compacted)
+    Outcome::decode(outcome).is_ok_and(|outcome| outcome.effect == OperationResult::Compacted)
 }
 
 /// Returns the number of replicas that have something left to sweep.
 fn with_rubbish(world: &World) -> usize {
     let replicas = world.nodes.values().filter_map(|node| node.replica.as_ref());
-    replicas.map(Replica::machine).filter(|machine| machine.has_rubbish()).count()
+    replicas.map(Replica::machine).filter(|machine| machine.has_garbage()).count()
 }
 
 fn last_index(world: &World, id: NodeId) -> Option<LogIndex> {
@@ -112,7 +114,7 @@ fn on_a_full_disk_nothing_is_swept() -> Told {
     for size in [4000, 400, 40, 1] {
         let full = (0..60).any(|_| {
             let response = world.ask_alone(clients::put(&b"v".repeat(size)));
-            matches!(response, Response::Refused { why: Refused::NoSpace, .. })
+            matches!(response, Response::Refused { why: RefusalReason::NoSpace, .. })
         });
         assert!(full, "a disk without space takes everything");
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvraft::consensus::Role;
 use kvraft::kv::Outcome;
 use kvraft::replica::{Event, Response};
-use kvraft::types::{NodeId, Random, Revision, Term, Ticket};
+use kvraft::types::{NodeId, Random, RequestId, Revision, Term};
 
 use crate::clients::{TIMEOUT, put};
 use crate::world::World;
@@ -42,7 +42,7 @@ fn group(seed: u64) -> Result<(World, Random, NodeId), String> {
 }
 
 fn ask(world: &mut World, id: NodeId, value: &[u8], timeout: Duration) -> Told {
-    let ticket = Ticket(u64::MAX - 1);
+    let ticket = RequestId(u64::MAX - 1);
     world.alone = None;
     world.turn(id, Event::Client { ticket, request: put(value), timeout, trace: None })
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvraft::replica::{Order, OrderResult, Refused, Response};
+use kvraft::replica::{AdminRequest, AdminResult, RefusalReason, Response};
 use kvraft::storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
 use kvraft::types::{LogIndex, NodeId, Random};
 
@@ -148,10 +148,10 @@ fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> Told {
         assert!(repair.waits_for.contains("is repairing its log"), "{}", repair.waits_for);
         let response = world.ask(&mut random, id, clients::get())?;
         let Response::Refused { why, .. } = response else { panic!("{response:?}") };
-        assert_eq!(why, Refused::Repairing);
-        let ticket = world.order(id, Order::TakeSnapshot)?;
+        assert_eq!(why, RefusalReason::Repairing);
+        let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
         let result = world.outcome(&mut random, ticket)?;
-        assert!(matches!(result, OrderResult::Refused { .. }), "{result:?}");
+        assert!(matches!(result, AdminResult::Refused { .. }), "{result:?}");
     }
     Ok(())
 }
@@ -214,9 +214,9 @@ fn a_snapshot_repairs_entries_that_peers_have_compacted() -> Told {
         while others.iter().any(|id| has_it(&world, *id)) {
             world.write(&mut random, 40)?;
             for id in &others {
-                let ticket = world.order(*id, Order::TakeSnapshot)?;
+                let ticket = world.order(*id, AdminRequest::TakeSnapshot)?;
                 let result = world.outcome(&mut random, ticket)?;
-                assert!(matches!(result, OrderResult::Done(_)), "{result:?}");
+                assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
             }
         }
         tried += 1;

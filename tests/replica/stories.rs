@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kvraft::consensus::{Change, Role};
+use kvraft::consensus::{MembershipChange, Role};
+use kvraft::known_bugs::{Bug, EnabledBug};
 use kvraft::kv::version::LATEST_VERSION;
-use kvraft::museum::{Bug, Bugs};
-use kvraft::replica::{Order, OrderResult, Refused, Response};
+use kvraft::replica::{AdminRequest, AdminResult, RefusalReason, Response};
 use kvraft::types::{LogIndex, NodeId, Random};
 
 use crate::clients;
@@ -18,8 +18,8 @@ fn world(size: u64, seed: u64) -> Result<(World, Random), String> {
     Ok((World::new(size, &mut random)?, random))
 }
 
-fn is_done(result: &OrderResult) -> bool {
-    matches!(result, OrderResult::Done(_))
+fn is_done(result: &AdminResult) -> bool {
+    matches!(result, AdminResult::Done(_))
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn a_requested_snapshot_compacts_the_log() -> Told {
     world.write(&mut random, 10)?;
     for id in world.ids() {
         let applied = world.status(id).map(|status| status.machine_applied);
-        let ticket = world.order(id, Order::TakeSnapshot)?;
+        let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
         let result = world.outcome(&mut random, ticket)?;
         assert!(is_done(&result), "{result:?}");
         world.calm(&mut random, 100, |world| {
@@ -39,7 +39,7 @@ fn a_requested_snapshot_compacts_the_log() -> Told {
         assert!(covered >= applied && covered > Some(LogIndex(0)));
         // The node has written nothing since, so it answers at once.
         world.peace(&mut random)?;
-        let ticket = world.order(id, Order::TakeSnapshot)?;
+        let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
         assert!(is_done(&world.outcome(&mut random, ticket)?));
     }
     world.peace(&mut random)?;
@@ -97,30 +97,30 @@ fn a_membership_change_returns_the_new_configuration() -> Told {
     let (mut world, mut random) = world(5, 3)?;
     let leader = world.leader(&mut random)?;
     let node = NodeId(leader.0 % 5 + 1);
-    let change = |change| Order::ChangeMembership { changes: vec![change] };
-    let ticket = world.order(node, change(Change::Demote { node }))?;
-    let OrderResult::Refused { leader: Some(named), message } =
+    let change = |change| AdminRequest::ChangeMembership { changes: vec![change] };
+    let ticket = world.order(node, change(MembershipChange::Demote { node }))?;
+    let AdminResult::Refused { leader: Some(named), message } =
         world.outcome(&mut random, ticket)?
     else {
         panic!("a follower changes no members");
     };
     assert!(named == leader && message.contains("ask the leader"), "{message}");
 
-    let ticket = world.order(leader, change(Change::Demote { node }))?;
-    let second = world.order(leader, change(Change::Promote { node }))?;
+    let ticket = world.order(leader, change(MembershipChange::Demote { node }))?;
+    let second = world.order(leader, change(MembershipChange::Promote { node }))?;
     let result = world.outcome(&mut random, ticket)?;
-    let OrderResult::Done(members) = &result else { panic!("{result:?}") };
+    let AdminResult::Done(members) = &result else { panic!("{result:?}") };
     assert!(members.ends_with(&format!("learners: {node}")), "{members}");
     let result = world.outcome(&mut random, second)?;
-    assert!(matches!(result, OrderResult::Refused { .. }), "one after the other: {result:?}");
+    assert!(matches!(result, AdminResult::Refused { .. }), "one after the other: {result:?}");
     world.calm(&mut random, 100, |world| {
         world.status(node).is_some_and(|status| status.consensus.role == Role::Learner)
     })?;
 
-    let ticket = world.order(leader, Order::Transfer { to: Some(node) })?;
+    let ticket = world.order(leader, AdminRequest::Transfer { to: Some(node) })?;
     let result = world.outcome(&mut random, ticket)?;
-    assert!(matches!(result, OrderResult::Refused { .. }), "a learner cannot lead: {result:?}");
-    let ticket = world.order(leader, change(Change::Promote { node }))?;
+    assert!(matches!(result, AdminResult::Refused { .. }), "a learner cannot lead: {result:?}");
+    let ticket = world.order(leader, change(MembershipChange::Promote { node }))?;
     let result = world.outcome(&mut random, ticket)?;
     assert!(is_done(&result), "{result:?}");
     world.peace(&mut random)?;
@@ -134,7 +134,7 @@ fn the_leadership_is_transferred_to_the_requested_node() -> Told {
         let leader = world.leader(&mut random)?;
         world.write(&mut random, 3)?;
         let to = NodeId(leader.0 % 3 + 1);
-        let ticket = world.order(leader, Order::Transfer { to: Some(to) })?;
+        let ticket = world.order(leader, AdminRequest::Transfer { to: Some(to) })?;
         let result = world.outcome(&mut random, ticket)?;
         assert!(is_done(&result), "{result:?}");
         assert_eq!(world.leader(&mut random)?, to);
@@ -153,7 +153,7 @@ fn a_write_that_is_held_during_a_transfer_is_not_refused() -> Told {
     let dead = NodeId(leader.0 % 3 + 1);
     world.crash(dead, &mut random);
     let applied = world.status(leader).map(|status| status.revision);
-    world.order(leader, Order::Transfer { to: Some(dead) })?;
+    world.order(leader, AdminRequest::Transfer { to: Some(dead) })?;
     let brief = std::time::Duration::from_millis(20);
     let response = world.ask_within(&mut random, leader, clients::put(b"held"), brief)?;
     assert!(matches!(response, Response::Unknown(_)), "{response:?}");
@@ -176,7 +176,7 @@ fn a_leader_that_stops_hands_over_first() -> Told {
     assert_ne!(next, leader);
     let response = world.ask(&mut random, leader, clients::put(b"too late"))?;
     let Response::Refused { why, .. } = response else { panic!("{response:?}") };
-    assert_eq!(why, Refused::Stopping);
+    assert_eq!(why, RefusalReason::Stopping);
     Ok(())
 }
 
@@ -200,7 +200,7 @@ fn divergence_without_a_majority_stops_writes_but_not_reads() -> Told {
         assert!(alarmed.is_some(), "node {id} raises the alarm");
         let response = world.ask(&mut random, id, clients::put(b"no"))?;
         let Response::Refused { why, message } = response else { panic!("{response:?}") };
-        assert_eq!(why, Refused::Disagreement);
+        assert_eq!(why, RefusalReason::Disagreement);
         assert!(message.contains("an operator"), "{message}");
         let response = world.ask(&mut random, id, clients::get())?;
         assert!(matches!(response, Response::Answer(_)), "{response:?}");
@@ -210,7 +210,7 @@ fn divergence_without_a_majority_stops_writes_but_not_reads() -> Told {
 
 /// Restarts every replica with a bug that makes odd-numbered ones differ from even-numbered ones.
 fn diverge(world: &mut World, random: &mut Random) -> Told {
-    world.bugs = Bugs::only(Bug::DivergentApply);
+    world.bugs = EnabledBug::only(Bug::DivergentApply);
     world.compare = false;
     for id in world.ids() {
         world.crash(id, random);
@@ -282,7 +282,7 @@ fn known_bugs_are_detected() {
             let life = || {
                 let mut random = Random::from_seed(*seed);
                 let mut world = World::new(3, &mut random)?;
-                world.bugs = Bugs::only(bug);
+                world.bugs = EnabledBug::only(bug);
                 for id in world.ids() {
                     world.crash(id, &mut random);
                     world.start(id, &mut random)?;

@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvraft::chaos::Clock;
+use kvraft::chaos::SkewedClock;
 use kvraft::consensus::raft::{Message, Raft};
-use kvraft::consensus::{Change, Config, Configuration, Consensus, Payload};
+use kvraft::consensus::{Config, Configuration, Consensus, MembershipChange, Payload};
+use kvraft::known_bugs::EnabledBug;
 use kvraft::kv::version::LATEST_VERSION;
-use kvraft::kv::{Answer, MachineOptions, Query};
-use kvraft::museum::Bugs;
+use kvraft::kv::{Answer, Query, StateMachineOptions};
 use kvraft::replica::{
-    Consistency, Counters, Event, Observation, Options, Order, OrderResult, Output, PeerMessage,
-    Replica, ReplicaStatus, Request, Response,
+    AdminRequest, AdminResult, Consistency, Counters, Event, Observation, Options, Output,
+    PeerMessage, Replica, ReplicaStatus, Request, Response,
 };
 use kvraft::retention::Retention;
 use kvraft::storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Random, Ticket};
+use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId};
 
 use crate::clients::{Clients, TIMEOUT};
 use crate::leases::{Book, is_about_a_lease};
@@ -37,12 +37,12 @@ pub struct World {
     /// State hash at each applied index, from the first replica that reached it.
     hashes: BTreeMap<LogIndex, u128>,
     /// Results of all answered admin requests.
-    pub orders: BTreeMap<Ticket, OrderResult>,
+    pub orders: BTreeMap<RequestId, AdminResult>,
     last_order: u64,
     /// Answer to [`World::ask`].
     pub alone: Option<Response>,
     /// Bugs of all replicas that start from now on.
-    pub bugs: Bugs,
+    pub bugs: EnabledBug,
     /// Log bytes between two snapshots of replicas that start from now on.
     pub snapshot_log_bytes: u64,
     /// Number of log entries that they keep before a snapshot.
@@ -60,15 +60,15 @@ pub struct Node {
     /// `None` if the node is down.
     pub replica: Option<Replica<Raft, MemoryDisk>>,
     /// Unanswered requests, with their start on the node's own clock.
-    asked: Vec<(Ticket, Instant)>,
+    asked: Vec<(RequestId, Instant)>,
     starts: u64,
     /// Counters of earlier runs of the node.
     done: Vec<Counters>,
     /// Newest version of the state machine that its program supports.
     pub supports: u16,
     /// Unanswered admin requests.
-    ordered: Vec<Ticket>,
-    pub clock: Clock,
+    ordered: Vec<RequestId>,
+    pub clock: SkewedClock,
     /// Events that arrived while the process was stopped, as by SIGSTOP.
     held: Option<Vec<Event<Message>>>,
 }
@@ -82,7 +82,7 @@ pub struct Letter {
 impl Node {
     fn of(disk: MemoryDisk) -> Node {
         let (asked, done, ordered) = Default::default();
-        let clock = Clock::new(Instant::default(), Instant::default());
+        let clock = SkewedClock::new(Instant::default(), Instant::default());
         Node {
             disk,
             replica: None,
@@ -121,7 +121,7 @@ impl World {
             orders: BTreeMap::new(),
             last_order: 0,
             alone: None,
-            bugs: Bugs::none(),
+            bugs: EnabledBug::none(),
             snapshot_log_bytes: 2 << 10,
             keep_entries: 4,
             keep_log_bytes: u64::MAX,
@@ -151,7 +151,7 @@ impl World {
     /// Sends a request to the only node, and lets time pass until it answers.
     pub fn ask_alone(&mut self, request: Request) -> Response {
         let id = NodeId(1);
-        let ticket = Ticket(self.now.0.as_nanos() as u64);
+        let ticket = RequestId(self.now.0.as_nanos() as u64);
         let mut event =
             Some(Event::Client { ticket, request, timeout: Duration::from_secs(5), trace: None });
         for _ in 0..10_000 {
@@ -213,7 +213,10 @@ impl World {
             keep_log_bytes: self.keep_log_bytes,
             hash_every: 16,
             retention: Retention::Revisions(20),
-            machine: MachineOptions { supports: node.supports, ..MachineOptions::default() },
+            machine: StateMachineOptions {
+                supports: node.supports,
+                ..StateMachineOptions::default()
+            },
             ..Options::new(CLUSTER, consensus)
         };
         let options = options.with_bugs(self.bugs);
@@ -274,7 +277,7 @@ impl World {
                     self.network.push(Letter { from: id, to, message });
                 }
                 Output::Reply { ticket, response } => {
-                    if ticket == Ticket(u64::MAX - 1) {
+                    if ticket == RequestId(u64::MAX - 1) {
                         self.alone = Some(response);
                         continue;
                     }
@@ -336,19 +339,23 @@ impl World {
     fn order_step(&mut self, id: NodeId, random: &mut Random) -> Result<(), String> {
         let node = self.somebody(random);
         let order = match random.below(6) {
-            0 => Order::Transfer { to: None },
-            1 => Order::Transfer { to: Some(node) },
-            2 => Order::ChangeMembership { changes: vec![Change::Demote { node }] },
-            3 | 4 => Order::ChangeMembership { changes: vec![Change::Promote { node }] },
-            _ => Order::TakeSnapshot,
+            0 => AdminRequest::Transfer { to: None },
+            1 => AdminRequest::Transfer { to: Some(node) },
+            2 => {
+                AdminRequest::ChangeMembership { changes: vec![MembershipChange::Demote { node }] }
+            }
+            3 | 4 => {
+                AdminRequest::ChangeMembership { changes: vec![MembershipChange::Promote { node }] }
+            }
+            _ => AdminRequest::TakeSnapshot,
         };
         self.order(id, order).map(drop)
     }
 
     /// Sends an operator request to `id`, if it is up.
-    pub fn order(&mut self, id: NodeId, order: Order) -> Result<Ticket, String> {
+    pub fn order(&mut self, id: NodeId, order: AdminRequest) -> Result<RequestId, String> {
         self.last_order += 1;
-        let ticket = Ticket(self.last_order);
+        let ticket = RequestId(self.last_order);
         if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.replica.is_some()) {
             node.ordered.push(ticket);
         }
@@ -479,7 +486,7 @@ impl World {
             self.clients.check(*id, |key| {
                 let query = Query::Get { key: key.to_vec().into() }.encode();
                 let request = Request::Read { query, consistency: Consistency::Stale };
-                let ticket = Ticket(u64::MAX);
+                let ticket = RequestId(u64::MAX);
                 let mut replica = answers.borrow_mut();
                 replica
                     .handle(now, Event::Client { ticket, request, timeout: TIMEOUT, trace: None });

@@ -1,9 +1,9 @@
 //! Bounds of an exploration, and the faults that it includes.
 
-use kvraft::consensus::Change;
+use kvraft::consensus::MembershipChange;
 
 use crate::node::Setup;
-use crate::world::Left;
+use crate::world::EventBudget;
 
 /// Behavior of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub enum Network {
     InOrder,
     /// Messages arrive in any order, any number of times or never. Once sent, a message may arrive
     /// at any later time.
-    Anything,
+    Unreliable,
 }
 
 /// Start of elections.
@@ -22,7 +22,7 @@ pub enum Elections {
     /// messages.
     OnRequest,
     /// After an election timeout, with a pre-vote.
-    ByTimeOut,
+    ByTimeout,
 }
 
 #[derive(Clone, Debug)]
@@ -35,11 +35,11 @@ pub struct Bounds {
     pub setup: Setup,
     pub network: Network,
     pub elections: Elections,
-    pub left: Left,
+    pub budget: EventBudget,
     /// True if followers receive reads as well.
     pub follower_reads: bool,
     /// Membership changes that may be requested.
-    pub menu: Vec<Vec<Change>>,
+    pub allowed_changes: Vec<Vec<MembershipChange>>,
     /// Existing log entries: for each voter the terms of the entries after the first, such as
     /// `2,2||3`.
     pub logs: Option<&'static str>,
@@ -57,9 +57,9 @@ impl Bounds {
             setup: Setup::default(),
             network: Network::InOrder,
             elections: Elections::OnRequest,
-            left: Left::default(),
+            budget: EventBudget::default(),
             follower_reads: false,
-            menu: Vec::new(),
+            allowed_changes: Vec::new(),
             logs: None,
             max_states: usize::MAX,
         }
@@ -67,6 +67,6 @@ impl Bounds {
 
     /// Returns true if all nodes are interchangeable at the beginning.
     pub fn is_symmetric(&self) -> bool {
-        self.spare == 0 && self.menu.is_empty() && self.logs.is_none()
+        self.spare == 0 && self.allowed_changes.is_empty() && self.logs.is_none()
     }
 }

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use kvraft::consensus::raft::{HardState, Raft};
-use kvraft::consensus::{Configuration, Entry, Payload, Persist, Saved, SnapshotMark};
-use kvraft::types::{LogIndex, Seq, Term};
+use kvraft::consensus::{Configuration, Entry, Payload, Persist, PersistedState, SnapshotMetadata};
+use kvraft::types::{LogIndex, Term, WriteId};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
@@ -23,14 +23,14 @@ pub struct Disk {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Log {
     pub start: (LogIndex, Term),
-    pub mark: SnapshotMark,
+    pub mark: SnapshotMetadata,
     pub entries: Vec<Entry>,
 }
 
 /// Snapshot of a state machine, whose state is the list of all entries that it has applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Snapshot {
-    pub mark: SnapshotMark,
+    pub mark: SnapshotMetadata,
     pub machine: Vec<Entry>,
 }
 
@@ -39,12 +39,12 @@ impl Log {
         self.entries.last().map_or(self.start.0, |entry| entry.index)
     }
 
-    fn place(&self, index: LogIndex) -> usize {
+    fn position(&self, index: LogIndex) -> usize {
         (index.0 - self.start.0.0 - 1) as usize
     }
 
     pub fn get(&self, index: LogIndex) -> Option<&Entry> {
-        (index > self.start.0).then(|| self.entries.get(self.place(index)))?
+        (index > self.start.0).then(|| self.entries.get(self.position(index)))?
     }
 
     /// Returns the entries `from..=to`; none if the first is discarded.
@@ -73,8 +73,8 @@ impl Log {
             self.mark = mark.clone();
         }
         if let Some(from) = write.truncate_from {
-            let place = self.place(from);
-            self.entries.truncate(place);
+            let position = self.position(from);
+            self.entries.truncate(position);
         }
         for entry in &write.entries {
             assert_eq!(entry.index, self.last_index().next(), "an entry adjoins the log");
@@ -85,7 +85,7 @@ impl Log {
 
 impl Disk {
     /// Completes the oldest write and returns its number.
-    pub fn finish_one(&mut self) -> Option<Seq> {
+    pub fn finish_one(&mut self) -> Option<WriteId> {
         let write = self.writing.pop_front()?;
         self.log.write(&write);
         let mark = self.log.mark.index;
@@ -127,7 +127,7 @@ impl Disk {
         self.snapshots.iter().find(|snapshot| snapshot.mark.index == index)
     }
 
-    pub fn saved(&self) -> Saved<Raft> {
+    pub fn saved(&self) -> PersistedState<Raft> {
         let mut term_runs: Vec<(LogIndex, Term)> = Vec::new();
         let mut configurations = Vec::new();
         for entry in &self.log.entries {
@@ -138,7 +138,7 @@ impl Disk {
                 configurations.push((entry.index, configuration.clone()));
             }
         }
-        Saved {
+        PersistedState {
             hard_state: self.hard_state.clone(),
             snapshot: self.log.mark.clone(),
             log_start: self.log.start,

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::bounds::Bounds;
-use crate::world::{Action, Broken, Lab, World};
+use crate::world::{Action, PropertyViolation, StateSpace, World};
 
 /// Result of an exploration.
 pub struct Report {
@@ -31,24 +31,24 @@ pub struct Report {
     pub depth: usize,
     /// True if all states within the bounds were visited.
     pub exhausted: bool,
-    pub finding: Option<Finding>,
+    pub finding: Option<Counterexample>,
     pub took: Duration,
     pub node_states: usize,
     pub messages: usize,
     pub steps: usize,
 }
 
-pub struct Finding {
-    pub broken: Broken,
+pub struct Counterexample {
+    pub violation: PropertyViolation,
     /// Actions from the initial state to the violation.
     pub trace: Vec<Action>,
 }
 
 /// Hasher for values that are hashes already.
 #[derive(Default)]
-struct Same(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Same {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -70,8 +70,8 @@ struct Level {
 }
 
 struct Search {
-    lab: Lab,
-    seen: HashSet<u128, BuildHasherDefault<Same>>,
+    space: StateSpace,
+    seen: HashSet<u128, BuildHasherDefault<IdentityHasher>>,
     /// Previous state of each state, and the position of the action that led from there.
     origins: Vec<(u32, u16)>,
     transitions: u64,
@@ -82,9 +82,9 @@ struct Search {
 }
 
 /// Explores all states within `bounds`, or until a property is violated.
-pub fn explore(bounds: Bounds) -> (Report, Lab) {
+pub fn explore(bounds: Bounds) -> (Report, StateSpace) {
     let mut search = Search {
-        lab: Lab::new(bounds),
+        space: StateSpace::new(bounds),
         seen: HashSet::default(),
         origins: Vec::new(),
         transitions: 0,
@@ -93,8 +93,8 @@ pub fn explore(bounds: Bounds) -> (Report, Lab) {
         bytes: Vec::new(),
         began: Instant::now(),
     };
-    let beginning = search.lab.beginning();
-    search.note(&beginning, (0, 0));
+    let beginning = search.space.initial_world();
+    search.visit(&beginning, (0, 0));
     let mut depth = 0;
     let mut first = 0;
     let (mut finding, mut exhausted) = (None, true);
@@ -103,53 +103,59 @@ pub fn explore(bounds: Bounds) -> (Report, Lab) {
         finding = search.expand(&level, first);
         first += level.count;
         depth += 1;
-        if search.origins.len() > search.lab.bounds.max_states {
+        if search.origins.len() > search.space.bounds.max_states {
             exhausted = search.next.count == 0;
             break;
         }
-        search.say(depth);
+        search.print_progress(depth);
     }
-    let finding = finding
-        .map(|(broken, state, action)| Finding { trace: search.trace(state, action), broken });
-    let Search { lab, seen, transitions, began, .. } = search;
+    let finding = finding.map(|(broken, state, action)| Counterexample {
+        trace: search.trace(state, action),
+        violation: broken,
+    });
+    let Search { space, seen, transitions, began, .. } = search;
     let report = Report {
-        name: lab.bounds.name,
+        name: space.bounds.name,
         states: seen.len(),
         transitions,
         depth,
         exhausted: exhausted && finding.is_none(),
         finding,
         took: began.elapsed(),
-        node_states: lab.nodes.len(),
-        messages: lab.messages.len(),
-        steps: lab.steps(),
+        node_states: space.nodes.len(),
+        messages: space.messages.len(),
+        steps: space.steps(),
     };
-    (report, lab)
+    (report, space)
 }
 
 impl Search {
     /// Executes all possible actions in the states of `level`. `first` is the number of its first
     /// state.
-    fn expand(&mut self, level: &Level, first: usize) -> Option<(Broken, usize, Action)> {
-        let nodes = (self.lab.bounds.voters + self.lab.bounds.spare) as usize;
+    fn expand(
+        &mut self,
+        level: &Level,
+        first: usize,
+    ) -> Option<(PropertyViolation, usize, Action)> {
+        let nodes = (self.space.bounds.voters + self.space.bounds.spare) as usize;
         let mut rest = &level.words[..];
         let mut state = first;
         while let [length, tail @ ..] = rest {
             let (row, tail) = tail.split_at(*length as usize);
             rest = tail;
             let world = World::read(row, nodes);
-            for (place, action) in self.lab.actions(&world).into_iter().enumerate() {
+            for (position, action) in self.space.actions(&world).into_iter().enumerate() {
                 self.transitions += 1;
-                let (next, broken) = self.lab.act(&world, action);
-                let harmless = self.lab.bounds.setup.harm_only;
-                if harmless && broken.as_ref().is_some_and(Broken::is_of_core) {
+                let (next, broken) = self.space.act(&world, action);
+                let harmless = self.space.bounds.setup.properties_only;
+                if harmless && broken.as_ref().is_some_and(PropertyViolation::is_core_invariant) {
                     continue;
                 }
                 if let Some(broken) = broken {
                     return Some((broken, state, action));
                 }
-                if self.note(&next, (state as u32, place as u16))
-                    && let Some(broken) = self.lab.judge(&next)
+                if self.visit(&next, (state as u32, position as u16))
+                    && let Some(broken) = self.space.check(&next)
                 {
                     return Some((broken, state, action));
                 }
@@ -160,7 +166,7 @@ impl Search {
     }
 
     /// Records `world`. Returns false if it is already known.
-    fn note(&mut self, world: &World, origin: (u32, u16)) -> bool {
+    fn visit(&mut self, world: &World, origin: (u32, u16)) -> bool {
         world.write(&mut self.row);
         self.bytes.clear();
         self.bytes.extend(self.row.iter().flat_map(|word| word.to_le_bytes()));
@@ -175,18 +181,18 @@ impl Search {
     }
 
     fn trace(&mut self, state: usize, last: Action) -> Vec<Action> {
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         let mut at = state;
         while at > 0 {
-            let (before, place) = self.origins[at];
-            places.push(place);
+            let (before, position) = self.origins[at];
+            positions.push(position);
             at = before as usize;
         }
-        let mut world = self.lab.beginning();
+        let mut world = self.space.initial_world();
         let mut trace = Vec::new();
-        for place in places.into_iter().rev() {
-            let action = self.lab.actions(&world)[place as usize];
-            world = self.lab.act(&world, action).0;
+        for position in positions.into_iter().rev() {
+            let action = self.space.actions(&world)[position as usize];
+            world = self.space.act(&world, action).0;
             trace.push(action);
         }
         trace.push(last);
@@ -194,11 +200,11 @@ impl Search {
     }
 
     /// Prints the progress if `SPEC_VERBOSE` is set.
-    fn say(&self, depth: usize) {
+    fn print_progress(&self, depth: usize) {
         if std::env::var_os("SPEC_VERBOSE").is_some() {
             eprintln!(
                 "  {}: depth {depth}, {} states, {} in the next level, {:.0?}",
-                self.lab.bounds.name,
+                self.space.bounds.name,
                 self.seen.len(),
                 self.next.count,
                 self.began.elapsed()
@@ -210,7 +216,7 @@ impl Search {
 impl Report {
     pub fn line(&self) -> String {
         let verdict = match (&self.finding, self.exhausted) {
-            (Some(finding), _) => format!("BROKEN: {}", finding.broken.property),
+            (Some(finding), _) => format!("BROKEN: {}", finding.violation.property),
             (None, true) => "all states".into(),
             (None, false) => "bound reached".into(),
         };

@@ -6,9 +6,9 @@
 //! does not.
 
 use kvraft::consensus::{Entry, Role};
-use kvraft::types::{LogIndex, NodeId, Term, Ticket};
+use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 
-use crate::node::{Facts, Outcome};
+use crate::node::{NodeFacts, Outcome};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
@@ -17,15 +17,15 @@ pub struct History {
     /// First entry applied at each index, from 1 on, and the term in which that happened.
     pub decided: Vec<(Entry, Term)>,
     /// Waiting reads, and the last entry that had been applied when each arrived.
-    pub reads: Vec<(Ticket, LogIndex)>,
+    pub reads: Vec<(RequestId, LogIndex)>,
     /// Stale read, if there was one: its request id, the index at which it was served, and the
     /// index that it needed.
-    pub stale: Option<(Ticket, LogIndex, LogIndex)>,
+    pub stale: Option<(RequestId, LogIndex, LogIndex)>,
 }
 
 impl History {
     /// Returns the history after a step of a node, with the node's new state and the outcome.
-    pub fn after(&self, facts: &Facts, outcome: &Outcome) -> History {
+    pub fn after(&self, facts: &NodeFacts, outcome: &Outcome) -> History {
         let mut next = self.clone();
         if facts.role == Role::Leader && next.leader_of(facts.term).is_none() {
             next.leaders.push((facts.term, facts.id));
@@ -33,11 +33,11 @@ impl History {
         }
         let new = facts.machine.iter().skip(next.decided.len());
         next.decided.extend(new.map(|entry| (entry.clone(), facts.term)));
-        for (ticket, at) in &outcome.served {
-            let waiting = next.reads.iter().position(|read| read.0 == *ticket);
-            let Some((_, needed)) = waiting.map(|place| next.reads.remove(place)) else { continue };
+        for (request_id, at) in &outcome.served {
+            let waiting = next.reads.iter().position(|read| read.0 == *request_id);
+            let Some((_, needed)) = waiting.map(|index| next.reads.remove(index)) else { continue };
             if *at < needed {
-                next.stale = Some((*ticket, *at, needed));
+                next.stale = Some((*request_id, *at, needed));
             }
         }
         next.reads.retain(|read| !outcome.refused.contains(&read.0));
@@ -45,9 +45,9 @@ impl History {
     }
 
     /// Returns the history with an additional waiting read.
-    pub fn asked(&self, ticket: Ticket) -> History {
+    pub fn with_read(&self, request_id: RequestId) -> History {
         let mut next = self.clone();
-        next.reads.push((ticket, LogIndex(self.decided.len() as u64)));
+        next.reads.push((request_id, LogIndex(self.decided.len() as u64)));
         next
     }
 

@@ -48,7 +48,7 @@ mod node;
 mod properties;
 mod runs;
 mod small;
-mod story;
+mod trace;
 #[path = "../raft/words.rs"]
 mod words;
 mod world;
@@ -58,10 +58,10 @@ use explore::explore;
 
 /// Checks that no property is violated within `bounds`.
 fn holds(bounds: Bounds) {
-    let (report, mut lab) = explore(bounds);
+    let (report, mut space) = explore(bounds);
     println!("{}", report.line());
     if let Some(finding) = &report.finding {
-        panic!("{}", story::tell(&mut lab, finding));
+        panic!("{}", trace::render(&mut space, finding));
     }
     assert!(report.exhausted, "the bounds are too wide to see everything");
 }

@@ -3,73 +3,73 @@
 //!
 //! `cargo test --release --test spec mutant -- --nocapture` prints the traces.
 
-use kvraft::museum::{Bug, Bugs};
+use kvraft::known_bugs::{Bug, EnabledBug};
 
 use crate::bounds::Bounds;
 use crate::explore::explore;
 use crate::runs::{crashes, disorder, figure_8, loss, membership, pre_vote, reads};
-use crate::story;
+use crate::trace;
 
 /// Checks that `bug` violates `property` within `bounds`. The core's own invariants are not
 /// checked.
-fn breaks(bug: Bug, property: &str, mut bounds: Bounds) {
-    bounds.setup.bugs = Bugs::only(bug);
-    bounds.setup.harm_only = true;
-    let (report, mut lab) = explore(bounds);
+fn assert_violates(bug: Bug, property: &str, mut bounds: Bounds) {
+    bounds.setup.bugs = EnabledBug::only(bug);
+    bounds.setup.properties_only = true;
+    let (report, mut space) = explore(bounds);
     println!("{bug}: {}", report.line());
     let finding = report.finding.unwrap_or_else(|| panic!("{bug} was not found"));
-    println!("{}", story::tell(&mut lab, &finding));
-    let found = &finding.broken.property;
+    println!("{}", trace::render(&mut space, &finding));
+    let found = &finding.violation.property;
     assert!(found.starts_with(property), "{bug} breaks {property}, and this was {found}");
 }
 
 #[test]
 fn mutant_vote_before_disk() {
-    breaks(Bug::VoteBeforeDisk, "Election Safety", crashes(2, 0, 1));
+    assert_violates(Bug::VoteBeforeDisk, "Election Safety", crashes(2, 0, 1));
 }
 
 #[test]
 fn mutant_forgotten_term() {
-    breaks(Bug::ForgottenTerm, "Election Safety", crashes(2, 0, 1));
+    assert_violates(Bug::ForgottenTerm, "Election Safety", crashes(2, 0, 1));
 }
 
 #[test]
 fn mutant_commit_past_match() {
-    breaks(Bug::CommitPastMatch, "State Machine Safety", loss(2, 0, 1, 1));
+    assert_violates(Bug::CommitPastMatch, "State Machine Safety", loss(2, 0, 1, 1));
 }
 
 #[test]
 fn mutant_short_append_truncates() {
-    breaks(Bug::ShortAppendTruncates, "Leader Completeness", disorder(2, 1));
+    assert_violates(Bug::ShortAppendTruncates, "Leader Completeness", disorder(2, 1));
 }
 
 #[test]
 fn mutant_read_before_noop() {
-    breaks(Bug::ReadBeforeNoop, "No stale read", reads(2, 0, 1));
+    assert_violates(Bug::ReadBeforeNoop, "No stale read", reads(2, 0, 1));
 }
 
 #[test]
 fn mutant_joint_ignores_old() {
-    breaks(Bug::JointIgnoresOld, "Leader Completeness", membership(2, 0, 1));
+    assert_violates(Bug::JointIgnoresOld, "Leader Completeness", membership(2, 0, 1));
 }
 
 /// The exploration begins with the first half of figure 8: two leaders have each written only to
 /// their own log. From an empty log it takes four elections, see below.
 #[test]
 fn mutant_figure_8_from_its_middle() {
-    breaks(Bug::CommitOldTerm, "Leader Completeness", figure_8(2, 0, Some("2,2||3")));
+    assert_violates(Bug::CommitOldTerm, "Leader Completeness", figure_8(2, 0, Some("2,2||3")));
 }
 
 /// The complete figure 8, from an empty log.
 #[test]
 #[ignore = "takes minutes: make soak"]
 fn full_mutant_figure_8() {
-    breaks(Bug::CommitOldTerm, "Leader Completeness", figure_8(4, 1, None));
+    assert_violates(Bug::CommitOldTerm, "Leader Completeness", figure_8(4, 1, None));
 }
 
 /// The bug needs three elections in one term, a lost message and a retry.
 #[test]
 #[ignore = "takes minutes in a debug build: make soak"]
 fn full_mutant_step_down_clears_vote() {
-    breaks(Bug::StepDownClearsVote, "Election Safety", pre_vote(3, 0, 1, 1));
+    assert_violates(Bug::StepDownClearsVote, "Election Safety", pre_vote(3, 0, 1, 1));
 }

@@ -16,10 +16,11 @@ use bytes::Bytes;
 use kvraft::consensus::raft::canonical::NOW;
 use kvraft::consensus::raft::{Message, Raft};
 use kvraft::consensus::{
-    Change, Chunk, Config, Consensus, Effect, Entry, Input, Proposal, Role, SnapshotMark,
+    Config, Consensus, Effect, Entry, Input, MembershipChange, Proposal, Role, SnapshotChunk,
+    SnapshotMetadata,
 };
-use kvraft::museum::Bugs;
-use kvraft::types::{Instant, LogIndex, NodeId, Seq, Term, Ticket};
+use kvraft::known_bugs::EnabledBug;
+use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 use crate::disk::{Disk, Log, Snapshot};
 
@@ -28,7 +29,7 @@ pub struct Node {
     pub raft: Raft,
     pub disk: Disk,
     /// Messages that wait for a disk write.
-    pub held: Vec<(Seq, NodeId, Message)>,
+    pub held: Vec<(WriteId, NodeId, Message)>,
     /// All applied entries, in order.
     pub machine: Vec<Entry>,
     /// Number of restarts. Counted only if reads are explored, because their requests identify the
@@ -46,8 +47,8 @@ pub struct Setup {
     pub counts_restarts: bool,
     /// True if only violations of the properties count. The core's own invariants are then not
     /// checked, and a node that stops itself is not a finding.
-    pub harm_only: bool,
-    pub bugs: Bugs,
+    pub properties_only: bool,
+    pub bugs: EnabledBug,
 }
 
 /// Event for a node.
@@ -66,8 +67,8 @@ pub enum Event {
     /// The node's clock shows `NOW`, `LATE` or `FAR`.
     Clock(Instant),
     Propose(u64),
-    Read(Ticket),
-    Change(Vec<Change>),
+    Read(RequestId),
+    Change(Vec<MembershipChange>),
     TakeSnapshot,
 }
 
@@ -76,8 +77,8 @@ pub enum Event {
 pub struct Outcome {
     pub node: Node,
     pub sent: Vec<(NodeId, Message)>,
-    pub served: Vec<(Ticket, LogIndex)>,
-    pub refused: Vec<Ticket>,
+    pub served: Vec<(RequestId, LogIndex)>,
+    pub refused: Vec<RequestId>,
     pub accepted: bool,
     /// Reason, if the node rejected a message of a correct member, or an invariant of the core was
     /// violated.
@@ -86,7 +87,7 @@ pub struct Outcome {
 
 /// State of a node for the properties, without data that does not concern them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Facts {
+pub struct NodeFacts {
     pub id: NodeId,
     pub role: Role,
     pub term: Term,
@@ -96,7 +97,7 @@ pub struct Facts {
     /// True if there are pending writes.
     pub writes: bool,
     /// True if the node may become a candidate.
-    pub may_stand: bool,
+    pub may_campaign: bool,
     /// Term on disk, which survives a crash.
     pub durable_term: Term,
     pub knows_leader: bool,
@@ -111,20 +112,20 @@ impl Node {
             disk,
             restarts: 0,
         };
-        node.settle();
+        node.canonicalize();
         node
     }
 
-    pub fn facts(&self) -> Facts {
+    pub fn facts(&self) -> NodeFacts {
         let status = self.raft.status();
-        Facts {
+        NodeFacts {
             id: status.id,
             role: status.role,
             term: status.term,
             log: self.disk.effective_log(),
             machine: self.machine.clone(),
             writes: !self.disk.writing.is_empty(),
-            may_stand: !matches!(status.role, Role::Leader | Role::Learner),
+            may_campaign: !matches!(status.role, Role::Leader | Role::Learner),
             durable_term: self.disk.hard_state.term,
             knows_leader: status.leader.is_some(),
         }
@@ -132,7 +133,7 @@ impl Node {
 
     /// Removes differences that do not affect the behavior, and counts writes from the last
     /// completed one.
-    fn settle(&mut self) {
+    fn canonicalize(&mut self) {
         let placeholder = recover(NodeId(1), &Setup::default(), &Disk::default(), 0);
         let (raft, done) = std::mem::replace(&mut self.raft, placeholder).canonical();
         self.raft = raft;
@@ -141,8 +142,8 @@ impl Node {
     }
 }
 
-fn recover(id: NodeId, setup: &Setup, disk: &Disk, life: u64) -> Raft {
-    let defaults = Config::new(id, id.0 * 1000 + life);
+fn recover(id: NodeId, setup: &Setup, disk: &Disk, incarnation: u64) -> Raft {
+    let defaults = Config::new(id, id.0 * 1000 + incarnation);
     let longest = Duration::from_millis(300);
     let config = Config {
         election_timeout: longest..longest,
@@ -157,26 +158,31 @@ fn recover(id: NodeId, setup: &Setup, disk: &Disk, life: u64) -> Raft {
 /// Snapshots that are sent between nodes. A chunk contains only the position of its snapshot in
 /// this list.
 #[derive(Default)]
-pub struct Library(Vec<Arc<Snapshot>>);
+pub struct SnapshotRegistry(Vec<Arc<Snapshot>>);
 
-impl Library {
-    fn chunk(&mut self, snapshot: &Snapshot) -> Chunk {
+impl SnapshotRegistry {
+    fn chunk(&mut self, snapshot: &Snapshot) -> SnapshotChunk {
         let known = self.0.iter().position(|known| **known == *snapshot);
-        let place = known.unwrap_or_else(|| {
+        let position = known.unwrap_or_else(|| {
             self.0.push(Arc::new(snapshot.clone()));
             self.0.len() - 1
         });
-        Chunk { data: Bytes::copy_from_slice(&(place as u64).to_le_bytes()), done: true }
+        SnapshotChunk { data: Bytes::copy_from_slice(&(position as u64).to_le_bytes()), done: true }
     }
 
-    fn snapshot(&self, chunk: &Chunk) -> Option<Arc<Snapshot>> {
-        let place = u64::from_le_bytes(chunk.data.as_ref().try_into().ok()?);
-        self.0.get(place as usize).cloned()
+    fn snapshot(&self, chunk: &SnapshotChunk) -> Option<Arc<Snapshot>> {
+        let position = u64::from_le_bytes(chunk.data.as_ref().try_into().ok()?);
+        self.0.get(position as usize).cloned()
     }
 }
 
 /// Calculates the result of `event` for `node`.
-pub fn happen(node: &Node, event: &Event, setup: &Setup, library: &mut Library) -> Outcome {
+pub fn apply_event(
+    node: &Node,
+    event: &Event,
+    setup: &Setup,
+    library: &mut SnapshotRegistry,
+) -> Outcome {
     let mut step = Step {
         outcome: Outcome {
             node: node.clone(),
@@ -191,13 +197,13 @@ pub fn happen(node: &Node, event: &Event, setup: &Setup, library: &mut Library) 
         now: if let Event::Clock(now) = event { *now } else { NOW },
     };
     // If a known or unknown bug violates an assertion of the core, that is a finding.
-    quieten();
+    install_panic_hook();
     QUIET.set(true);
-    let lived = catch_unwind(AssertUnwindSafe(|| step.happens(event)));
+    let result = catch_unwind(AssertUnwindSafe(|| step.handle(event)));
     QUIET.set(false);
     let Step { mut outcome, .. } = step;
-    match lived {
-        Ok(()) => outcome.node.settle(),
+    match result {
+        Ok(()) => outcome.node.canonicalize(),
         Err(panic) => {
             let text = panic.downcast_ref::<String>().cloned();
             let text = text.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned()));
@@ -213,7 +219,7 @@ thread_local! {
     static QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
-fn quieten() {
+fn install_panic_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let loud = std::panic::take_hook();
@@ -228,12 +234,12 @@ fn quieten() {
 struct Step<'a> {
     outcome: Outcome,
     setup: &'a Setup,
-    library: &'a mut Library,
+    library: &'a mut SnapshotRegistry,
     now: Instant,
 }
 
 impl Step<'_> {
-    fn happens(&mut self, event: &Event) {
+    fn handle(&mut self, event: &Event) {
         let node = &mut self.outcome.node;
         match event {
             Event::Receive { from, message } => {
@@ -255,13 +261,13 @@ impl Step<'_> {
             Event::Clock(_) => self.input(Input::Elapsed),
             Event::Propose(n) => {
                 let command = Bytes::from(format!("c{n}"));
-                let proposal = Proposal { ticket: Ticket(1000 + n), command };
+                let proposal = Proposal { ticket: RequestId(1000 + n), command };
                 self.input(Input::Propose(vec![proposal]));
             }
             Event::Read(ticket) => self.input(Input::Read { ticket: *ticket }),
             Event::Change(changes) => {
                 let changes = changes.clone();
-                self.input(Input::ChangeMembership { ticket: Ticket(2000), changes });
+                self.input(Input::ChangeMembership { ticket: RequestId(2000), changes });
             }
             Event::TakeSnapshot => self.take_snapshot(),
         }
@@ -277,7 +283,7 @@ impl Step<'_> {
         let Some(seq) = node.disk.finish_one() else { return };
         let (ready, waiting) = std::mem::take(&mut node.held).into_iter().partition(|h| h.0 <= seq);
         node.held = waiting;
-        let ready: Vec<(Seq, NodeId, Message)> = ready;
+        let ready: Vec<(WriteId, NodeId, Message)> = ready;
         self.outcome.sent.extend(ready.into_iter().map(|(_, to, message)| (to, message)));
         self.input(Input::Persisted { seq });
     }
@@ -291,7 +297,7 @@ impl Step<'_> {
         if index <= status.snapshot_index {
             return;
         }
-        let mark = SnapshotMark { index, term, configuration: log.members_at(index) };
+        let mark = SnapshotMetadata { index, term, configuration: log.members_at(index) };
         disk.keep(Snapshot { mark, machine: machine[..index.0 as usize].to_vec() });
         self.input(Input::SnapshotSaved { index });
     }
@@ -300,15 +306,15 @@ impl Step<'_> {
         let raft = &mut self.outcome.node.raft;
         let before = raft.checkpoint();
         let effects = raft.step(self.now, input);
-        if !self.setup.harm_only {
+        if !self.setup.properties_only {
             raft.assert_invariants(&before);
         }
         for effect in effects {
-            self.carry_out(effect);
+            self.execute(effect);
         }
     }
 
-    fn carry_out(&mut self, effect: Effect<Raft>) {
+    fn execute(&mut self, effect: Effect<Raft>) {
         let Outcome { node, sent, served, refused, accepted, broken } = &mut self.outcome;
         match effect {
             Effect::Persist(write) => node.disk.writing.push_back(write),

@@ -3,7 +3,7 @@
 //!
 //! # Compact states
 //! Millions of worlds consist of a few thousand different node states. So each node state, message
-//! and history has a number ([`Table`]), and a world is a short row of numbers. The real core
+//! and history has a number ([`Interner`]), and a world is a short row of numbers. The real core
 //! handles each event in each node state only once. After that the result is looked up.
 
 use std::collections::HashMap;
@@ -13,48 +13,48 @@ use std::sync::Arc;
 use kvraft::consensus::raft::Message;
 use kvraft::consensus::raft::canonical::{FAR, LATE, NOW};
 use kvraft::consensus::{Configuration, Entry, Payload, Role};
-use kvraft::types::{LogIndex, NodeId, Term, Ticket};
+use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 
 use crate::bounds::{Bounds, Elections, Network};
 use crate::disk::{Disk, Log};
 use crate::history::History;
-use crate::node::{Event, Facts, Library, Node, Outcome, happen};
+use crate::node::{Event, Node, NodeFacts, Outcome, SnapshotRegistry, apply_event};
 use crate::properties::{self, State};
 
 /// Numbered values, in the order in which they were first seen.
-pub struct Table<T> {
-    things: Vec<Arc<T>>,
+pub struct Interner<T> {
+    values: Vec<Arc<T>>,
     numbers: HashMap<Arc<T>, u32>,
 }
 
-impl<T: Hash + Eq> Table<T> {
-    fn new() -> Table<T> {
-        Table { things: Vec::new(), numbers: HashMap::new() }
+impl<T: Hash + Eq> Interner<T> {
+    fn new() -> Interner<T> {
+        Interner { values: Vec::new(), numbers: HashMap::new() }
     }
 
     /// Returns the number of a value, and true if the value is new.
-    fn number(&mut self, thing: T) -> (u32, bool) {
-        if let Some(number) = self.numbers.get(&thing) {
+    fn intern(&mut self, value: T) -> (u32, bool) {
+        if let Some(number) = self.numbers.get(&value) {
             return (*number, false);
         }
-        let (number, thing) = (self.things.len() as u32, Arc::new(thing));
-        self.things.push(thing.clone());
-        self.numbers.insert(thing, number);
+        let (number, value) = (self.values.len() as u32, Arc::new(value));
+        self.values.push(value.clone());
+        self.numbers.insert(value, number);
         (number, true)
     }
 
     pub fn get(&self, number: u32) -> &Arc<T> {
-        &self.things[number as usize]
+        &self.values[number as usize]
     }
 
     pub fn len(&self) -> usize {
-        self.things.len()
+        self.values.len()
     }
 }
 
 /// Number of events of each kind that may still happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub struct EventBudget {
     pub elections: u8,
     pub proposals: u8,
     pub crashes: u8,
@@ -65,17 +65,17 @@ pub struct Left {
     pub changes: u8,
 }
 
-impl Left {
+impl EventBudget {
     fn to_words(self) -> [u32; 2] {
-        let Left { elections: e, proposals: p, crashes: c, losses: l, .. } = self;
-        let Left { repeats: r, reads: q, snapshots: s, changes: m, .. } = self;
+        let EventBudget { elections: e, proposals: p, crashes: c, losses: l, .. } = self;
+        let EventBudget { repeats: r, reads: q, snapshots: s, changes: m, .. } = self;
         [[e, p, c, l], [r, q, s, m]].map(u32::from_le_bytes)
     }
 
-    fn from_words(words: &[u32]) -> Left {
+    fn from_words(words: &[u32]) -> EventBudget {
         let mut bytes = words.iter().flat_map(|word| word.to_le_bytes());
         let mut next = || bytes.next().unwrap_or_default();
-        Left {
+        EventBudget {
             elections: next(),
             proposals: next(),
             crashes: next(),
@@ -89,12 +89,12 @@ impl Left {
 }
 
 /// State of the exploration. See the [module](self). All numbers except those in `left` refer to a
-/// [`Lab`].
+/// [`StateSpace`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct World {
     pub nodes: Vec<u32>,
     pub history: u32,
-    pub left: Left,
+    pub budget: EventBudget,
     /// Messages in flight. Grouped by link, oldest first, if the network keeps their order;
     /// otherwise sorted.
     pub messages: Vec<u32>,
@@ -106,7 +106,7 @@ impl World {
         row.clear();
         row.extend(&self.nodes);
         row.push(self.history);
-        row.extend(self.left.to_words());
+        row.extend(self.budget.to_words());
         row.extend(&self.messages);
     }
 
@@ -114,7 +114,7 @@ impl World {
         World {
             nodes: row[..nodes].to_vec(),
             history: row[nodes],
-            left: Left::from_words(&row[nodes + 1..nodes + 3]),
+            budget: EventBudget::from_words(&row[nodes + 1..nodes + 3]),
             messages: row[nodes + 3..].to_vec(),
         }
     }
@@ -130,14 +130,14 @@ pub enum Action {
     Crash(usize),
     Campaign(usize),
     /// An election timeout elapses, and the node begins a pre-vote.
-    TimeOut(usize),
+    ElectionTimeout(usize),
     Propose(usize),
     /// A heartbeat is due, or a candidate repeats its requests.
     Repeat(usize),
     /// In addition, responses to the leader are overdue.
-    Late(usize),
+    ResponseTimeout(usize),
     /// A leader has not heard from a quorum for an election timeout.
-    Lonely(usize),
+    QuorumTimeout(usize),
     Read(usize),
     /// A membership change is requested: node, and position in the menu.
     Change(usize, usize),
@@ -146,56 +146,56 @@ pub enum Action {
 
 /// Violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct PropertyViolation {
     pub property: String,
     pub why: String,
 }
 
 /// Name under which a node that stops itself is reported.
-const OF_CORE: &str = "An invariant of the core";
+const CORE_INVARIANT: &str = "An invariant of the core";
 
-impl Broken {
+impl PropertyViolation {
     /// Returns true if a node stopped itself or rejected a message. No property was violated then.
-    pub fn is_of_core(&self) -> bool {
-        self.property == OF_CORE
+    pub fn is_core_invariant(&self) -> bool {
+        self.property == CORE_INVARIANT
     }
 }
 
 /// Stored result of an event for a node state.
-struct Known {
+struct CachedStep {
     node: u32,
     sent: Vec<u32>,
     outcome: Outcome,
-    broken: Option<Broken>,
+    broken: Option<PropertyViolation>,
 }
 
 /// All numbered values, and the stored results.
-pub struct Lab {
+pub struct StateSpace {
     pub bounds: Bounds,
-    pub nodes: Table<Node>,
-    pub messages: Table<(NodeId, NodeId, Message)>,
-    pub histories: Table<History>,
-    facts: Vec<Facts>,
+    pub nodes: Interner<Node>,
+    pub messages: Interner<(NodeId, NodeId, Message)>,
+    pub histories: Interner<History>,
+    facts: Vec<NodeFacts>,
     /// Sender and receiver of each message, and the term of responses that matter only in their own
     /// term.
-    traits: Vec<(usize, usize, Option<Term>)>,
+    envelopes: Vec<(usize, usize, Option<Term>)>,
     known: HashMap<(u32, u32), usize>,
-    answers: Vec<Known>,
-    library: Library,
+    answers: Vec<CachedStep>,
+    library: SnapshotRegistry,
 }
 
-impl Lab {
-    pub fn new(bounds: Bounds) -> Lab {
-        Lab {
+impl StateSpace {
+    pub fn new(bounds: Bounds) -> StateSpace {
+        StateSpace {
             bounds,
-            nodes: Table::new(),
-            messages: Table::new(),
-            histories: Table::new(),
+            nodes: Interner::new(),
+            messages: Interner::new(),
+            histories: Interner::new(),
             facts: Vec::new(),
-            traits: Vec::new(),
+            envelopes: Vec::new(),
             known: HashMap::new(),
             answers: Vec::new(),
-            library: Library::default(),
+            library: SnapshotRegistry::default(),
         }
     }
 
@@ -204,13 +204,13 @@ impl Lab {
         self.answers.len()
     }
 
-    pub fn facts(&self, world: &World, place: usize) -> &Facts {
-        &self.facts[world.nodes[place] as usize]
+    pub fn facts(&self, world: &World, position: usize) -> &NodeFacts {
+        &self.facts[world.nodes[position] as usize]
     }
 
     /// Returns the initial world.
-    pub fn beginning(&mut self) -> World {
-        let Bounds { voters, spare, setup, logs, left, .. } = self.bounds.clone();
+    pub fn initial_world(&mut self) -> World {
+        let Bounds { voters, spare, setup, logs, budget: left, .. } = self.bounds.clone();
         let members = (1..=voters).map(NodeId).collect();
         let configuration = Configuration { voters: members, ..Configuration::default() };
         let logs: Vec<&str> = logs.map(|logs| logs.split('|').collect()).unwrap_or_default();
@@ -221,19 +221,19 @@ impl Lab {
             let mut disk = Disk::default();
             if id <= voters {
                 let past = logs.get(id as usize - 1).copied().unwrap_or_default();
-                disk.log = log_with_past(&configuration, past);
+                disk.log = initial_log(&configuration, past);
                 // All nodes know the latest term.
                 disk.hard_state.term = newest;
             }
             nodes.push(self.node(Node::new(NodeId(id), &setup, disk)));
         }
-        let (history, _) = self.histories.number(History::default());
-        World { nodes, history, left, messages: Vec::new() }
+        let (history, _) = self.histories.intern(History::default());
+        World { nodes, history, budget: left, messages: Vec::new() }
     }
 
     fn node(&mut self, node: Node) -> u32 {
         let facts = node.facts();
-        let (number, new) = self.nodes.number(node);
+        let (number, new) = self.nodes.intern(node);
         if new {
             self.facts.push(facts);
         }
@@ -247,10 +247,10 @@ impl Lab {
             | Message::InstallSnapshotReply { term, .. } => Some(*term),
             _ => None,
         };
-        let (number, new) = self.messages.number((from, to, message));
+        let (number, new) = self.messages.intern((from, to, message));
         if new {
-            let place = |id: NodeId| id.0 as usize - 1;
-            self.traits.push((place(from), place(to), concerns));
+            let position = |id: NodeId| id.0 as usize - 1;
+            self.envelopes.push((position(from), position(to), concerns));
         }
         number
     }
@@ -261,7 +261,7 @@ impl Lab {
         let Bounds { network, .. } = self.bounds;
         for (at, message) in world.messages.iter().enumerate() {
             let link = |number: &u32| {
-                let (from, to, _) = self.traits[*number as usize];
+                let (from, to, _) = self.envelopes[*number as usize];
                 (from, to)
             };
             let behind = at > 0 && link(&world.messages[at - 1]) == link(message);
@@ -269,74 +269,76 @@ impl Lab {
                 continue;
             }
             actions.push(Action::Deliver(at));
-            if world.left.losses > 0 {
+            if world.budget.losses > 0 {
                 actions.push(Action::Lose(at));
             }
         }
-        for place in 0..world.nodes.len() {
-            self.actions_of_node(world, place, &mut actions);
+        for position in 0..world.nodes.len() {
+            self.actions_of_node(world, position, &mut actions);
         }
         actions
     }
 
-    fn actions_of_node(&self, world: &World, place: usize, actions: &mut Vec<Action>) {
-        let (facts, left) = (self.facts(world, place), world.left);
+    fn actions_of_node(&self, world: &World, position: usize, actions: &mut Vec<Action>) {
+        let (facts, left) = (self.facts(world, position), world.budget);
         let leads = facts.role == Role::Leader;
         if facts.writes {
-            actions.push(Action::Persist(place));
+            actions.push(Action::Persist(position));
         }
         if left.crashes > 0 {
-            actions.push(Action::Crash(place));
+            actions.push(Action::Crash(position));
         }
         // At the beginning all nodes are interchangeable, so node 1 is the first candidate.
-        let alike = left == self.bounds.left && self.bounds.is_symmetric();
-        if left.elections > 0 && facts.may_stand && (place == 0 || !alike) {
+        let alike = left == self.bounds.budget && self.bounds.is_symmetric();
+        if left.elections > 0 && facts.may_campaign && (position == 0 || !alike) {
             actions.push(match self.bounds.elections {
-                Elections::OnRequest => Action::Campaign(place),
-                Elections::ByTimeOut => Action::TimeOut(place),
+                Elections::OnRequest => Action::Campaign(position),
+                Elections::ByTimeout => Action::ElectionTimeout(position),
             });
         }
         if left.proposals > 0 && leads {
-            actions.push(Action::Propose(place));
+            actions.push(Action::Propose(position));
         }
         if left.repeats > 0 && (leads || facts.role.is_candidate()) {
-            actions.push(Action::Repeat(place));
+            actions.push(Action::Repeat(position));
             if leads {
-                actions.push(Action::Late(place));
-                actions.push(Action::Lonely(place));
+                actions.push(Action::ResponseTimeout(position));
+                actions.push(Action::QuorumTimeout(position));
             }
         }
         if left.reads > 0 && (leads || self.bounds.follower_reads && facts.knows_leader) {
-            actions.push(Action::Read(place));
+            actions.push(Action::Read(position));
         }
         if left.changes > 0 && leads {
-            let menu = 0..self.bounds.menu.len();
-            actions.extend(menu.map(|change| Action::Change(place, change)));
+            let menu = 0..self.bounds.allowed_changes.len();
+            actions.extend(menu.map(|change| Action::Change(position, change)));
         }
         if left.snapshots > 0 && facts.machine.len() as u64 > facts.log.mark.index.0 {
-            actions.push(Action::Snapshot(place));
+            actions.push(Action::Snapshot(position));
         }
     }
 
     /// Returns the world after `action`, and the violation if there was one.
-    pub fn act(&mut self, world: &World, action: Action) -> (World, Option<Broken>) {
+    pub fn act(&mut self, world: &World, action: Action) -> (World, Option<PropertyViolation>) {
         let mut next = world.clone();
-        let left = &mut next.left;
+        let left = &mut next.budget;
         let take = |count: &mut u8| *count -= 1;
         match action {
             Action::Deliver(_) | Action::Persist(_) => {}
             Action::Lose(_) => take(&mut left.losses),
             Action::Crash(_) => take(&mut left.crashes),
-            Action::Campaign(_) | Action::TimeOut(_) => take(&mut left.elections),
+            Action::Campaign(_) | Action::ElectionTimeout(_) => take(&mut left.elections),
             Action::Propose(_) => take(&mut left.proposals),
-            Action::Repeat(_) | Action::Late(_) | Action::Lonely(_) => take(&mut left.repeats),
+            Action::Repeat(_) | Action::ResponseTimeout(_) | Action::QuorumTimeout(_) => {
+                take(&mut left.repeats)
+            }
             Action::Read(_) => take(&mut left.reads),
             Action::Change(..) => take(&mut left.changes),
             Action::Snapshot(_) => take(&mut left.snapshots),
         }
         let number = |total: u8, left: u8| u32::from(total - left);
-        let total = self.bounds.left;
-        let (place, code) = match action {
+        let total = self.bounds.budget;
+        let (position, code) = match action {
             Action::Lose(at) => {
                 next.messages.remove(at);
                 return (next, None);
@@ -346,27 +348,29 @@ impl Lab {
                 if self.bounds.network == Network::InOrder {
                     next.messages.remove(at);
                 }
-                (self.traits[message as usize].1, message)
+                (self.envelopes[message as usize].1, message)
             }
-            Action::Persist(place) => (place, code(1, 0)),
-            Action::Crash(place) => (place, code(2, 0)),
-            Action::Campaign(place) => (place, code(3, 0)),
-            Action::Repeat(place) => (place, code(4, 0)),
-            Action::Late(place) => (place, code(4, 1)),
-            Action::Lonely(place) | Action::TimeOut(place) => (place, code(4, 2)),
-            Action::Propose(place) => {
-                (place, code(5, number(total.proposals, next.left.proposals)))
+            Action::Persist(position) => (position, code(1, 0)),
+            Action::Crash(position) => (position, code(2, 0)),
+            Action::Campaign(position) => (position, code(3, 0)),
+            Action::Repeat(position) => (position, code(4, 0)),
+            Action::ResponseTimeout(position) => (position, code(4, 1)),
+            Action::QuorumTimeout(position) | Action::ElectionTimeout(position) => {
+                (position, code(4, 2))
             }
-            Action::Read(place) => {
-                let ticket = number(total.reads, next.left.reads);
-                let history = self.histories.get(next.history).asked(Ticket(ticket.into()));
-                next.history = self.histories.number(history).0;
-                (place, code(6, ticket))
+            Action::Propose(position) => {
+                (position, code(5, number(total.proposals, next.budget.proposals)))
             }
-            Action::Change(place, change) => (place, code(7, change as u32)),
-            Action::Snapshot(place) => (place, code(8, 0)),
+            Action::Read(position) => {
+                let ticket = number(total.reads, next.budget.reads);
+                let history = self.histories.get(next.history).with_read(RequestId(ticket.into()));
+                next.history = self.histories.intern(history).0;
+                (position, code(6, ticket))
+            }
+            Action::Change(position, change) => (position, code(7, change as u32)),
+            Action::Snapshot(position) => (position, code(8, 0)),
         };
-        let broken = self.happens(&mut next, place, code);
+        let broken = self.step_node(&mut next, position, code);
         (next, broken)
     }
 
@@ -378,8 +382,8 @@ impl Lab {
             3 => Event::Campaign,
             4 => Event::Clock([NOW, LATE, FAR][argument as usize]),
             5 => Event::Propose(argument.into()),
-            6 => Event::Read(Ticket(argument.into())),
-            7 => Event::Change(self.bounds.menu[argument as usize].clone()),
+            6 => Event::Read(RequestId(argument.into())),
+            7 => Event::Change(self.bounds.allowed_changes[argument as usize].clone()),
             8 => Event::TakeSnapshot,
             _ => {
                 let (from, _, message) = &**self.messages.get(code);
@@ -389,40 +393,45 @@ impl Lab {
     }
 
     /// Returns the stored result of an event, or calculates it with the real core.
-    fn answer(&mut self, node: u32, code: u32) -> usize {
+    fn cached_step(&mut self, node: u32, code: u32) -> usize {
         if let Some(known) = self.known.get(&(node, code)) {
             return *known;
         }
         let (before, event) = (self.nodes.get(node).clone(), self.event(code));
         let setup = self.bounds.setup;
-        let outcome = happen(&before, &event, &setup, &mut self.library);
+        let outcome = apply_event(&before, &event, &setup, &mut self.library);
         let from = self.facts[node as usize].id;
         let sent = outcome.sent.iter().map(|(to, m)| self.message(from, *to, m.clone())).collect();
         let after = self.node(outcome.node.clone());
         let facts = [node, after].map(|number| &self.facts[number as usize]);
         let crashed = event == Event::Crash;
-        let of_core = outcome
-            .broken
-            .as_ref()
-            .map(|why| Broken { property: OF_CORE.into(), why: format!("node {from}: {why}") });
+        let of_core = outcome.broken.as_ref().map(|why| PropertyViolation {
+            property: CORE_INVARIANT.into(),
+            why: format!("node {from}: {why}"),
+        });
         let of_step = properties::ALL.iter().filter(|_| !crashed).find_map(|property| {
             let why = (property.of_step)(facts[0], facts[1])?;
-            Some(Broken { property: name(property), why })
+            Some(PropertyViolation { property: name(property), why })
         });
-        self.answers.push(Known { node: after, sent, outcome, broken: of_step.or(of_core) });
+        self.answers.push(CachedStep { node: after, sent, outcome, broken: of_step.or(of_core) });
         self.known.insert((node, code), self.answers.len() - 1);
         self.answers.len() - 1
     }
 
-    fn happens(&mut self, world: &mut World, place: usize, code: u32) -> Option<Broken> {
-        let answer = self.answer(world.nodes[place], code);
-        let Known { node, sent, outcome, broken } = &self.answers[answer];
-        world.nodes[place] = *node;
+    fn step_node(
+        &mut self,
+        world: &mut World,
+        position: usize,
+        code: u32,
+    ) -> Option<PropertyViolation> {
+        let answer = self.cached_step(world.nodes[position], code);
+        let CachedStep { node, sent, outcome, broken } = &self.answers[answer];
+        world.nodes[position] = *node;
         if broken.is_some() {
             return broken.clone();
         }
         for message in sent {
-            post(self.bounds.network, &self.traits, &mut world.messages, *message);
+            post(self.bounds.network, &self.envelopes, &mut world.messages, *message);
         }
         let (facts, history) = (&self.facts[*node as usize], self.histories.get(world.history));
         let answers_reads = !(outcome.served.is_empty() && outcome.refused.is_empty());
@@ -431,12 +440,12 @@ impl Lab {
             || answers_reads && !history.reads.is_empty();
         if news {
             let next = history.after(facts, outcome);
-            world.history = self.histories.number(next).0;
+            world.history = self.histories.intern(next).0;
         }
         // A response has no effect once its receiver has durably moved to a newer term.
         let (facts, nodes) = (&self.facts, &world.nodes);
         world.messages.retain(|message| {
-            let (_, to, concerns) = self.traits[*message as usize];
+            let (_, to, concerns) = self.envelopes[*message as usize];
             let receiver = nodes.get(to).map(|node| facts[*node as usize].durable_term);
             receiver.is_some_and(|term| concerns.is_none_or(|concerns| concerns >= term))
         });
@@ -444,12 +453,12 @@ impl Lab {
     }
 
     /// Checks all properties of a world.
-    pub fn judge(&self, world: &World) -> Option<Broken> {
-        let nodes: Vec<&Facts> = world.nodes.iter().map(|n| &self.facts[*n as usize]).collect();
+    pub fn check(&self, world: &World) -> Option<PropertyViolation> {
+        let nodes: Vec<&NodeFacts> = world.nodes.iter().map(|n| &self.facts[*n as usize]).collect();
         let state = State { nodes: &nodes, history: self.histories.get(world.history) };
         properties::ALL.iter().find_map(|property| {
             let why = (property.of_state)(&state)?;
-            Some(Broken { property: name(property), why })
+            Some(PropertyViolation { property: name(property), why })
         })
     }
 }
@@ -465,25 +474,25 @@ fn code(kind: u32, argument: u32) -> u32 {
 /// Adds a message to those in flight.
 fn post(
     network: Network,
-    traits: &[(usize, usize, Option<Term>)],
+    envelopes: &[(usize, usize, Option<Term>)],
     messages: &mut Vec<u32>,
     new: u32,
 ) {
     let link = |message: u32| {
-        let (from, to, _) = traits[message as usize];
+        let (from, to, _) = envelopes[message as usize];
         (from, to)
     };
-    let place = match network {
+    let position = match network {
         Network::InOrder => messages.partition_point(|other| link(*other) <= link(new)),
-        Network::Anything => messages.partition_point(|other| *other < new),
+        Network::Unreliable => messages.partition_point(|other| *other < new),
     };
-    if network != Network::Anything || messages.get(place) != Some(&new) {
-        messages.insert(place, new);
+    if network != Network::Unreliable || messages.get(position) != Some(&new) {
+        messages.insert(position, new);
     }
 }
 
 /// Returns a log with the initial configuration, followed by entries with these terms.
-fn log_with_past(configuration: &Configuration, terms: &str) -> Log {
+fn initial_log(configuration: &Configuration, terms: &str) -> Log {
     let payload = Payload::Configuration(configuration.clone());
     let mut entries = vec![Entry { term: Term(1), index: LogIndex(1), payload }];
     for term in terms.split(',').filter_map(|term| term.parse().ok()) {

@@ -9,13 +9,13 @@ use crate::kvctl_home::{self, Home};
 
 /// Terminal with its own tmux server, which is stopped on drop.
 pub struct Terminal {
-    place: TempDir,
+    directory: TempDir,
 }
 
 impl Terminal {
     /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
-        let terminal = Terminal { place: TempDir::new().unwrap() };
+        let terminal = Terminal { directory: TempDir::new().unwrap() };
         let kvctl = env!("CARGO_BIN_EXE_kvctl");
         let path = home.path().display();
         let line = format!(
@@ -28,7 +28,7 @@ impl Terminal {
     fn tmux(&self, arguments: &[&str]) -> String {
         let output = Command::new("tmux")
             .arg("-S")
-            .arg(self.place.path().join("socket"))
+            .arg(self.directory.path().join("socket"))
             .args(["-f", "/dev/null"])
             .args(arguments)
             .env("LC_ALL", "C.UTF-8")
@@ -36,7 +36,7 @@ impl Terminal {
             .stdin(Stdio::null())
             .output()
             .expect("tmux is Debian's package tmux");
-        let ended = kvctl_home::ended(output);
+        let ended = kvctl_home::decode_output(output);
         assert_eq!(ended.code, 0, "{arguments:?}: {}", ended.err);
         ended.out
     }
@@ -66,7 +66,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        let socket = self.place.path().join("socket");
+        let socket = self.directory.path().join("socket");
         let _ = Command::new("tmux").arg("-S").arg(socket).arg("kill-server").output();
     }
 }

@@ -7,23 +7,23 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::cli::check::aside;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::check::run_blocking;
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::{self, short_duration};
 use crate::cli::verify;
-use crate::cli::verify::keeper::Keeper;
-use crate::cli::verify::places::{self, Files, Places};
-use crate::cli::{Global, reach};
-use crate::scenario::Held;
-use crate::supervisor::launch::Start;
+use crate::cli::verify::output_files::{self, OutputFileArgs, OutputFiles};
+use crate::cli::verify::supervisor_watchdog::SupervisorWatchdog;
+use crate::cli::{Global, connection};
+use crate::scenario::ExpectationResult;
+use crate::supervisor::launch::StartOptions;
 use crate::trial::drill::exercise::{EXERCISES, Exercise, exercise};
-use crate::trial::drill::{Drill, Plan, Score, call_off, may_begin};
+use crate::trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
 use crate::trial::statistics::Gap;
-use crate::trial::{Record, Statistics, Verdict, report};
+use crate::trial::{Statistics, TrialRecording, TrialVerdict, report};
 use crate::types::Random;
-use crate::verify::judge::{Judged, Limits};
+use crate::verify::judge::{Limits, SubjectVerdict};
 
 /// Practise repairing an unknown failure, and see how well it went
 ///
@@ -55,56 +55,57 @@ pub struct DrillCommand {
           value_parser = units::parse_positive_duration)]
     pub patience: Duration,
     /// Failure to practise [default: any]
-    #[arg(long, value_name = "NAME", value_parser = names())]
+    #[arg(long, value_name = "NAME", value_parser = exercise_names())]
     pub exercise: Option<String>,
     /// Seed that selects the failure and its time [default: a new one each time]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub files: Files,
+    pub files: OutputFileArgs,
     /// Proceed even on a protected cluster
     #[arg(long)]
     pub yes: bool,
 }
 
-fn names() -> clap::builder::PossibleValuesParser {
+fn exercise_names() -> clap::builder::PossibleValuesParser {
     EXERCISES.iter().map(|exercise| exercise.name).collect::<Vec<_>>().into()
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct DrillJson<'a> {
     #[serde(flatten)]
     score: &'a Score,
     seed: u64,
     #[serde(flatten)]
-    cost: Cost,
+    cost: ClientImpact,
     history: String,
     report: String,
 }
 
 /// Effects of the failure on clients.
 #[derive(Serialize)]
-struct Cost {
+struct ClientImpact {
     acknowledged_writes: u64,
     refused_writes: u64,
     unknown_writes: u64,
     longest_gap: Gap,
-    verdict: Verdict,
+    verdict: TrialVerdict,
     /// Number of keys with contradictory histories: an acknowledged write is gone, or worse.
     violated_keys: usize,
 }
 
-pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
+pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let directory = reach::directory(global)?;
+    let directory = connection::directory(global)?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
-    may_begin(&crate::cli::cluster::supervisor(global).await?).await?;
-    let places = Places::choose(&command.files, &places::of_cluster(&directory), seed)?;
+    check_preconditions(&crate::cli::cluster::supervisor(global).await?).await?;
+    let output_files =
+        OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
     let supervisor = directory.supervisor_address();
-    let history = BufWriter::with_capacity(256 << 10, places.claim()?);
-    let plan = Plan {
-        exercise: chosen(&command, seed),
+    let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
+    let plan = DrillOptions {
+        exercise: choose_exercise(&command, seed),
         seed,
         within: command.within,
         patience: command.patience,
@@ -120,7 +121,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
         short_duration(command.patience),
         if std::io::stdin().is_terminal() { "; press Enter as soon as you notice" } else { "" }
     ));
-    let mut keeper = Keeper::new(&directory, Start::default());
+    let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
     // Keep the text constant, so that it does not reveal when the failure begins.
     let progress = Progress::spinner("the drill is running");
     let mut drill = {
@@ -129,58 +130,58 @@ pub async fn run(global: &Global, command: DrillCommand) -> Outcome {
             tokio::select! {
                 begun = &mut beginning => break begun?,
                 // `Drill::begin` itself detects that the cluster is gone.
-                _ = keeper.keep() => {}
+                _ = watchdog.next_check() => {}
                 () = interrupt.signalled() => {
                     // The fault may have just begun.
-                    call_off(&supervisor).await?;
+                    cancel(&supervisor).await?;
                     return Err(Failure::new(Exit::Interrupted, "the drill was interrupted"));
                 }
             }
         }
     };
-    let mended = look_on(&mut drill, &mut keeper, &mut interrupt).await?;
+    let repaired = wait_for_repair(&mut drill, &mut watchdog, &mut interrupt).await?;
     drop(progress);
-    let (score, trial, injury) = drill.end(mended).await;
+    let (score, trial, injected_fault) = drill.end(repaired).await;
     let mut record = {
         let _progress =
             Progress::spinner("the drill is over; reading every key through every node");
         tokio::select! {
             record = trial.finish() => record?,
-            () = interrupt.signalled() => return Err(verify::left(global, &places)),
+            () = interrupt.signalled() => return Err(verify::interrupted_failure(global, &output_files)),
         }
     };
-    record.injuries.push(injury);
-    let path = places.history.display().to_string();
-    let (record, cost, html) = aside(move || {
-        let (cost, html) = cost(&record, &path);
+    record.injuries.push(injected_fault);
+    let path = output_files.history.display().to_string();
+    let (record, cost, html) = run_blocking(move || {
+        let (cost, html) = measure_impact(&record, &path);
         (record, cost, html)
     })
     .await?;
-    places::write(&places.report, &html)?;
+    output_files::write(&output_files.report, &html)?;
     let code = match cost.verdict {
-        Verdict::Valid if mended => 0,
-        Verdict::Unknown if mended => Exit::Undecided as u8,
+        TrialVerdict::Valid if repaired => 0,
+        TrialVerdict::Unknown if repaired => Exit::Undecided as u8,
         _ => Exit::Violated as u8,
     };
     match global.output {
-        Format::Json => output::json(&Printed {
+        Format::Json => output::json(&DrillJson {
             score: &score,
             seed,
             cost,
-            history: places.history.display().to_string(),
-            report: places.report.display().to_string(),
+            history: output_files.history.display().to_string(),
+            report: output_files.report.display().to_string(),
         })?,
         Format::Name => output::line(score.exercise)?,
         Format::Table => {
-            tell(&score, &cost, &record)?;
-            output::line(format!("\nhistory: {}", places.history.display()))?;
-            output::line(format!("report: {}", places.report.display()))?;
+            print_score(&score, &cost, &record)?;
+            output::line(format!("\nhistory: {}", output_files.history.display()))?;
+            output::line(format!("report: {}", output_files.report.display()))?;
         }
     }
     Ok(code)
 }
 
-fn chosen(command: &DrillCommand, seed: u64) -> &'static Exercise {
+fn choose_exercise(command: &DrillCommand, seed: u64) -> &'static Exercise {
     let named = command.exercise.as_deref().and_then(exercise);
     let drawn = Random::from_seed(seed).below(EXERCISES.len() as u64) as usize;
     named.unwrap_or(&EXERCISES[drawn])
@@ -188,9 +189,9 @@ fn chosen(command: &DrillCommand, seed: u64) -> &'static Exercise {
 
 /// Waits for the repair. Returns false if the time is over, the cluster is gone or the user
 /// interrupts.
-async fn look_on(
+async fn wait_for_repair(
     drill: &mut Drill,
-    keeper: &mut Keeper<'_>,
+    watchdog: &mut SupervisorWatchdog<'_>,
     interrupt: &mut Interrupt,
 ) -> Result<bool, Failure> {
     // Read Enter only from a terminal: the end of a closed input does not mean that the user
@@ -199,8 +200,8 @@ async fn look_on(
     let mut listens = std::io::stdin().is_terminal();
     loop {
         tokio::select! {
-            mended = drill.watch() => return Ok(mended),
-            there = keeper.keep() => if !there { return Ok(false) },
+            repaired = drill.watch() => return Ok(repaired),
+            cluster_exists = watchdog.next_check() => if !cluster_exists { return Ok(false) },
             line = lines.next_line(), if listens => {
                 listens = matches!(line, Ok(Some(_)));
                 drill.notice();
@@ -211,15 +212,15 @@ async fn look_on(
 }
 
 /// Measures the effects on clients. Takes a while, so it must not run on an event loop.
-fn cost(record: &Record, history: &str) -> (Cost, String) {
+fn measure_impact(record: &TrialRecording, history: &str) -> (ClientImpact, String) {
     /// Maximum search steps for each key, as in `kvctl check`.
     const MAX_STEPS: u64 = 10_000_000;
     let judgement = record.judge(Limits { steps: MAX_STEPS, go_on: &mut |_| true });
     let statistics = Statistics::of(record);
     let writes = || statistics.operations.iter().filter(|count| count.f != "read");
     let violated = judgement.subjects.iter();
-    let violated = violated.filter(|it| matches!(it.verdict, Judged::Violated(_)));
-    let cost = Cost {
+    let violated = violated.filter(|it| matches!(it.verdict, SubjectVerdict::Violated(_)));
+    let cost = ClientImpact {
         acknowledged_writes: writes().map(|count| count.ok).sum(),
         refused_writes: writes().map(|count| count.fail).sum(),
         unknown_writes: writes().map(|count| count.info).sum(),
@@ -230,7 +231,7 @@ fn cost(record: &Record, history: &str) -> (Cost, String) {
     (cost, report::html(record, &judgement, &statistics, history))
 }
 
-fn tell(score: &Score, cost: &Cost, record: &Record) -> Result<(), Failure> {
+fn print_score(score: &Score, cost: &ClientImpact, record: &TrialRecording) -> Result<(), Failure> {
     let time = |seconds: f64| short_duration(Duration::from_secs_f64(seconds));
     let or = |seconds: Option<f64>, none: &str| seconds.map_or(none.to_owned(), time);
     let mut rows = vec![
@@ -249,17 +250,21 @@ fn tell(score: &Score, cost: &Cost, record: &Record) -> Result<(), Failure> {
         ),
     ];
     let lost = match (cost.verdict, cost.violated_keys) {
-        (Verdict::Valid, _) => "no acknowledged writes".to_owned(),
+        (TrialVerdict::Valid, _) => "no acknowledged writes".to_owned(),
         (_, 0) => record
             .expectations
             .iter()
-            .find(|it| it.held == Held::No)
+            .find(|it| it.held == ExpectationResult::No)
             .map_or("could not be checked".to_owned(), |it| format!("{}: {}", it.name, it.detail)),
         (_, keys) => format!("{keys} keys contradict the responses that clients received"),
     };
     rows.push(("lost", lost));
-    let needless: Vec<_> =
-        score.deeds.iter().filter(|deed| !deed.helped).map(|deed| deed.what.as_str()).collect();
+    let needless: Vec<_> = score
+        .deeds
+        .iter()
+        .filter(|action| !action.helped)
+        .map(|action| action.what.as_str())
+        .collect();
     rows.push((
         "needless",
         match needless.is_empty() {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
 use crate::cli::units::short_duration;
 use crate::cli::{Global, cluster};
 
-pub async fn run(global: &Global, command: super::Heal) -> Outcome {
+pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
     let next = format!("list the active faults: kvctl{} chaos status", global.flag());
     let healed = match command.faults.is_empty() {

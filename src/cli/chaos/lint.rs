@@ -5,66 +5,66 @@ use std::path::Path;
 use serde::Serialize;
 
 use crate::cli::Global;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::output::{self, Format};
-use crate::scenario::{Mistake, Scenario, Source, read};
-use crate::sim::stage::faults::refusals;
+use crate::scenario::{Diagnostic, Scenario, Source, read};
+use crate::sim::scenario_runner::faults::unsupported_steps;
 use crate::text;
 
 /// Maximum size of a scenario file in bytes.
 const MAX_BYTES: u64 = 1 << 20;
 
 #[derive(Serialize)]
-struct Linted {
+struct LintResult {
     file: String,
     name: Option<String>,
     /// True if the simulator can run the scenario.
     simulated: bool,
-    mistakes: Vec<Told>,
+    mistakes: Vec<DiagnosticJson>,
 }
 
 #[derive(Serialize)]
-struct Told {
+struct DiagnosticJson {
     line: usize,
     column: usize,
     what: String,
     help: Option<String>,
 }
 
-pub fn run(global: &Global, command: &super::Lint) -> Outcome {
+pub fn run(global: &Global, command: &super::Lint) -> CommandResult {
     let mut linted = Vec::new();
     for path in &command.files {
         let name = path.display().to_string();
-        let text = text(path)?;
+        let text = read_text(path)?;
         let source = Source { name: &name, text: &text };
         let read = read(source);
-        let elsewhere = read.as_ref().map(refusals).unwrap_or_default();
+        let unsupported = read.as_ref().map(unsupported_steps).unwrap_or_default();
         let (scenario, mistakes) = match read {
             Ok(scenario) => (Some(scenario.name), Vec::new()),
             Err(mistakes) => (None, mistakes),
         };
         if global.output == Format::Table {
             match &scenario {
-                Some(scenario) if elsewhere.is_empty() => {
+                Some(scenario) if unsupported.is_empty() => {
                     output::line(format!("{name}: {scenario} is valid"))?;
                 }
                 Some(scenario) => {
                     output::line(format!("{name}: {scenario} is valid, but"))?;
-                    output::line(show(source, &elsewhere))?;
+                    output::line(render_diagnostics(source, &unsupported))?;
                 }
-                None => output::line(show(source, &mistakes))?,
+                None => output::line(render_diagnostics(source, &mistakes))?,
             }
         }
-        let told = |mistake: Mistake| {
-            let place = source.place(mistake.at.start);
-            let Mistake { what, help, .. } = mistake;
-            Told { line: place.line, column: place.column, what, help }
+        let to_json = |diagnostic: Diagnostic| {
+            let position = source.place(diagnostic.at.start);
+            let Diagnostic { what, help, .. } = diagnostic;
+            DiagnosticJson { line: position.line, column: position.column, what, help }
         };
-        let mistakes = mistakes.into_iter().map(told).collect();
-        let simulated = scenario.is_some() && elsewhere.is_empty();
-        linted.push(Linted { file: name.clone(), name: scenario, simulated, mistakes });
+        let mistakes = mistakes.into_iter().map(to_json).collect();
+        let simulated = scenario.is_some() && unsupported.is_empty();
+        linted.push(LintResult { file: name.clone(), name: scenario, simulated, mistakes });
     }
-    let wrong = |linted: &&Linted| !linted.mistakes.is_empty();
+    let wrong = |linted: &&LintResult| !linted.mistakes.is_empty();
     let is_wrong = linted.iter().any(|it| wrong(&it));
     match global.output {
         Format::Table => {}
@@ -77,12 +77,12 @@ pub fn run(global: &Global, command: &super::Lint) -> Outcome {
 /// Reads a scenario, and rejects it if `refusals` returns errors.
 pub fn load(
     path: &Path,
-    refusals: impl Fn(&Scenario) -> Vec<Mistake>,
+    refusals: impl Fn(&Scenario) -> Vec<Diagnostic>,
 ) -> Result<Scenario, Failure> {
-    let (name, text) = (path.display().to_string(), text(path)?);
+    let (name, text) = (path.display().to_string(), read_text(path)?);
     let source = Source { name: &name, text: &text };
-    let refuse = |mistakes: &[Mistake]| {
-        Failure::usage(format!("{name} cannot be run\n{}", show(source, mistakes)))
+    let refuse = |mistakes: &[Diagnostic]| {
+        Failure::usage(format!("{name} cannot be run\n{}", render_diagnostics(source, mistakes)))
             .next("see ops/scenarios/README.md for the format")
     };
     let scenario = read(source).map_err(|mistakes| refuse(&mistakes))?;
@@ -92,7 +92,7 @@ pub fn load(
     }
 }
 
-fn text(path: &Path) -> Result<String, Failure> {
+fn read_text(path: &Path) -> Result<String, Failure> {
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::usage(format!("cannot read {}: {error}", path.display()))
     };
@@ -104,7 +104,7 @@ fn text(path: &Path) -> Result<String, Failure> {
     text::decode(&file).map_err(|why| cannot(&why))
 }
 
-fn show(source: Source<'_>, mistakes: &[Mistake]) -> String {
-    let shown: Vec<_> = mistakes.iter().map(|mistake| source.show(mistake)).collect();
+fn render_diagnostics(source: Source<'_>, mistakes: &[Diagnostic]) -> String {
+    let shown: Vec<_> = mistakes.iter().map(|diagnostic| source.show(diagnostic)).collect();
     shown.join("\n").trim_end().to_owned()
 }

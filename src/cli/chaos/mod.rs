@@ -1,11 +1,11 @@
 //! `kvctl chaos`: fault injection.
 
-mod ask;
 mod drill;
 mod heal;
+mod inject;
 mod lint;
 mod nodes;
-mod perform;
+mod run;
 mod status;
 
 pub use lint::load;
@@ -14,9 +14,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::Global;
-use super::failure::Outcome;
-use super::units::{parse_positive_duration, parse_rate, parse_share};
-use crate::chaos::{FaultId, Flap, Who};
+use super::failure::CommandResult;
+use super::units::{parse_fraction, parse_positive_duration, parse_rate};
+use crate::chaos::{FaultId, Flap, NodeSelector};
 use crate::link::Distribution;
 
 /// Subcommands of `kvctl chaos`.
@@ -66,12 +66,12 @@ pub enum Chaos {
     Status(Status),
     Heal(Heal),
     Lint(Lint),
-    Run(perform::Run),
+    Run(run::Run),
 }
 
 /// Duration and origin of a fault.
 #[derive(Clone, Debug, clap::Args)]
-pub struct Lease {
+pub struct FaultOptions {
     /// Duration of the fault [default: until `chaos heal`]
     #[arg(long = "for", value_name = "TIME", value_parser = parse_positive_duration)]
     pub lasts: Option<Duration>,
@@ -88,13 +88,13 @@ pub struct Lease {
 
 /// Links affected by a fault.
 #[derive(Clone, Debug, clap::Args)]
-pub struct OnLinks {
+pub struct LinkFaultArgs {
     /// Affected links: `2-3` for both directions, `1:2` for 1 to 2 only; separated by commas
     /// [default: all]
     #[arg(long, value_name = "LINKS")]
     pub links: Option<String>,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Split the cluster into groups that cannot reach each other
@@ -117,7 +117,7 @@ pub struct Partition {
     #[arg(required = true, value_name = "GROUPS")]
     pub groups: Vec<String>,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Cut nodes off from all other nodes, including each other
@@ -131,7 +131,7 @@ pub struct Isolate {
     #[arg(required = true, value_name = "NODES")]
     pub nodes: Vec<String>,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Cut links in one direction: messages from FROM do not reach TO, but the way back is open
@@ -148,7 +148,7 @@ pub struct OneWay {
     #[arg(value_name = "TO")]
     pub to: String,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Cut links so that every node sees a majority, and no two nodes the same one
@@ -156,7 +156,7 @@ pub struct OneWay {
 #[command(after_help = "Examples:\n  kvctl chaos rings --for 20s")]
 pub struct Rings {
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Split the cluster into two halves that are connected through one node only
@@ -165,9 +165,9 @@ pub struct Rings {
 pub struct Bridge {
     /// Node that reaches both halves
     #[arg(value_name = "NODE")]
-    pub node: Who,
+    pub node: NodeSelector,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Cut individual links
@@ -181,7 +181,7 @@ pub struct Cut {
     #[arg(value_name = "LINKS")]
     pub links: String,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Hold all messages back while connections stay open; they arrive when the fault ends
@@ -191,7 +191,7 @@ Examples:
   kvctl chaos stall --links leader:followers --for 2s")]
 pub struct Stall {
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Delay messages
@@ -214,7 +214,7 @@ pub struct Delay {
     #[arg(long, default_value = "uniform", value_name = "SHAPE")]
     pub distribution: Distribution,
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Drop a share of all messages
@@ -225,13 +225,13 @@ Examples:
   kvctl chaos loss 20% --burst 10 --links 2-3    the same share, ten in a row on average")]
 pub struct Loss {
     /// Share of messages to drop: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_share)]
+    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
     pub share: f64,
     /// Average number of messages lost in a row
     #[arg(long, default_value_t = 1.0, value_name = "MESSAGES")]
     pub burst: f64,
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Deliver a share of all messages twice
@@ -239,10 +239,10 @@ pub struct Loss {
 #[command(after_help = "Examples:\n  kvctl chaos dup 10%")]
 pub struct Dup {
     /// Share of messages to duplicate: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_share)]
+    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
     pub share: f64,
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Hold a share of all messages back, so that later ones overtake them
@@ -250,14 +250,14 @@ pub struct Dup {
 #[command(after_help = "Examples:\n  kvctl chaos reorder 10% --hold 20ms")]
 pub struct Reorder {
     /// Share of messages to hold back: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_share)]
+    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
     pub share: f64,
     /// Time for which a message is held back
     #[arg(long, default_value = "10ms", value_name = "TIME",
           value_parser = parse_positive_duration)]
     pub hold: Duration,
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Limit the bandwidth of links
@@ -268,7 +268,7 @@ pub struct Rate {
     #[arg(value_name = "SIZE", value_parser = parse_rate)]
     pub bytes: usize,
     #[command(flatten)]
-    pub on: OnLinks,
+    pub on: LinkFaultArgs,
 }
 
 /// Pause nodes (SIGSTOP): they are alive and keep their sockets open, but are silent
@@ -285,7 +285,7 @@ pub struct Pause {
     #[arg(required = true, value_name = "NODES")]
     pub nodes: Vec<String>,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Show active faults: their start, their end and their origin
@@ -344,13 +344,13 @@ fn parse_id(text: &str) -> Result<FaultId, String> {
     text.parse().map(FaultId).map_err(|_| "expected the numeric ID of a fault".to_owned())
 }
 
-pub async fn run(global: &Global, command: Chaos) -> Outcome {
+pub async fn run(global: &Global, command: Chaos) -> CommandResult {
     match command {
         Chaos::Status(_) => status::run(global).await,
         Chaos::Heal(heal) => heal::run(global, heal).await,
         Chaos::Drill(drill) => drill::run(global, drill).await,
         Chaos::Lint(lint) => lint::run(global, &lint),
-        Chaos::Run(run) => perform::run(global, run).await,
-        other => ask::run(global, other).await,
+        Chaos::Run(run) => run::run(global, run).await,
+        other => inject::run(global, other).await,
     }
 }

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use super::Lease;
+use super::FaultOptions;
 use crate::chaos::{ClockFault, NodeFault};
 use crate::cli::units::{
-    parse_duration, parse_jump, parse_positive_duration, parse_share, parse_size,
+    parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_size,
 };
-use crate::storage::Trouble;
+use crate::storage::DiskFaultPolicy;
 
 /// Nodes affected by a fault, and its duration.
 #[derive(Clone, Debug, clap::Args)]
-pub struct OnNodes {
+pub struct NodeFaultArgs {
     /// Affected nodes: IDs separated by commas, or leader, followers, majority, minority, all
     #[arg(value_name = "NODES")]
     pub nodes: String,
     #[command(flatten)]
-    pub lease: Lease,
+    pub lease: FaultOptions,
 }
 
 /// Kill nodes (SIGKILL) and keep them down until the fault ends
@@ -29,7 +29,7 @@ Examples:
   kvctl chaos kill all                        all nodes, until `chaos heal`")]
 pub struct Kill {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Terminate nodes (SIGTERM) and keep them down until the fault ends
@@ -37,7 +37,7 @@ pub struct Kill {
 #[command(after_help = "Examples:\n  kvctl chaos terminate 2,3 --for 10s")]
 pub struct Terminate {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Kill nodes repeatedly; they restart each time
@@ -48,7 +48,7 @@ pub struct CrashLoop {
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub every: Duration,
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Limit the CPU time of nodes: they are paused and resumed ten times a second
@@ -56,10 +56,10 @@ pub struct CrashLoop {
 #[command(after_help = "Examples:\n  kvctl chaos slow-cpu leader --to 20% --for 10s")]
 pub struct SlowCpu {
     /// Share of time that remains: `20%` or `0.2`
-    #[arg(long, value_name = "SHARE", value_parser = parse_share)]
+    #[arg(long, value_name = "SHARE", value_parser = parse_fraction)]
     pub to: f64,
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Limit the data memory of nodes (RLIMIT_DATA); a node that needs more exits
@@ -70,7 +70,7 @@ pub struct Memory {
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub limit: usize,
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Kill a node and flip a bit in its log while it is down; it restarts when the fault ends
@@ -84,7 +84,7 @@ pub struct Corrupt {
     #[arg(long, value_name = "NUMBER")]
     pub segment: Option<u64>,
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Disturb the clocks of nodes
@@ -114,7 +114,7 @@ Examples:
   kvctl chaos clock jump 2,3 -500ms")]
 pub struct Jump {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Size of the jump: `2s`; `-2s` sets the clocks back
     #[arg(value_name = "TIME", allow_hyphen_values = true, value_parser = parse_jump)]
     pub far: i64,
@@ -125,7 +125,7 @@ pub struct Jump {
 #[command(after_help = "Examples:\n  kvctl chaos clock drift leader 0.5 --for 10s")]
 pub struct Drift {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Speed as a multiple of real time
     #[arg(value_name = "RATE")]
     pub rate: f64,
@@ -136,7 +136,7 @@ pub struct Drift {
 #[command(after_help = "Examples:\n  kvctl chaos clock stop 2 --for 5s")]
 pub struct Stop {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Make clocks jump ahead and back again, repeatedly
@@ -144,7 +144,7 @@ pub struct Stop {
 #[command(after_help = "Examples:\n  kvctl chaos clock strobe all 200ms --every 50ms --for 10s")]
 pub struct Strobe {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Size of the jumps
     #[arg(value_name = "TIME", value_parser = parse_positive_duration)]
     pub far: Duration,
@@ -179,7 +179,7 @@ pub enum Disk {
 #[command(after_help = "Examples:\n  kvctl chaos disk slow 2,3 20ms --jitter 10ms")]
 pub struct Slow {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Additional time for each operation
     #[arg(value_name = "TIME", value_parser = parse_positive_duration)]
     pub delay: Duration,
@@ -193,7 +193,7 @@ pub struct Slow {
 #[command(after_help = "Examples:\n  kvctl chaos disk full leader --for 10s")]
 pub struct Full {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Make a share of all reads fail
@@ -201,9 +201,9 @@ pub struct Full {
 #[command(after_help = "Examples:\n  kvctl chaos disk read-errors 2 --share 10%")]
 pub struct ReadErrors {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Share of reads that fail: `5%` or `0.05`; `1` is 100%
-    #[arg(long, default_value = "100%", value_name = "SHARE", value_parser = parse_share)]
+    #[arg(long, default_value = "100%", value_name = "SHARE", value_parser = parse_fraction)]
     pub share: f64,
 }
 
@@ -212,9 +212,9 @@ pub struct ReadErrors {
 #[command(after_help = "Examples:\n  kvctl chaos disk write-errors 2 --share 1% --for 10s")]
 pub struct WriteErrors {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
     /// Share of writes that fail: `5%` or `0.05`; `1` is 100%
-    #[arg(long, default_value = "100%", value_name = "SHARE", value_parser = parse_share)]
+    #[arg(long, default_value = "100%", value_name = "SHARE", value_parser = parse_fraction)]
     pub share: f64,
 }
 
@@ -227,7 +227,7 @@ pub struct WriteErrors {
 #[command(after_help = "Examples:\n  kvctl chaos disk sync-error leader")]
 pub struct SyncError {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Lose unsynced writes when a node is killed, as in a power failure
@@ -235,7 +235,7 @@ pub struct SyncError {
 #[command(after_help = "Examples:\n  kvctl chaos disk forget all --for 30s")]
 pub struct Forget {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 /// Keep only half of each unsynced write when a node is killed (torn writes)
@@ -243,7 +243,7 @@ pub struct Forget {
 #[command(after_help = "Examples:\n  kvctl chaos disk tear leader --for 30s")]
 pub struct Tear {
     #[command(flatten)]
-    pub on: OnNodes,
+    pub on: NodeFaultArgs,
 }
 
 fn millis(time: Duration) -> u64 {
@@ -252,7 +252,7 @@ fn millis(time: Duration) -> u64 {
 
 impl Clock {
     /// Returns the affected nodes and the fault.
-    pub fn fault(self) -> (OnNodes, NodeFault) {
+    pub fn fault(self) -> (NodeFaultArgs, NodeFault) {
         let (on, fault) = match self {
             Clock::Jump(it) => (it.on, ClockFault::Jump { millis: it.far }),
             Clock::Drift(it) => (it.on, ClockFault::Drift { rate: it.rate }),
@@ -268,21 +268,21 @@ impl Clock {
 
 impl Disk {
     /// Returns the affected nodes and the fault.
-    pub fn fault(self) -> (OnNodes, NodeFault) {
-        let well = Trouble::default();
-        let (on, trouble) = match self {
+    pub fn fault(self) -> (NodeFaultArgs, NodeFault) {
+        let healthy = DiskFaultPolicy::default();
+        let (on, policy) = match self {
             Disk::Slow(it) => {
                 let (delay_millis, jitter_millis) =
                     (millis(it.delay), it.jitter.as_millis() as u64);
-                (it.on, Trouble { delay_millis, jitter_millis, ..well })
+                (it.on, DiskFaultPolicy { delay_millis, jitter_millis, ..healthy })
             }
-            Disk::Full(it) => (it.on, Trouble { full: true, ..well }),
-            Disk::ReadErrors(it) => (it.on, Trouble { read_errors: it.share, ..well }),
-            Disk::WriteErrors(it) => (it.on, Trouble { write_errors: it.share, ..well }),
-            Disk::SyncError(it) => (it.on, Trouble { sync_error: true, ..well }),
-            Disk::Forget(it) => (it.on, Trouble { lose_unsynced: true, ..well }),
-            Disk::Tear(it) => (it.on, Trouble { torn: true, ..well }),
+            Disk::Full(it) => (it.on, DiskFaultPolicy { full: true, ..healthy }),
+            Disk::ReadErrors(it) => (it.on, DiskFaultPolicy { read_errors: it.share, ..healthy }),
+            Disk::WriteErrors(it) => (it.on, DiskFaultPolicy { write_errors: it.share, ..healthy }),
+            Disk::SyncError(it) => (it.on, DiskFaultPolicy { sync_error: true, ..healthy }),
+            Disk::Forget(it) => (it.on, DiskFaultPolicy { lose_unsynced: true, ..healthy }),
+            Disk::Tear(it) => (it.on, DiskFaultPolicy { torn: true, ..healthy }),
         };
-        (on, NodeFault::Disk(trouble))
+        (on, NodeFault::Disk(policy))
     }
 }

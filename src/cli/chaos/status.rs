@@ -5,21 +5,21 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::chaos::Fault;
-use crate::cli::failure::Outcome;
+use crate::cli::failure::CommandResult;
 use crate::cli::output::{self, Format};
 use crate::cli::units::{short_duration, since, unix_millis};
 use crate::cli::{Global, cluster};
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct FaultListJson {
     faults: Vec<Fault>,
 }
 
-pub async fn run(global: &Global) -> Outcome {
+pub async fn run(global: &Global) -> CommandResult {
     let faults = cluster::supervisor(global).await?.faults().await?;
     match global.output {
-        Format::Json => output::json(&Printed { faults })?,
+        Format::Json => output::json(&FaultListJson { faults })?,
         Format::Name => {
             for fault in &faults {
                 output::line(fault.id.to_string())?;

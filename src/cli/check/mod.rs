@@ -4,7 +4,7 @@
 //! prints the verdict. The search runs in its own thread, so that it does not block the progress
 //! bar.
 
-pub mod tell;
+pub mod render;
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::Progress;
 use super::units;
 use crate::text::TextReader;
-use crate::verify::history::{History, Kind, MAX_LINE, Reader};
-use crate::verify::judge::{Judged, Limits, Subject, judge};
+use crate::verify::history::{History, KeyKind, MAX_LINE, Reader};
+use crate::verify::judge::{Limits, Subject, SubjectVerdict, check_history};
 
 /// Check whether a recorded history is linearizable
 ///
@@ -88,27 +88,27 @@ pub struct Check {
 }
 
 /// Verdicts for a history.
-pub struct Checked<'a> {
+pub struct CheckResult<'a> {
     pub history: &'a History,
     pub subjects: &'a [Subject],
     pub elapsed: Duration,
 }
 
-pub async fn run(global: &Global, command: Check) -> Outcome {
+pub async fn run(global: &Global, command: Check) -> CommandResult {
     let began = Instant::now();
     let file = command.file.clone();
-    let history = aside(move || read(&file)).await??;
+    let history = run_blocking(move || read_history(&file)).await??;
     let done = Arc::new(AtomicUsize::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let deadline = began + command.timeout;
     let (steps, is_done, is_stopped) = (command.max_steps, Arc::clone(&done), Arc::clone(&stop));
     let total = history.keys.len() as u64;
-    let work = aside(move || {
+    let work = run_blocking(move || {
         let mut go_on = |keys| {
             is_done.store(keys, Ordering::Relaxed);
             Instant::now() < deadline && !is_stopped.load(Ordering::Relaxed)
         };
-        let subjects = judge(&history, Limits { steps, go_on: &mut go_on });
+        let subjects = check_history(&history, Limits { steps, go_on: &mut go_on });
         (history, subjects)
     });
     tokio::pin!(work);
@@ -130,34 +130,35 @@ pub async fn run(global: &Global, command: Check) -> Outcome {
     if interrupted {
         return Err(Failure::new(Exit::Interrupted, "interrupted"));
     }
-    let checked = Checked { history: &history, subjects: &subjects, elapsed: began.elapsed() };
+    let checked = CheckResult { history: &history, subjects: &subjects, elapsed: began.elapsed() };
     if let Some(path) = &command.junit {
-        tell::write_junit(&tell::junit("kvctl check", &checked), path)?;
+        render::write_junit(&render::junit("kvctl check", &checked), path)?;
     }
-    tell::verdict(global, &checked)?;
-    Ok(checked.exit())
+    render::print_verdict(global, &checked)?;
+    Ok(checked.exit_code())
 }
 
-impl Checked<'_> {
+impl CheckResult<'_> {
     /// Counts the keys of all subjects whose verdict satisfies `is`.
-    fn count(&self, is: impl Fn(&Judged) -> bool) -> usize {
+    fn count(&self, is: impl Fn(&SubjectVerdict) -> bool) -> usize {
         let subjects = self.subjects.iter().filter(|subject| is(&subject.verdict));
         subjects.map(|subject| subject.keys.len()).sum()
     }
 
     /// Counts the keys of valid subjects: those of watches, or all others.
     fn valid(&self, of_watches: bool) -> usize {
-        let is_watch = |key: &usize| matches!(self.history.keys[*key].kind, Kind::Watched { .. });
-        let valid = self.subjects.iter().filter(|it| it.verdict == Judged::Valid);
+        let is_watch =
+            |key: &usize| matches!(self.history.keys[*key].kind, KeyKind::Watched { .. });
+        let valid = self.subjects.iter().filter(|it| it.verdict == SubjectVerdict::Valid);
         valid.flat_map(|it| &it.keys).filter(|key| is_watch(key) == of_watches).count()
     }
 
     fn violated(&self) -> usize {
-        self.count(|judged| matches!(judged, Judged::Violated(_)))
+        self.count(|judged| matches!(judged, SubjectVerdict::Violated(_)))
     }
 
     fn unknown(&self) -> usize {
-        self.count(|judged| matches!(judged, Judged::Unknown(_)))
+        self.count(|judged| matches!(judged, SubjectVerdict::Unknown(_)))
     }
 
     /// True if the history has no operations. It then proves nothing.
@@ -167,7 +168,7 @@ impl Checked<'_> {
 
     /// Returns the exit code. One violated key suffices for a violation, and an unknown key is
     /// never valid.
-    fn exit(&self) -> u8 {
+    fn exit_code(&self) -> u8 {
         match (self.violated(), self.unknown()) {
             (0, 0) if !self.is_empty() => 0,
             (0, _) => Exit::Undecided as u8,
@@ -177,7 +178,7 @@ impl Checked<'_> {
 }
 
 /// Runs long work in its own thread.
-pub async fn aside<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
     let done = spawn_blocking(work).await;
@@ -186,7 +187,7 @@ pub async fn aside<T: Send + 'static>(
 
 /// Reads a history. The size of a line is limited, so that a line without an end cannot exhaust
 /// memory.
-fn read(path: &Path) -> Result<History, Failure> {
+fn read_history(path: &Path) -> Result<History, Failure> {
     let is_stdin = path.as_os_str() == "-";
     let name = match is_stdin {
         true => "standard input".to_owned(),

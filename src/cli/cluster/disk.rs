@@ -25,15 +25,15 @@ fn warning(status: &ClusterStatus, is_full: bool) -> Option<String> {
     };
     let refusing = status.nodes.iter().filter(refuses).map(|node| node.node.to_string());
     let refusing = refusing.collect::<Vec<_>>().join(", ");
-    let place = status.directory.display();
+    let path = status.directory.display();
     match (refusing.is_empty(), is_full) {
         (false, _) => Some(format!(
-            "the disk is full: node {refusing} refuses writes until space is freed in {place}; \
+            "the disk is full: node {refusing} refuses writes until space is freed in {path}; \
              reads still work"
         )),
         (true, true) => Some(format!(
             "the disk is full: the nodes will refuse writes once their current log files fill up; \
-             free some space in {place}"
+             free some space in {path}"
         )),
         (true, false) => None,
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::parse_positive_duration;
-use crate::cli::{Global, reach};
-use crate::supervisor::launch::{self, LaunchError, Receipt};
+use crate::cli::{Global, connection};
+use crate::supervisor::launch::{self, LaunchError, ShutdownReport};
 
 /// Stop every node and the supervisor, and verify that nothing is left running
 ///
@@ -34,28 +34,28 @@ pub struct Down {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
-    receipt: &'a Receipt,
+    receipt: &'a ShutdownReport,
     purged: bool,
     kept: &'a [PathBuf],
 }
 
-pub async fn run(global: &Global, command: Down) -> Outcome {
-    let directory = reach::directory(global)?;
+pub async fn run(global: &Global, command: Down) -> CommandResult {
+    let directory = connection::directory(global)?;
     let progress = Progress::spinner(format!("taking the cluster `{}` down", global.name));
-    if let Ok(Some(pid)) = launch::end_stopped_supervisor(&directory).await {
+    if let Ok(Some(pid)) = launch::kill_paused_supervisor(&directory).await {
         output::note(format!("the supervisor (process {pid}) was stopped; a new one takes over"));
     }
     let receipt = match launch::down(&directory, command.grace).await {
         Ok(receipt) => receipt,
         // A cluster that is already down can still be checked and purged.
         Err(LaunchError::NotRunning { .. }) => {
-            let left = launch::look_until_clean(&directory).await?;
+            let left = launch::wait_until_clean(&directory).await?;
             if !command.purge && left.is_clean() && global.output == Format::Table {
                 output::note(format!("the cluster `{}` was not running", global.name));
             }
-            Receipt { stopped: Vec::new(), left }
+            ShutdownReport { stopped: Vec::new(), left }
         }
         Err(error) => return Err(super::explain(global, &directory, error)),
     };
@@ -67,11 +67,15 @@ pub async fn run(global: &Global, command: Down) -> Outcome {
 
 /// Prints the shutdown report and fails if anything is left. `removed` is set if the cluster's data
 /// was removed. It lists the directories that were kept, empty.
-pub fn print(global: &Global, receipt: &Receipt, removed: Option<&[PathBuf]>) -> Outcome {
+pub fn print(
+    global: &Global,
+    receipt: &ShutdownReport,
+    removed: Option<&[PathBuf]>,
+) -> CommandResult {
     let left = &receipt.left;
     let (purged, kept) = (removed.is_some(), removed.unwrap_or_default());
     match global.output {
-        Format::Json => output::json(&Printed { receipt, purged, kept })?,
+        Format::Json => output::json(&JsonOutput { receipt, purged, kept })?,
         Format::Name => {
             receipt.stopped.iter().try_for_each(|s| output::line(s.node.to_string()))?;
         }
@@ -100,11 +104,11 @@ pub fn print(global: &Global, receipt: &Receipt, removed: Option<&[PathBuf]>) ->
     if left.is_clean() {
         return Ok(0);
     }
-    let mut words = Vec::new();
-    words.extend(left.processes.iter().map(|pid| format!("process {pid}")));
-    words.extend(left.sockets.iter().map(|path| format!("socket {}", path.display())));
-    words.extend(left.ports.iter().map(|port| format!("port {port}")));
-    words.extend(left.locks.iter().map(|path| format!("lock on {}", path.display())));
-    Err(Failure::failed(format!("the cluster is down, but left behind: {}", words.join(", ")))
+    let mut leftovers = Vec::new();
+    leftovers.extend(left.processes.iter().map(|pid| format!("process {pid}")));
+    leftovers.extend(left.sockets.iter().map(|path| format!("socket {}", path.display())));
+    leftovers.extend(left.ports.iter().map(|port| format!("port {port}")));
+    leftovers.extend(left.locks.iter().map(|path| format!("lock on {}", path.display())));
+    Err(Failure::failed(format!("the cluster is down, but left behind: {}", leftovers.join(", ")))
         .next(format!("try again: kvctl{} cluster down", global.flag())))
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::cli::Global;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
 use crate::cli::units::timestamp;
 use crate::control::Event;
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.
-const WAIT: Duration = Duration::from_secs(20);
+const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of events per request.
-const PAGE: u32 = 500;
+const PAGE_SIZE: u32 = 500;
 
 /// Show past events, such as starts, crashes, new leaders, faults and operator actions
 #[derive(Debug, clap::Args)]
@@ -39,16 +39,16 @@ pub struct Events {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     events: Vec<Event>,
 }
 
-pub async fn run(global: &Global, command: Events) -> Outcome {
+pub async fn run(global: &Global, command: Events) -> CommandResult {
     let supervisor = super::supervisor(global).await?;
     let events = supervisor.events(0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
     if global.output == Format::Json && !command.follow {
-        output::json(&Printed { events })?;
+        output::json(&JsonOutput { events })?;
         return Ok(0);
     }
     events.iter().try_for_each(|event| print(global, event))?;
@@ -56,7 +56,7 @@ pub async fn run(global: &Global, command: Events) -> Outcome {
         return Ok(0);
     }
     loop {
-        for event in supervisor.events(last, PAGE, WAIT).await? {
+        for event in supervisor.events(last, PAGE_SIZE, LONG_POLL_TIMEOUT).await? {
             print(global, &event)?;
             last = last.max(event.sequence);
         }

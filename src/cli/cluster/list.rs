@@ -6,13 +6,13 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::cli::Global;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
 use crate::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use crate::control::{ClusterStatus, State, SupervisorClient};
 
 /// Time limit for each supervisor, so that a paused or overloaded one does not hold up the list.
-const PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// List the clusters on this machine
 #[derive(Debug, clap::Args)]
@@ -27,12 +27,12 @@ pub struct List {}
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
-    clusters: Vec<Row>,
+struct JsonOutput {
+    clusters: Vec<ClusterRow>,
 }
 
 #[derive(Serialize)]
-struct Row {
+struct ClusterRow {
     name: ClusterName,
     state: &'static str,
     nodes: Option<u32>,
@@ -42,14 +42,14 @@ struct Row {
     directory: std::path::PathBuf,
 }
 
-pub async fn run(global: &Global, _: List) -> Outcome {
+pub async fn run(global: &Global, _: List) -> CommandResult {
     let home = Home::from_environment()?;
     let mut clusters = Vec::new();
     for (name, directory) in home.list()? {
         clusters.push(row(name, &directory).await);
     }
     match global.output {
-        Format::Json => output::json(&Printed { clusters })?,
+        Format::Json => output::json(&JsonOutput { clusters })?,
         Format::Name => clusters.iter().try_for_each(|c| output::line(c.name.as_str()))?,
         Format::Table if clusters.is_empty() => {
             output::note(format!("there is no cluster in {}", home.path().display()));
@@ -59,9 +59,9 @@ pub async fn run(global: &Global, _: List) -> Outcome {
     Ok(0)
 }
 
-async fn row(name: ClusterName, directory: &ClusterDirectory) -> Row {
+async fn row(name: ClusterName, directory: &ClusterDirectory) -> ClusterRow {
     let config = ClusterConfig::read(&directory.cluster_toml());
-    let status = timeout(PATIENCE, status(directory)).await;
+    let status = timeout(STATUS_TIMEOUT, status(directory)).await;
     let state = match (&status, &config) {
         (Ok(Some(_)), _) => "running",
         (Err(_), _) => "unresponsive",
@@ -72,7 +72,7 @@ async fn row(name: ClusterName, directory: &ClusterDirectory) -> Row {
     let running = |status: &ClusterStatus| {
         status.nodes.iter().filter(|node| node.state == State::Running).count()
     };
-    Row {
+    ClusterRow {
         name,
         state,
         nodes: config.as_ref().ok().map(|config| config.nodes),
@@ -88,7 +88,7 @@ async fn status(directory: &ClusterDirectory) -> Option<ClusterStatus> {
     client.status().await.ok()
 }
 
-fn print_table(clusters: &[Row]) -> Result<(), Failure> {
+fn print_table(clusters: &[ClusterRow]) -> Result<(), Failure> {
     let mut table = output::table(&["name", "state", "nodes", "leader", "transport", "directory"]);
     for cluster in clusters {
         let none = || "-".to_owned();

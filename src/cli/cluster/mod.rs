@@ -13,15 +13,15 @@ mod status;
 mod up;
 mod wait;
 
-pub use run::ThrowAway;
+pub use run::TemporaryCluster;
 pub use status::endpoint as short_address;
 pub use up::warn_if_even;
 
-use super::failure::{Failure, Outcome};
-use super::{Global, output, reach};
+use super::failure::{CommandResult, Failure};
+use super::{Global, connection, output};
 use crate::config::ClusterDirectory;
 use crate::control::{ClusterStatus, ControlError, SupervisorClient};
-use crate::supervisor::launch::{self, LaunchError, Start};
+use crate::supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Subcommands of `kvctl cluster`.
 #[derive(Debug, clap::Subcommand)]
@@ -43,7 +43,7 @@ pub enum Cluster {
     Recover(recover::Recover),
 }
 
-pub async fn run(global: &Global, command: Cluster) -> Outcome {
+pub async fn run(global: &Global, command: Cluster) -> CommandResult {
     match command {
         Cluster::Up(command) => up::run(global, command).await,
         Cluster::Run(command) => run::run(global, command).await,
@@ -59,20 +59,22 @@ pub async fn run(global: &Global, command: Cluster) -> Outcome {
 }
 
 /// Maximum number of attempts if a supervisor accepts the connection and then breaks it.
-const TRIES: u32 = 3;
+const MAX_ATTEMPTS: u32 = 3;
 
 /// Connects to the cluster's supervisor and requests the status. Starts a new supervisor if the old
 /// one died. One attempt may not suffice: the kernel still accepts connections for a dying process.
-async fn hear(global: &Global) -> Result<(SupervisorClient, ClusterStatus), Failure> {
-    let directory = reach::directory(global)?;
-    let mut tries = 0;
+async fn connect_with_status(
+    global: &Global,
+) -> Result<(SupervisorClient, ClusterStatus), Failure> {
+    let directory = connection::directory(global)?;
+    let mut attempts = 0;
     loop {
-        tries += 1;
-        let (supervisor, adopted) = launch::connect_or_adopt(&directory, &Start::default())
+        attempts += 1;
+        let (supervisor, adopted) = launch::connect_or_adopt(&directory, &StartOptions::default())
             .await
             .map_err(|error| explain(global, &directory, error))?;
         match supervisor.status().await {
-            Err(ControlError::Broken { .. }) if tries < TRIES => {}
+            Err(ControlError::Broken { .. }) if attempts < MAX_ATTEMPTS => {}
             Err(error) => return Err(error.into()),
             Ok(status) => {
                 if adopted {
@@ -88,19 +90,19 @@ async fn hear(global: &Global) -> Result<(SupervisorClient, ClusterStatus), Fail
 
 /// Connects to the cluster's supervisor. Starts a new one if the old one died.
 pub async fn supervisor(global: &Global) -> Result<SupervisorClient, Failure> {
-    Ok(hear(global).await?.0)
+    Ok(connect_with_status(global).await?.0)
 }
 
 /// Requests the status of the cluster from its supervisor.
 pub async fn status(global: &Global) -> Result<ClusterStatus, Failure> {
-    Ok(hear(global).await?.1)
+    Ok(connect_with_status(global).await?.1)
 }
 
 /// Converts a launch error into a failure that names the cluster.
 fn explain(global: &Global, directory: &ClusterDirectory, error: LaunchError) -> Failure {
     match error {
-        LaunchError::NoSuchCluster { .. } => reach::no_cluster(global, directory),
-        LaunchError::NotRunning { .. } => reach::not_running(global),
+        LaunchError::NoSuchCluster { .. } => connection::no_cluster(global, directory),
+        LaunchError::NotRunning { .. } => connection::not_running(global),
         other => other.into(),
     }
 }

@@ -5,10 +5,10 @@ use std::io::{self, BufRead, IsTerminal};
 
 use serde::Serialize;
 
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::output::{self, Format};
-use crate::cli::{Global, reach};
-use crate::supervisor::recover::{self, Plan, RecoverError, Recovered, Survivor};
+use crate::cli::{Global, connection};
+use crate::supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
 use crate::types::NodeId;
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost
@@ -33,7 +33,7 @@ index on are lost), acknowledged_may_be_lost, done, backup (null: dry run)")]
 pub struct Recover {
     /// Survivors: nodes whose data is intact
     #[arg(long, required = true, value_delimiter = ',', value_name = "IDS",
-          value_parser = reach::parse_node)]
+          value_parser = connection::parse_node)]
     pub from: Vec<NodeId>,
     /// Make every survivor a voter, not only the most advanced one
     #[arg(long)]
@@ -48,24 +48,24 @@ pub struct Recover {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
-    plan: &'a Plan,
+    plan: &'a RecoveryPlan,
     done: bool,
     backup: Option<std::path::PathBuf>,
 }
 
-pub fn run(global: &Global, command: &Recover) -> Outcome {
-    let directory = reach::directory(global)?;
+pub fn run(global: &Global, command: &Recover) -> CommandResult {
+    let directory = connection::directory(global)?;
     if !directory.cluster_toml().exists() {
-        return Err(reach::no_cluster(global, &directory));
+        return Err(connection::no_cluster(global, &directory));
     }
     let from: BTreeSet<NodeId> = command.from.iter().copied().collect();
     let recovery = recover::plan(&directory, &from, command.keep_voters)
         .map_err(|error| explain(global, error))?;
     let plan = recovery.plan.clone();
     if global.output == Format::Table {
-        show(&plan)?;
+        print_plan(&plan)?;
     }
     if command.dry_run {
         return finish(global, &plan, None);
@@ -85,14 +85,14 @@ fn explain(global: &Global, error: RecoverError) -> Failure {
     }
 }
 
-fn list(ids: &[NodeId]) -> String {
+fn format_ids(ids: &[NodeId]) -> String {
     match ids {
         [] => "none".to_owned(),
         ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
     }
 }
 
-fn show(plan: &Plan) -> Result<(), Failure> {
+fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
     let mut table =
         output::table(&["node", "term", "last entry", "its term", "committed", "verdict"]);
     for survivor in &plan.survivors {
@@ -102,8 +102,8 @@ fn show(plan: &Plan) -> Result<(), Failure> {
     let (all, gone) = (plan.voters_before.len(), plan.missing.len());
     output::line(format!(
         "voters: {}; missing: {} ({gone} of {all})",
-        list(&plan.voters_before),
-        list(&plan.missing)
+        format_ids(&plan.voters_before),
+        format_ids(&plan.missing)
     ))?;
     let index = plan.index;
     output::line(match plan.acknowledged_may_be_lost {
@@ -120,12 +120,12 @@ fn show(plan: &Plan) -> Result<(), Failure> {
     ))?;
     output::line(format!(
         "after recovery: voters {}; retired (data kept): {}",
-        list(&plan.voters_after),
-        list(&plan.retired)
+        format_ids(&plan.voters_after),
+        format_ids(&plan.retired)
     ))
 }
 
-fn row(plan: &Plan, survivor: &Survivor) -> Vec<String> {
+fn row(plan: &RecoveryPlan, survivor: &Survivor) -> Vec<String> {
     fn figure<T: ToString>(value: Option<T>) -> String {
         value.map_or_else(|| "-".to_owned(), |value| value.to_string())
     }
@@ -169,16 +169,16 @@ fn confirm(global: &Global, command: &Recover) -> Result<(), Failure> {
     }
 }
 
-fn finish(global: &Global, plan: &Plan, done: Option<&Recovered>) -> Outcome {
+fn finish(global: &Global, plan: &RecoveryPlan, done: Option<&RecoveryResult>) -> CommandResult {
     match global.output {
-        Format::Json => output::json(&Printed {
+        Format::Json => output::json(&JsonOutput {
             plan,
             done: done.is_some(),
             backup: done.map(|done| done.backup.clone()),
         })?,
         Format::Name => output::line(plan.chosen.to_string())?,
         Format::Table => {
-            if let Some(Recovered { backup, index }) = done {
+            if let Some(RecoveryResult { backup, index }) = done {
                 output::line(format!("done: recorded in entry {index}, term {}", plan.term))?;
                 output::line(format!("the changed files are backed up in {}", backup.display()))?;
                 let flag = global.flag();

@@ -6,17 +6,17 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use crate::cli::Global;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::{parse_positive_duration, short_duration};
 use crate::control::{Action, ClusterStatus, NodeState, SupervisorClient};
 use crate::types::NodeId;
 
 /// Interval between status requests to the supervisor.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time allowed for a leader to transfer its leadership.
-const HANDOVER: Duration = Duration::from_secs(5);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Restart every node, one after the other, while the cluster continues to serve requests
 ///
@@ -36,19 +36,19 @@ pub struct Restart {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     restarted: Vec<NodeId>,
     seconds: f64,
 }
 
-pub async fn run(global: &Global, command: Restart) -> Outcome {
+pub async fn run(global: &Global, command: Restart) -> CommandResult {
     let began = Instant::now();
     let supervisor = super::supervisor(global).await?;
     let status = supervisor.status().await?;
     let alive = status.nodes.iter().filter(|node| node.state.is_alive());
     let alive = alive.map(|node| (node.node, node.is_ready())).collect();
     let mut restarted = Vec::new();
-    for node in in_order(alive, status.leader) {
+    for node in restart_order(alive, status.leader) {
         let progress = Progress::spinner(format!("restarting node {node}"));
         restart(&supervisor, node, command.timeout).await.map_err(|failure| {
             failure
@@ -63,7 +63,7 @@ pub async fn run(global: &Global, command: Restart) -> Outcome {
     }
     let seconds = began.elapsed().as_secs_f64();
     match global.output {
-        Format::Json => output::json(&Printed { restarted, seconds })?,
+        Format::Json => output::json(&JsonOutput { restarted, seconds })?,
         Format::Name => restarted.iter().try_for_each(|node| output::line(node.to_string()))?,
         Format::Table => {}
     }
@@ -72,7 +72,7 @@ pub async fn run(global: &Global, command: Restart) -> Outcome {
 
 /// Sorts nodes, each given with its readiness. Nodes that are not ready come first: they may lack
 /// part of the log, and the cluster needs the others until they have it. The leader comes last.
-fn in_order(mut nodes: Vec<(NodeId, bool)>, leader: Option<NodeId>) -> Vec<NodeId> {
+fn restart_order(mut nodes: Vec<(NodeId, bool)>, leader: Option<NodeId>) -> Vec<NodeId> {
     nodes.sort_by_key(|(node, is_ready)| (Some(*node) == leader, *is_ready, *node));
     nodes.into_iter().map(|(node, _)| node).collect()
 }
@@ -89,7 +89,7 @@ async fn restart(
         if supervisor.status().await?.leader != Some(node) {
             break;
         }
-        match supervisor.transfer(None, timeout.min(HANDOVER)).await {
+        match supervisor.transfer(None, timeout.min(TRANSFER_TIMEOUT)).await {
             Ok(_) => break,
             // A cluster of one has no other voter. Otherwise, the restart causes only a short gap.
             Err(error) if is_last => {
@@ -101,18 +101,18 @@ async fn restart(
         }
     }
     supervisor.act(Some(node), Action::Restart, true).await?;
-    let end = Instant::now() + timeout;
+    let deadline = Instant::now() + timeout;
     loop {
         let status = supervisor.status().await?;
         if status.leader.is_some() && is_ready(&status, node) {
             return Ok(());
         }
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             let time = short_duration(timeout);
             let what = format!("node {node} was not ready again after {time}");
             return Err(Failure::new(Exit::NoQuorum, what));
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -128,6 +128,6 @@ mod tests {
     fn a_node_that_lacks_some_of_the_log_is_restarted_before_those_that_have_it() {
         let nodes = [(1, true), (2, true), (3, false), (4, true)];
         let nodes = nodes.map(|(node, is_ready)| (NodeId(node), is_ready)).to_vec();
-        assert_eq!(in_order(nodes, Some(NodeId(1))), [3, 2, 4, 1].map(NodeId));
+        assert_eq!(restart_order(nodes, Some(NodeId(1))), [3, 2, 4, 1].map(NodeId));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! # Edge cases
 //!
-//! - *Ctrl-C.* The command decides how to exit (see `child`). The cluster is removed afterwards.
+//! - *Ctrl-C.* The command decides how to exit (see `subprocess`). The cluster is removed afterwards.
 //! - *kvctl itself is killed.* The supervisor watches this process. When it exits, for any reason,
 //!   the supervisor removes everything and exits.
 
@@ -15,15 +15,15 @@ use tokio::process::Child;
 
 use super::up::warn_if_even;
 use crate::cli::Global;
-use crate::cli::child;
 use crate::cli::env::variables;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Progress};
+use crate::cli::subprocess;
 use crate::cli::units::parse_positive_duration;
 use crate::config::{ClusterConfig, ClusterDirectory, Home, Transport};
 use crate::control::ClusterStatus;
-use crate::supervisor::launch::{self, LaunchError, Start, Until, Wanted};
+use crate::supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
 /// Run a command with a temporary cluster
 ///
@@ -52,63 +52,63 @@ pub struct Run {
     pub command: Vec<OsString>,
 }
 
-pub async fn run(global: &Global, command: Run) -> Outcome {
+pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     warn_if_even(command.nodes);
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
     config.transport = command.transport;
-    let cluster = ThrowAway::new(&config)?;
+    let cluster = TemporaryCluster::new(&config)?;
     let started = tokio::select! {
         started = cluster.start(command.nodes, command.timeout) => started,
         () = interrupt.wait() => Err(Failure::new(Exit::Interrupted, "interrupted")),
     };
-    let ended = match started {
-        Ok(status) => around(global, &cluster.home, &status, &command.command).await,
+    let outcome = match started {
+        Ok(status) => run_command(global, &cluster.home, &status, &command.command).await,
         Err(failure) => Err(failure),
     };
-    cluster.end(ended).await
+    cluster.tear_down(outcome).await
 }
 
 /// Temporary cluster. It is removed with all its data after use, or when this process exits.
-pub struct ThrowAway {
-    place: TempDir,
+pub struct TemporaryCluster {
+    temp_dir: TempDir,
     home: Home,
     pub directory: ClusterDirectory,
 }
 
-impl ThrowAway {
+impl TemporaryCluster {
     /// Creates the cluster without starting it.
-    pub fn new(config: &ClusterConfig) -> Result<ThrowAway, Failure> {
-        let place = TempDir::with_prefix("kvraft-run-").map_err(|error| {
+    pub fn new(config: &ClusterConfig) -> Result<TemporaryCluster, Failure> {
+        let temp_dir = TempDir::with_prefix("kvraft-run-").map_err(|error| {
             Failure::failed(format!("cannot create a temporary directory: {error}"))
                 .next("set TMPDIR to a writable directory")
         })?;
-        let home = Home::at(place.path())?;
+        let home = Home::at(temp_dir.path())?;
         let directory = home.cluster(&config.name);
-        launch::create(&home, config, &Wanted::default())?;
-        Ok(ThrowAway { place, home, directory })
+        launch::create(&home, config, &RequestedSettings::default())?;
+        Ok(TemporaryCluster { temp_dir, home, directory })
     }
 
     /// Returns the options for its supervisor, which removes the cluster when this process exits.
-    pub fn how() -> Start {
-        Start { until_exit_of: Some(std::process::id()), throw_away: true }
+    pub fn start_options() -> StartOptions {
+        StartOptions { until_exit_of: Some(std::process::id()), throw_away: true }
     }
 
     /// Starts the cluster and waits until it is ready.
     pub async fn start(&self, nodes: u32, timeout: Duration) -> Result<ClusterStatus, Failure> {
         let _progress = Progress::spinner(format!("starting {nodes} nodes"));
-        let supervisor = launch::start(&self.directory, &ThrowAway::how()).await?;
+        let supervisor = launch::start(&self.directory, &TemporaryCluster::start_options()).await?;
         Ok(launch::wait(&supervisor, Until::Ready, timeout, |_| {}).await?)
     }
 
-    /// Stops and removes the cluster. Returns `ended`, the outcome of its use, unless the removal
+    /// Stops and removes the cluster. Returns `outcome`, the outcome of its use, unless the removal
     /// fails.
-    pub async fn end(self, ended: Outcome) -> Outcome {
+    pub async fn tear_down(self, outcome: CommandResult) -> CommandResult {
         let down = take_down(&self.directory).await;
-        let gone = self.place.close();
-        let code = ended?;
+        let removed = self.temp_dir.close();
+        let code = outcome?;
         down?;
-        match gone {
+        match removed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(Failure::failed(format!("cannot remove the cluster's data: {error}")))
             }
@@ -118,13 +118,13 @@ impl ThrowAway {
 }
 
 /// Runs the command and returns its exit code.
-async fn around(
+async fn run_command(
     global: &Global,
     home: &Home,
     status: &ClusterStatus,
     command: &[OsString],
-) -> Outcome {
-    child::wait(&mut spawn(global, home, status, command)?).await
+) -> CommandResult {
+    subprocess::wait(&mut spawn(global, home, status, command)?).await
 }
 
 fn spawn(
@@ -134,13 +134,13 @@ fn spawn(
     command: &[OsString],
 ) -> Result<Child, Failure> {
     let endpoints: Vec<String> = status.nodes.iter().map(|node| node.client.to_string()).collect();
-    let mut command = child::command(command)?;
+    let mut command = subprocess::command(command)?;
     command
         .env("KVRAFT_NAME", global.name.as_str())
         .env("KVRAFT_HOME", home.path())
         .env("KVRAFT_ENDPOINTS", endpoints.join(","))
         .envs(variables(status).into_iter().map(|it| (it.name, it.value)));
-    child::spawn(command)
+    subprocess::spawn(command)
 }
 
 async fn take_down(directory: &ClusterDirectory) -> Result<(), Failure> {

@@ -6,10 +6,10 @@ use anstyle::{AnsiColor, Style};
 
 use super::{disk, ports};
 use crate::cli::Global;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
 use crate::cli::units::{self, short_duration};
-use crate::config::{Address, Durability, Slow};
+use crate::config::{Address, Durability, SlowMotion};
 use crate::control::{ClusterStatus, NodeState, Role, State};
 
 /// Show the nodes: state, role, progress, endpoints
@@ -36,7 +36,7 @@ delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, com
 commit_micros), report_millis")]
 pub struct Status {}
 
-pub async fn run(global: &Global, _: Status) -> Outcome {
+pub async fn run(global: &Global, _: Status) -> CommandResult {
     let status = super::status(global).await?;
     print(global, &status)?;
     Ok(0)
@@ -45,14 +45,14 @@ pub async fn run(global: &Global, _: Status) -> Outcome {
 /// Prints the status in the selected output format.
 pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     match global.output {
-        Format::Json => output::json(&Printed { status, health: status.health().as_str() }),
+        Format::Json => output::json(&JsonOutput { status, health: status.health().as_str() }),
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
         Format::Table => print_table(global, status),
     }
 }
 
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
     health: &'static str,
@@ -114,7 +114,7 @@ fn durability(durability: Durability) -> String {
     }
 }
 
-fn slow(slow: Slow) -> String {
+fn slow(slow: SlowMotion) -> String {
     match slow.is_real_time() {
         true => String::new(),
         false => format!(", in slow motion ({slow})"),
@@ -124,7 +124,7 @@ fn slow(slow: Slow) -> String {
 fn row(status: &ClusterStatus, node: &NodeState) -> Vec<String> {
     let none = || "-".to_owned();
     let report = node.report.as_ref().filter(|_| node.state == State::Running);
-    let figure = |pick: fn(&crate::control::NodeStatus) -> u64| {
+    let cell = |pick: fn(&crate::control::NodeStatus) -> u64| {
         report.map_or_else(none, |report| pick(report).to_string())
     };
     let since = units::since(node.since_millis);
@@ -136,10 +136,10 @@ fn row(status: &ClusterStatus, node: &NodeState) -> Vec<String> {
             Some(role) => role.to_string(),
             None => none(),
         },
-        figure(|report| report.term.0),
-        figure(|report| report.commit_index.0),
-        figure(|report| report.applied_index.0),
-        figure(|report| report.keys),
+        cell(|report| report.term.0),
+        cell(|report| report.commit_index.0),
+        cell(|report| report.applied_index.0),
+        cell(|report| report.keys),
         node.pid.map_or_else(none, |pid| pid.to_string()),
         match report {
             Some(report) => {

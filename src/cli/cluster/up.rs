@@ -4,18 +4,20 @@ use std::time::Duration;
 
 use super::{down, status};
 use crate::cli::Global;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::{parse_positive_duration, short_duration};
 use crate::config::{
-    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, Slow, Transport,
+    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, SlowMotion, Transport,
 };
 use crate::control::{ClusterStatus, State, SupervisorClient};
-use crate::supervisor::launch::{self, LaunchError, PortList, Ports, Start, Until, Wanted};
+use crate::supervisor::launch::{
+    self, LaunchError, PortList, Ports, RequestedSettings, StartOptions, Until,
+};
 
 /// Heading of the port options in `--help`.
-const PORTS: &str = "Ports on 127.0.0.1 (for a new cluster, or one that is down)";
+const PORTS_HEADING: &str = "Ports on 127.0.0.1 (for a new cluster, or one that is down)";
 
 /// Start a cluster on this machine, and wait until every node is ready
 ///
@@ -51,25 +53,25 @@ pub struct Up {
     /// Slow-motion factor: everything that nodes do together takes this many times as long (for a
     /// new cluster)
     #[arg(long, value_name = "TIMES")]
-    pub slow: Option<Slow>,
+    pub slow: Option<SlowMotion>,
     /// Log format of the nodes and the supervisor (for a new cluster; default: text)
     #[arg(long, value_name = "text|json")]
     pub log_format: Option<LogFormat>,
     /// Ports for etcd's clients: the port of node 1, from which the other nodes count up, or a list
     /// with one port per node; by default, the system chooses
-    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS)]
+    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS_HEADING)]
     pub client_port: Option<PortList>,
     /// Ports for metrics and JSON
-    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS)]
+    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS_HEADING)]
     pub http_port: Option<PortList>,
     /// Ports for traffic between nodes, with --transport tcp
-    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS)]
+    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS_HEADING)]
     pub peer_port: Option<PortList>,
     /// Ports for kvctl and native clients, with --transport tcp
-    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS)]
+    #[arg(long, value_name = "PORT[,PORT...]", help_heading = PORTS_HEADING)]
     pub native_port: Option<PortList>,
     /// Port of the supervisor for the console and its metrics
-    #[arg(long, value_name = "PORT", help_heading = PORTS,
+    #[arg(long, value_name = "PORT", help_heading = PORTS_HEADING,
           value_parser = clap::value_parser!(u16).range(1..))]
     pub console_port: Option<u16>,
     /// Stay in the foreground, and take the cluster down on Ctrl-C
@@ -80,14 +82,14 @@ pub struct Up {
     pub timeout: Duration,
 }
 
-pub async fn run(global: &Global, command: Up) -> Outcome {
+pub async fn run(global: &Global, command: Up) -> CommandResult {
     let home = Home::from_environment()?;
     let directory = home.cluster(&global.name);
     let mut interrupt = match command.foreground {
         true => Some(Interrupt::new()?),
         false => None,
     };
-    let wanted = Wanted {
+    let wanted = RequestedSettings {
         nodes: command.nodes,
         transport: command.transport,
         durability: command.durability,
@@ -109,7 +111,7 @@ pub async fn run(global: &Global, command: Up) -> Outcome {
     if config.durability == Durability::None {
         output::warn("durability is none: a power cut loses acknowledged writes");
     }
-    let running = launch::connect_or_adopt(&directory, &Start::default()).await.is_ok();
+    let running = launch::connect_or_adopt(&directory, &StartOptions::default()).await.is_ok();
     if running && command.foreground {
         return Err(Failure::failed(format!("the cluster `{}` is already running", global.name))
             .next(format!("take it down first: kvctl{} cluster down", global.flag())));
@@ -118,12 +120,12 @@ pub async fn run(global: &Global, command: Up) -> Outcome {
         launch::check_ports(&directory, &config)?;
     }
     let until_exit_of = command.foreground.then(std::process::id);
-    let start = Start { until_exit_of, ..Start::default() };
+    let start = StartOptions { until_exit_of, ..StartOptions::default() };
     let supervisor = launch::start(&directory, &start).await?;
     let status = match &mut interrupt {
-        None => ready(global, &supervisor, command.timeout).await?,
+        None => wait_until_ready(global, &supervisor, command.timeout).await?,
         Some(interrupt) => tokio::select! {
-            status = ready(global, &supervisor, command.timeout) => status?,
+            status = wait_until_ready(global, &supervisor, command.timeout) => status?,
             () = interrupt.wait() => return take_down(global, &directory).await,
         },
     };
@@ -162,7 +164,7 @@ pub fn warn_if_even(nodes: u32) {
 
 /// Waits until every node is ready. Shows what is missing meanwhile and, on failure, the last
 /// message of the failing node.
-async fn ready(
+async fn wait_until_ready(
     global: &Global,
     supervisor: &SupervisorClient,
     timeout: Duration,
@@ -191,7 +193,7 @@ async fn ready(
     })
 }
 
-async fn take_down(global: &Global, directory: &ClusterDirectory) -> Outcome {
+async fn take_down(global: &Global, directory: &ClusterDirectory) -> CommandResult {
     output::note("taking the cluster down");
     let receipt = launch::down(directory, None).await?;
     down::print(global, &receipt, None)

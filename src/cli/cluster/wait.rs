@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::status;
 use crate::cli::Global;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::parse_positive_duration;
 use crate::supervisor::launch::{self, Until};
@@ -31,7 +31,7 @@ pub struct Wait {
     pub timeout: Duration,
 }
 
-pub async fn run(global: &Global, command: Wait) -> Outcome {
+pub async fn run(global: &Global, command: Wait) -> CommandResult {
     let supervisor = super::supervisor(global).await?;
     let (until, what) = match command.leader {
         true => (Until::Leader, "a leader"),

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 
+use crate::cli::connection::ClusterConnection;
 use crate::cli::failure::Failure;
-use crate::cli::reach::Cluster;
 use crate::kv::KeyValue;
 use crate::replica::Consistency;
 use crate::types::LeaseId;
 
 /// Remaining seconds of each lease, as of the first key attached to it.
 #[derive(Debug, Default)]
-pub struct Leases(BTreeMap<LeaseId, u64>);
+pub struct LeaseTtls(BTreeMap<LeaseId, u64>);
 
-impl Leases {
+impl LeaseTtls {
     /// Requests the leases of these keys that are not known yet.
-    pub async fn learn(
+    pub async fn fetch_missing(
         &mut self,
-        cluster: &Cluster<'_>,
+        cluster: &ClusterConnection<'_>,
         items: &[KeyValue],
         consistency: Consistency,
     ) -> Result<(), Failure> {
@@ -26,12 +26,12 @@ impl Leases {
         unknown.retain(|id| id.0 != 0 && !self.0.contains_key(id));
         unknown.sort_unstable();
         unknown.dedup();
-        let ask = async |id| match consistency {
+        let fetch = async |id| match consistency {
             Consistency::Linearizable => cluster.client.lease(id).await,
             Consistency::Stale => cluster.client.stale_lease(id).await,
         };
-        let asked = try_join_all(unknown.iter().map(|id| ask(*id))).await;
-        let found = match asked {
+        let fetched = try_join_all(unknown.iter().map(|id| fetch(*id))).await;
+        let found = match fetched {
             Ok(found) => found,
             Err(error) => return Err(cluster.explain(error).await),
         };
@@ -47,7 +47,7 @@ impl Leases {
     }
 
     /// Returns the lease of a key and its remaining seconds.
-    pub fn of(&self, item: &KeyValue) -> Option<(LeaseId, u64)> {
+    pub fn lease_of(&self, item: &KeyValue) -> Option<(LeaseId, u64)> {
         self.0.get(&item.lease).map(|seconds| (item.lease, *seconds))
     }
 }

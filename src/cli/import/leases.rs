@@ -15,7 +15,7 @@ use crate::types::LeaseId;
 
 /// New leases by the IDs of the old ones.
 #[derive(Debug, Default)]
-pub struct Leases(HashMap<LeaseId, NewLease>);
+pub struct LeaseMap(HashMap<LeaseId, NewLease>);
 
 /// Lease that is granted when its first record is put.
 #[derive(Clone, Debug)]
@@ -24,9 +24,9 @@ pub struct NewLease {
     id: Rc<OnceCell<LeaseId>>,
 }
 
-impl Leases {
+impl LeaseMap {
     /// Returns the new lease that replaces `old`, which had `seconds` left.
-    pub fn instead_of(&mut self, old: LeaseId, seconds: u64) -> NewLease {
+    pub fn replacement_for(&mut self, old: LeaseId, seconds: u64) -> NewLease {
         let new = || NewLease { seconds: seconds.max(1), id: Rc::default() };
         self.0.entry(old).or_insert_with(new).clone()
     }

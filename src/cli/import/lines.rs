@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-use crate::cli::bytes::{JsonPairRead, from_base64, parse_lease};
+use crate::cli::key_encoding::{RawJsonPair, from_base64, parse_lease};
 use crate::text::why_not_text;
 use crate::types::LeaseId;
 
@@ -18,7 +18,7 @@ pub const MAX_LINE_BYTES: u64 = 12 << 20;
 
 /// Record to import.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Pair {
+pub struct ImportRecord {
     pub key: Bytes,
     pub value: Bytes,
     /// Lease of the record and its remaining seconds.
@@ -26,11 +26,11 @@ pub struct Pair {
 }
 
 /// Parses a line. Returns `None` if it is blank.
-pub fn parse(line: &[u8]) -> Result<Option<Pair>, String> {
+pub fn parse(line: &[u8]) -> Result<Option<ImportRecord>, String> {
     if line.trim_ascii().is_empty() {
         return Ok(None);
     }
-    let read: JsonPairRead = serde_json::from_slice(line).map_err(|error| {
+    let read: RawJsonPair = serde_json::from_slice(line).map_err(|error| {
         if let Some(why) = why_not_text(line) {
             return why;
         }
@@ -39,8 +39,8 @@ pub fn parse(line: &[u8]) -> Result<Option<Pair>, String> {
         let text = text.split(" at line ").next().unwrap_or_default();
         format!("{text} (column {column})")
     })?;
-    let key = bytes("key", read.key, read.key_b64)?;
-    let value = bytes("value", read.value, read.value_b64)?;
+    let key = decode_field("key", read.key, read.key_b64)?;
+    let value = decode_field("value", read.value, read.value_b64)?;
     if key.is_empty() {
         return Err("the key is empty".to_owned());
     }
@@ -49,10 +49,10 @@ pub fn parse(line: &[u8]) -> Result<Option<Pair>, String> {
         (None, None) => None,
         _ => return Err("`lease` and `ttl_seconds` must be given together".to_owned()),
     };
-    Ok(Some(Pair { key, value, lease }))
+    Ok(Some(ImportRecord { key, value, lease }))
 }
 
-fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, String> {
+fn decode_field(name: &str, text: Option<String>, base64: Option<String>) -> Result<Bytes, String> {
     match (text, base64) {
         (Some(text), None) => Ok(text.into()),
         (None, Some(text)) => from_base64(&text)
@@ -64,22 +64,22 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Byt
 }
 
 /// Lines of a file, numbered from 1.
-pub struct Lines<R> {
-    from: R,
+pub struct LineReader<R> {
+    reader: R,
     number: u64,
     /// Number of bytes read.
     position: u64,
 }
 
 /// Line with its record, or the reason why it is invalid.
-pub struct Line {
+pub struct ImportLine {
     pub number: u64,
-    pub pair: Result<Option<Pair>, String>,
+    pub pair: Result<Option<ImportRecord>, String>,
 }
 
-impl<R: AsyncBufRead + Unpin> Lines<R> {
-    pub fn new(from: R) -> Lines<R> {
-        Lines { from, number: 0, position: 0 }
+impl<R: AsyncBufRead + Unpin> LineReader<R> {
+    pub fn new(reader: R) -> LineReader<R> {
+        LineReader { reader, number: 0, position: 0 }
     }
 
     pub fn position(&self) -> u64 {
@@ -87,9 +87,9 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
     }
 
     /// Reads the next line, if there is one.
-    pub async fn next(&mut self) -> std::io::Result<Option<Line>> {
+    pub async fn next(&mut self) -> std::io::Result<Option<ImportLine>> {
         let mut line = Vec::new();
-        let read = (&mut self.from).take(MAX_LINE_BYTES + 1).read_until(b'\n', &mut line).await?;
+        let read = (&mut self.reader).take(MAX_LINE_BYTES + 1).read_until(b'\n', &mut line).await?;
         if read == 0 {
             return Ok(None);
         }
@@ -102,18 +102,18 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
         if line.len() as u64 > MAX_LINE_BYTES {
             self.skip_line().await?;
             let pair = Err(format!("the line is longer than {MAX_LINE_BYTES} bytes"));
-            return Ok(Some(Line { number, pair }));
+            return Ok(Some(ImportLine { number, pair }));
         }
-        Ok(Some(Line { number, pair: parse(&line) }))
+        Ok(Some(ImportLine { number, pair: parse(&line) }))
     }
 
     /// Discards the rest of a line that is too long.
     async fn skip_line(&mut self) -> std::io::Result<()> {
         loop {
-            let buffer = self.from.fill_buf().await?;
+            let buffer = self.reader.fill_buf().await?;
             let end = buffer.iter().position(|byte| *byte == b'\n');
             let count = end.map_or(buffer.len(), |at| at + 1);
-            self.from.consume(count);
+            self.reader.consume(count);
             self.position += count as u64;
             if end.is_some() || count == 0 {
                 return Ok(());
@@ -126,8 +126,8 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
 mod tests {
     use super::*;
 
-    fn pair(key: &'static [u8], value: &'static [u8]) -> Pair {
-        Pair { key: Bytes::from_static(key), value: Bytes::from_static(value), lease: None }
+    fn pair(key: &'static [u8], value: &'static [u8]) -> ImportRecord {
+        ImportRecord { key: Bytes::from_static(key), value: Bytes::from_static(value), lease: None }
     }
 
     #[test]
@@ -138,7 +138,7 @@ mod tests {
         assert_eq!(parse(bytes), Ok(Some(pair(b"\xff", b"\0\x01"))));
         let leased = br#"{"key":"a","value":"b","lease":"1a","ttl_seconds":7}"#;
         let lease = Some((LeaseId(0x1a), 7));
-        assert_eq!(parse(leased), Ok(Some(Pair { lease, ..pair(b"a", b"b") })));
+        assert_eq!(parse(leased), Ok(Some(ImportRecord { lease, ..pair(b"a", b"b") })));
         assert_eq!(parse(b" \r"), Ok(None));
     }
 
@@ -171,7 +171,7 @@ mod tests {
         text.extend(std::iter::repeat_n(b'x', MAX_LINE_BYTES as usize + 100_000));
         text.extend_from_slice(b"\n{\"key\":\"c\",\"value\":\"d\"}");
         let length = text.len() as u64;
-        let mut lines = Lines::new(tokio::io::BufReader::new(&text[..]));
+        let mut lines = LineReader::new(tokio::io::BufReader::new(&text[..]));
         let mut seen = Vec::new();
         while let Some(line) = lines.next().await.unwrap() {
             seen.push((line.number, line.pair));
@@ -188,7 +188,7 @@ mod tests {
     async fn a_line_of_exactly_the_limit_is_not_too_long() {
         let mut text = vec![b' '; MAX_LINE_BYTES as usize];
         text.push(b'\n');
-        let mut lines = Lines::new(&text[..]);
+        let mut lines = LineReader::new(&text[..]);
         assert_eq!(lines.next().await.unwrap().unwrap().pair, Ok(None));
         assert!(lines.next().await.unwrap().is_none());
     }

@@ -1,13 +1,13 @@
 //! `kvctl lease keep-alive`: renews a lease.
 
-use super::{Lasting, no_lease};
+use super::{LeaseOutput, lease_not_found};
 use crate::cli::Global;
-use crate::cli::bytes::{parse_lease, show_lease};
-use crate::cli::etcd::{self, EtcdReach};
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::etcd::{self, EtcdConnectOptions};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::interrupt::Interrupt;
+use crate::cli::key_encoding::{format_lease, parse_lease};
 use crate::cli::output::{self, Format};
-use crate::etcd_client::Granted;
+use crate::etcd_client::GrantedLease;
 use crate::types::LeaseId;
 
 /// Keep renewing a lease
@@ -29,31 +29,32 @@ pub struct KeepAlive {
     #[arg(long)]
     pub once: bool,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
-pub async fn run(global: &Global, command: KeepAlive) -> Outcome {
+pub async fn run(global: &Global, command: KeepAlive) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let etcd = etcd::client(global, &command.reach)?;
     let asked_at = tokio::time::Instant::now();
     let ttl = match etcd.client.lease_keep_alive_once(command.id).await {
-        Ok(ttl) => ttl.ok_or_else(|| no_lease(command.id))?,
+        Ok(ttl) => ttl.ok_or_else(|| lease_not_found(command.id))?,
         Err(error) => return Err(etcd.explain(error).await),
     };
     print(global, command.id, ttl.as_secs())?;
     if command.once {
         return Ok(0);
     }
-    let mut kept = etcd.client.lease_keep_alive(&Granted { id: command.id, ttl, asked_at });
+    let mut keep_alive =
+        etcd.client.lease_keep_alive(&GrantedLease { id: command.id, ttl, asked_at });
     loop {
         let renewed = tokio::select! {
-            renewed = kept.renewed() => renewed,
+            renewed = keep_alive.renewed() => renewed,
             () = interrupt.signalled() => return Ok(0),
         };
         match renewed {
             Ok(ttl) => print(global, command.id, ttl.as_secs())?,
             Err(lost) => {
-                let id = show_lease(command.id);
+                let id = format_lease(command.id);
                 return Err(Failure::failed(format!("lease {id} was lost: {lost}")));
             }
         }
@@ -61,9 +62,9 @@ pub async fn run(global: &Global, command: KeepAlive) -> Outcome {
 }
 
 fn print(global: &Global, id: LeaseId, ttl_seconds: u64) -> Result<(), Failure> {
-    let id = show_lease(id);
+    let id = format_lease(id);
     match global.output {
-        Format::Json => output::json_line(&Lasting { id, ttl_seconds }),
+        Format::Json => output::json_line(&LeaseOutput { id, ttl_seconds }),
         Format::Name => output::line(id),
         Format::Table => output::line(format!("lease {id} renewed for {ttl_seconds} s")),
     }

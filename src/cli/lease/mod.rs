@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::Global;
-use super::bytes::{Encoding, JsonKey, parse_lease, show_lease};
-use super::etcd::{self, EtcdReach, parse_ttl};
-use super::failure::{Failure, Outcome};
+use super::etcd::{self, EtcdConnectOptions, parse_ttl};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
 use super::output::{self, Format};
 use crate::types::LeaseId;
 
@@ -49,7 +49,7 @@ pub struct Grant {
     #[arg(long, value_name = "ID", value_parser = parse_lease)]
     pub id: Option<LeaseId>,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// Revoke a lease and delete its keys
@@ -64,7 +64,7 @@ pub struct Revoke {
     #[arg(value_name = "ID", value_parser = parse_lease)]
     pub id: LeaseId,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// Show the remaining time of a lease
@@ -88,7 +88,7 @@ pub struct Ttl {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// List the leases, starting with the first to expire
@@ -100,23 +100,23 @@ Examples:
 JSON fields: schema_version, leases (their ids)")]
 pub struct List {
     #[command(flatten)]
-    pub reach: EtcdReach,
+    pub reach: EtcdConnectOptions,
 }
 
 /// JSON output for a lease that was granted or renewed.
 #[derive(Serialize)]
-struct Lasting {
+struct LeaseOutput {
     id: String,
     ttl_seconds: u64,
 }
 
 #[derive(Serialize)]
-struct Revoked {
+struct RevokeOutput {
     id: String,
 }
 
 #[derive(Serialize)]
-struct PrintedTtl<'a> {
+struct TtlOutput<'a> {
     id: String,
     ttl_seconds: u64,
     granted_seconds: u64,
@@ -125,11 +125,11 @@ struct PrintedTtl<'a> {
 }
 
 #[derive(Serialize)]
-struct Listed {
+struct ListOutput {
     leases: Vec<String>,
 }
 
-pub async fn run(global: &Global, command: Lease) -> Outcome {
+pub async fn run(global: &Global, command: Lease) -> CommandResult {
     match command {
         Lease::Grant(command) => grant(global, command).await,
         Lease::Revoke(command) => revoke(global, command).await,
@@ -140,52 +140,52 @@ pub async fn run(global: &Global, command: Lease) -> Outcome {
 }
 
 /// Creates the failure for a lease that does not exist.
-fn no_lease(id: LeaseId) -> Failure {
-    Failure::failed(format!("there is no lease {}: it expired or was revoked", show_lease(id)))
+fn lease_not_found(id: LeaseId) -> Failure {
+    Failure::failed(format!("there is no lease {}: it expired or was revoked", format_lease(id)))
 }
 
-async fn grant(global: &Global, command: Grant) -> Outcome {
+async fn grant(global: &Global, command: Grant) -> CommandResult {
     let etcd = etcd::client(global, &command.reach)?;
     let lease = match etcd.client.lease_grant(command.ttl, command.id.unwrap_or_default()).await {
         Ok(lease) => lease,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let (id, ttl_seconds) = (show_lease(lease.id), lease.ttl.as_secs());
+    let (id, ttl_seconds) = (format_lease(lease.id), lease.ttl.as_secs());
     match global.output {
-        Format::Json => output::json(&Lasting { id, ttl_seconds })?,
+        Format::Json => output::json(&LeaseOutput { id, ttl_seconds })?,
         Format::Name => output::line(id)?,
         Format::Table => output::line(format!("lease {id} granted for {ttl_seconds} s"))?,
     }
     Ok(0)
 }
 
-async fn revoke(global: &Global, command: Revoke) -> Outcome {
+async fn revoke(global: &Global, command: Revoke) -> CommandResult {
     let etcd = etcd::client(global, &command.reach)?;
     if let Err(error) = etcd.client.lease_revoke(command.id).await {
         return Err(etcd.explain(error).await);
     }
-    let id = show_lease(command.id);
+    let id = format_lease(command.id);
     match global.output {
-        Format::Json => output::json(&Revoked { id })?,
+        Format::Json => output::json(&RevokeOutput { id })?,
         Format::Name => output::line(id)?,
         Format::Table => output::line(format!("lease {id} revoked"))?,
     }
     Ok(0)
 }
 
-async fn ttl(global: &Global, command: Ttl) -> Outcome {
+async fn ttl(global: &Global, command: Ttl) -> CommandResult {
     let etcd = etcd::client(global, &command.reach)?;
     let left = match etcd.client.lease_ttl(command.id, command.keys).await {
-        Ok(left) => left.ok_or_else(|| no_lease(command.id))?,
+        Ok(left) => left.ok_or_else(|| lease_not_found(command.id))?,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let id = show_lease(command.id);
+    let id = format_lease(command.id);
     let (ttl_seconds, granted_seconds) = (left.ttl.as_secs(), left.granted.as_secs());
     match global.output {
         Format::Json => {
             let keys = || left.keys.iter().map(|key| JsonKey(key)).collect();
             let keys = command.keys.then(keys);
-            output::json(&PrintedTtl { id, ttl_seconds, granted_seconds, keys })?;
+            output::json(&TtlOutput { id, ttl_seconds, granted_seconds, keys })?;
         }
         Format::Name => output::line(ttl_seconds.to_string())?,
         Format::Table => {
@@ -197,15 +197,15 @@ async fn ttl(global: &Global, command: Ttl) -> Outcome {
     Ok(0)
 }
 
-async fn list(global: &Global, command: List) -> Outcome {
+async fn list(global: &Global, command: List) -> CommandResult {
     let etcd = etcd::client(global, &command.reach)?;
     let leases = match etcd.client.leases().await {
         Ok(leases) => leases,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let leases: Vec<String> = leases.into_iter().map(show_lease).collect();
+    let leases: Vec<String> = leases.into_iter().map(format_lease).collect();
     match global.output {
-        Format::Json => output::json(&Listed { leases })?,
+        Format::Json => output::json(&ListOutput { leases })?,
         Format::Name | Format::Table => leases.iter().try_for_each(output::line)?,
     }
     Ok(0)

@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 
 use crate::cli::failure::Failure;
 use crate::consensus::raft::Raft;
-use crate::node::recorder::spool::{Left, Part};
+use crate::node::recorder::spool::{Part, UnwrittenParts};
 use crate::node::recorder::{self, ring};
 use crate::record::{MAX_FILE, Reader, Record, State, Unreadable, block};
 
 /// Files that existed when the directory was read, oldest first.
-pub struct Files {
+pub struct RecordingFiles {
     directory: PathBuf,
     paths: Vec<PathBuf>,
 }
 
-impl Files {
-    pub fn of(directory: PathBuf) -> Result<Files, Failure> {
+impl RecordingFiles {
+    pub fn of(directory: PathBuf) -> Result<RecordingFiles, Failure> {
         let files = ring::files(&directory).map_err(|error| cannot_read(&directory, &error))?;
         let paths = files.into_iter().map(|(_, path)| path).collect();
-        Ok(Files { directory, paths })
+        Ok(RecordingFiles { directory, paths })
     }
 
     pub fn paths(&self) -> &[PathBuf] {
@@ -62,8 +62,10 @@ impl Files {
         }
         // If a running node has meanwhile marked more than was read of the file, use the file as it
         // was read.
-        let left = recorder::left_in(&self.directory);
-        for Left { mark, parts } in left.map_err(|error| cannot_read(&self.directory, &error))? {
+        let left = recorder::unwritten_parts(&self.directory);
+        for UnwrittenParts { mark, parts } in
+            left.map_err(|error| cannot_read(&self.directory, &error))?
+        {
             let length = mark.filter(|mark| Some(mark.file) == ring::number(path));
             let length = length.and_then(|mark| usize::try_from(mark.length).ok());
             let Some(length) = length.filter(|length| *length <= bytes.len()) else { continue };
@@ -80,7 +82,7 @@ impl Files {
 
     /// Creates the failure for a recording without anything to replay. `last` is an unreadable
     /// file, if there is one, and the reason.
-    pub fn nothing(&self, last: Option<(PathBuf, Unreadable)>) -> Failure {
+    pub fn nothing_to_replay(&self, last: Option<(PathBuf, Unreadable)>) -> Failure {
         match last {
             Some((path, why)) => {
                 Failure::failed(format!("cannot replay {}: {why}", path.display()))

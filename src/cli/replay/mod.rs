@@ -1,24 +1,24 @@
 //! `kvctl replay`: replays the recorded steps of a node's core.
 //!
-//! [`record`](crate::record) defines the recording and its replay. This module finds and reads the
+//! [`state`](crate::state) defines the recording and its replay. This module finds and reads the
 //! files, converts the times given by the user into times of the recording and prints the verdict.
 //! The replay runs in its own thread, where a panic of the core is a finding.
 
 mod files;
-mod moment;
-mod story;
-mod tell;
+mod render;
+mod time_argument;
+mod trace;
 mod verdict;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::failure::{Failure, Outcome};
+use super::failure::{CommandResult, Failure};
 use super::units::parse_positive_duration;
-use super::{Global, reach};
-use files::Files;
-use moment::{Moment, Window};
-use story::Story;
+use super::{Global, connection};
+use files::RecordingFiles;
+use time_argument::{TimeArgument, TimeWindow};
+use trace::ReplayTrace;
 
 /// Replay the last minutes of a node step by step, and verify that the results are the same
 ///
@@ -54,36 +54,36 @@ pub struct Replay {
     /// Time around which to show the events
     #[arg(long, value_name = "TIME", allow_hyphen_values = true,
           conflicts_with_all = ["from", "to"])]
-    pub at: Option<Moment>,
+    pub at: Option<TimeArgument>,
     /// Time span to show on each side of --at
     #[arg(long, value_name = "DURATION", default_value = "1s", requires = "at",
           value_parser = parse_positive_duration)]
     pub around: Duration,
     /// Start of the time window to show
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    pub from: Option<Moment>,
+    pub from: Option<TimeArgument>,
     /// End of the time window to show
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    pub to: Option<Moment>,
+    pub to: Option<TimeArgument>,
     /// Show every step, including heartbeats; without a time, show the whole recording
     #[arg(long)]
     pub trace: bool,
 }
 
-pub async fn run(global: &Global, command: Replay) -> Outcome {
-    let files = Files::of(directory(global, &command.what)?)?;
+pub async fn run(global: &Global, command: Replay) -> CommandResult {
+    let files = RecordingFiles::of(directory(global, &command.what)?)?;
     quiet_panics();
     let work = move || {
-        let asked = command.moments(&files)?;
-        let mut story = Story::new(command.window(&asked)?, command.trace);
-        let verdict = verdict::live_again(&files, &mut story)?;
-        Ok::<_, Failure>((verdict, story, asked))
+        let times = command.requested_times(&files)?;
+        let mut events = ReplayTrace::new(command.window(&times)?, command.trace);
+        let verdict = verdict::replay_all(&files, &mut events)?;
+        Ok::<_, Failure>((verdict, events, times))
     };
     let thread = std::thread::Builder::new().name(THREAD.into()).spawn(work);
     let thread = thread.map_err(|e| Failure::failed(format!("cannot start a thread: {e}")))?;
-    let (verdict, story, asked) =
+    let (verdict, events, times) =
         thread.join().map_err(|_| Failure::failed("the replay itself failed"))??;
-    tell::verdict(global, &verdict, &story, &asked.all())?;
+    render::verdict(global, &verdict, &events, &times.all())?;
     Ok(verdict.exit())
 }
 
@@ -91,23 +91,23 @@ pub async fn run(global: &Global, command: Replay) -> Outcome {
 const THREAD: &str = "replay";
 
 fn quiet_panics() {
-    let loud = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         if std::thread::current().name() != Some(THREAD) {
-            loud(info);
+            previous_hook(info);
         }
     }));
 }
 
 /// Returns the directory of the selected recording.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
-    if let Ok(node) = reach::parse_node(what) {
-        let cluster = reach::directory(global)?;
+    if let Ok(node) = connection::parse_node(what) {
+        let cluster = connection::directory(global)?;
         if !cluster.cluster_toml().exists() {
-            return Err(reach::no_cluster(global, &cluster));
+            return Err(connection::no_cluster(global, &cluster));
         }
-        let place = cluster.node(node);
-        return match (place.record_directory(), place.path().is_dir()) {
+        let node_directory = cluster.node(node);
+        return match (node_directory.record_directory(), node_directory.path().is_dir()) {
             (record, true) if record.is_dir() => Ok(record),
             (_, true) => Err(Failure::failed(format!("node {node} has no recording"))
                 .next(format!("record a new cluster: kvctl{} cluster up --record", global.flag()))
@@ -129,39 +129,45 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
 
 /// Times given by the user, in nanoseconds of Unix time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Asked {
+struct RequestedTimes {
     at: Option<u64>,
     from: Option<u64>,
     to: Option<u64>,
 }
 
-impl Asked {
+impl RequestedTimes {
     fn all(&self) -> Vec<u64> {
         [self.at, self.from, self.to].into_iter().flatten().collect()
     }
 }
 
 impl Replay {
-    fn moments(&self, files: &Files) -> Result<Asked, Failure> {
+    fn requested_times(&self, files: &RecordingFiles) -> Result<RequestedTimes, Failure> {
         if self.at.is_none() && self.from.is_none() && self.to.is_none() {
-            return Ok(Asked::default());
+            return Ok(RequestedTimes::default());
         }
-        let Some(end) = files.end()? else { return Ok(Asked::default()) };
-        let resolve = |moment: &Option<Moment>| moment.as_ref().map(|moment| moment.before(end));
-        Ok(Asked { at: resolve(&self.at), from: resolve(&self.from), to: resolve(&self.to) })
+        let Some(end) = files.end()? else { return Ok(RequestedTimes::default()) };
+        let resolve = |argument: &Option<TimeArgument>| {
+            argument.as_ref().map(|argument| argument.resolve(end))
+        };
+        Ok(RequestedTimes {
+            at: resolve(&self.at),
+            from: resolve(&self.from),
+            to: resolve(&self.to),
+        })
     }
 
     /// Returns the time window to show.
-    fn window(&self, asked: &Asked) -> Result<Option<Window>, Failure> {
-        if let Some(at) = asked.at {
-            return Ok(Some(Window::around(at, self.around)));
+    fn window(&self, times: &RequestedTimes) -> Result<Option<TimeWindow>, Failure> {
+        if let Some(at) = times.at {
+            return Ok(Some(TimeWindow::around(at, self.around)));
         }
-        if asked.all().is_empty() {
-            return Ok(self.trace.then_some(Window::ALL));
+        if times.all().is_empty() {
+            return Ok(self.trace.then_some(TimeWindow::ALL));
         }
-        let (from, to) = (asked.from.unwrap_or(0), asked.to.unwrap_or(u64::MAX));
+        let (from, to) = (times.from.unwrap_or(0), times.to.unwrap_or(u64::MAX));
         match from <= to {
-            true => Ok(Some(Window { from, to })),
+            true => Ok(Some(TimeWindow { from, to })),
             false => Err(Failure::usage("--from is later than --to")),
         }
     }

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::files::Files;
-use super::story::Story;
+use super::files::RecordingFiles;
+use super::trace::ReplayTrace;
 use crate::cli::failure::{Exit, Failure};
 use crate::consensus::raft::Raft;
 use crate::record::{
@@ -11,11 +11,11 @@ use crate::record::{
 };
 
 /// Result of the replay of a recording.
-pub struct Verdict {
+pub struct ReplayResult {
     /// Header of the newest file.
     pub header: Header,
     pub files: u64,
-    pub lives: u64,
+    pub incarnations: u64,
     pub steps: u64,
     /// Number of states compared. `state` is the last one reached.
     pub states: u64,
@@ -32,7 +32,7 @@ pub struct Verdict {
     pub damaged: Vec<(PathBuf, Damage)>,
     /// Files that this program cannot read, for example those of another build.
     pub skipped: Vec<(PathBuf, Unreadable)>,
-    pub differs: Option<Differs>,
+    pub divergence: Option<FirstDivergence>,
     /// Step with which the next file of the same process should begin.
     next_step: u64,
 }
@@ -80,7 +80,7 @@ pub enum NotRecorded {
 }
 
 /// First step whose replay differs from the recording.
-pub struct Differs {
+pub struct FirstDivergence {
     pub file: PathBuf,
     /// Number of the step within its process, from 1.
     pub step: u64,
@@ -90,8 +90,11 @@ pub struct Differs {
 }
 
 /// Replays all files up to the first difference.
-pub fn live_again(files: &Files, story: &mut Story) -> Result<Verdict, Failure> {
-    let mut verdict: Option<Verdict> = None;
+pub fn replay_all(
+    files: &RecordingFiles,
+    trace: &mut ReplayTrace,
+) -> Result<ReplayResult, Failure> {
+    let mut verdict: Option<ReplayResult> = None;
     let mut skipped = Vec::new();
     for path in files.paths() {
         let Some(file) = files.read(path)? else { continue };
@@ -102,27 +105,27 @@ pub fn live_again(files: &Files, story: &mut Story) -> Result<Verdict, Failure> 
                 continue;
             }
         };
-        let replayed = replay(reader, &mut |seen| story.see(seen));
-        let verdict = verdict.get_or_insert_with(|| Verdict::new(header.clone()));
+        let replayed = replay(reader, &mut |seen| trace.add_step(seen));
+        let verdict = verdict.get_or_insert_with(|| ReplayResult::new(header.clone()));
         verdict.add(path, header, replayed);
-        if verdict.differs.is_some() {
+        if verdict.divergence.is_some() {
             break;
         }
     }
     match verdict {
-        Some(verdict) => Ok(Verdict { skipped, ..verdict }),
-        None => Err(files.nothing(skipped.pop())),
+        Some(verdict) => Ok(ReplayResult { skipped, ..verdict }),
+        None => Err(files.nothing_to_replay(skipped.pop())),
     }
 }
 
-impl Verdict {
+impl ReplayResult {
     /// Creates the result for a recording whose first file has this `header`.
-    fn new(header: Header) -> Verdict {
-        Verdict {
+    fn new(header: Header) -> ReplayResult {
+        ReplayResult {
             next_step: header.first_step,
             header,
             files: 0,
-            lives: 1,
+            incarnations: 1,
             steps: 0,
             states: 0,
             state: None,
@@ -133,16 +136,16 @@ impl Verdict {
             recorded: Vec::new(),
             damaged: Vec::new(),
             skipped: Vec::new(),
-            differs: None,
+            divergence: None,
         }
     }
 
     /// Adds the result of the next file.
     fn add(&mut self, path: &Path, header: Header, replayed: Replayed) {
         let Replayed { steps, states, reached, span, ending } = replayed;
-        let is_same_life = header.life == self.header.life;
-        if !is_same_life {
-            self.lives += 1;
+        let is_same_process = header.life == self.header.life;
+        if !is_same_process {
+            self.incarnations += 1;
             self.next_step = 0;
         }
         let missing = header.first_step.saturating_sub(self.next_step);
@@ -156,9 +159,9 @@ impl Verdict {
         };
         if let Some((from, to)) = span {
             match self.recorded.last_mut() {
-                Some(last) if is_same_life && missing == 0 => (last.to, last.end) = (to, end),
+                Some(last) if is_same_process && missing == 0 => (last.to, last.end) = (to, end),
                 last => {
-                    if let Some(last) = last.filter(|_| is_same_life) {
+                    if let Some(last) = last.filter(|_| is_same_process) {
                         last.end = End::Missing;
                     }
                     self.recorded.push(Recorded { from, to, end });
@@ -181,7 +184,8 @@ impl Verdict {
             Ending::Damaged(damage) => self.damaged.push((path.to_owned(), damage)),
             Ending::Diverged(why) => {
                 let (file, after) = (path.to_owned(), span.map(|span| span.1));
-                self.differs = Some(Differs { file, step: self.next_step + 1, after, why });
+                self.divergence =
+                    Some(FirstDivergence { file, step: self.next_step + 1, after, why });
             }
         }
     }
@@ -200,24 +204,21 @@ impl Verdict {
         self.recorded.windows(2).filter_map(gap).collect()
     }
 
-    /// Returns why the recording does not cover `moment` (nanoseconds of Unix time), or `None` if
+    /// Returns why the recording does not cover `time` (nanoseconds of Unix time), or `None` if
     /// it does.
-    pub fn why_not(&self, moment: u64) -> Option<NotRecorded> {
+    pub fn why_not_recorded(&self, time: u64) -> Option<NotRecorded> {
         let (first, last) = (self.recorded.first()?, self.recorded.last()?);
-        if moment < first.from {
+        if time < first.from {
             return Some(NotRecorded::Before(first.from));
         }
-        if moment > last.to {
+        if time > last.to {
             return Some(NotRecorded::After(last.to));
         }
-        self.gaps()
-            .into_iter()
-            .find(|gap| gap.from < moment && moment < gap.to)
-            .map(NotRecorded::In)
+        self.gaps().into_iter().find(|gap| gap.from < time && time < gap.to).map(NotRecorded::In)
     }
 
     pub fn exit(&self) -> u8 {
-        match (&self.differs, self.damaged.is_empty()) {
+        match (&self.divergence, self.damaged.is_empty()) {
             (Some(_), _) => Exit::Violated as u8,
             (None, false) => Exit::Failed as u8,
             (None, true) => 0,
@@ -252,7 +253,7 @@ mod tests {
             file(2, 15, (600, 700), Ending::Whole),
             file(3, 0, (800, 900), Ending::Open),
         ];
-        let mut verdict = Verdict::new(files[0].0.clone());
+        let mut verdict = ReplayResult::new(files[0].0.clone());
         for (header, replayed) in files {
             verdict.add(Path::new("f"), header, replayed);
         }
@@ -263,9 +264,13 @@ mod tests {
             (700, 800, "the node was down"),
         ];
         assert_eq!(gaps, expected);
-        assert!([100, 200, 250, 300, 450, 900].iter().all(|at| verdict.why_not(*at).is_none()));
-        assert!(matches!(verdict.why_not(99), Some(NotRecorded::Before(100))));
-        assert!(matches!(verdict.why_not(901), Some(NotRecorded::After(900))));
-        assert!(matches!(verdict.why_not(350), Some(NotRecorded::In(gap)) if gap.from == 300));
+        assert!(
+            [100, 200, 250, 300, 450, 900].iter().all(|at| verdict.why_not_recorded(*at).is_none())
+        );
+        assert!(matches!(verdict.why_not_recorded(99), Some(NotRecorded::Before(100))));
+        assert!(matches!(verdict.why_not_recorded(901), Some(NotRecorded::After(900))));
+        assert!(
+            matches!(verdict.why_not_recorded(350), Some(NotRecorded::In(gap)) if gap.from == 300)
+        );
     }
 }

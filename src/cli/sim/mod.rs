@@ -1,8 +1,8 @@
 //! `kvctl sim`: runs simulated clusters by the thousand.
 
-mod museum;
+mod known_bugs;
 mod pool;
-mod tell;
+mod render;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::Global;
-use super::failure::{Exit, Failure, Outcome};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::units;
-use crate::museum::Bug;
-use crate::sim::saved::SavedLife;
-use crate::sim::stage::faults::refusals;
-use crate::sim::{Plan, Report, Schedule};
+use crate::known_bugs::Bug;
+use crate::sim::saved::SavedRun;
+use crate::sim::scenario_runner::faults::unsupported_steps;
+use crate::sim::{Report, Schedule, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
 ///
@@ -121,19 +121,24 @@ impl Sim {
         self.jobs.map_or(cores, usize::from)
     }
 
-    fn plan(&self) -> Result<Plan, Failure> {
-        let usual = Plan::default();
+    fn plan(&self) -> Result<SimulationOptions, Failure> {
+        let defaults = SimulationOptions::default();
         if let Some(path) = &self.scenario {
-            let scenario = crate::cli::chaos::load(path, refusals)?;
+            let scenario = crate::cli::chaos::load(path, unsupported_steps)?;
             let (nodes, duration) = ((scenario.nodes, scenario.nodes), scenario.lasts);
-            return Ok(Plan { nodes, duration, scenario: Some(Arc::new(scenario)), ..usual });
+            return Ok(SimulationOptions {
+                nodes,
+                duration,
+                scenario: Some(Arc::new(scenario)),
+                ..defaults
+            });
         }
-        let duration = self.duration.unwrap_or(usual.duration);
-        Ok(Plan { nodes: self.nodes, duration, ..usual })
+        let duration = self.duration.unwrap_or(defaults.duration);
+        Ok(SimulationOptions { nodes: self.nodes, duration, ..defaults })
     }
 }
 
-pub async fn run(global: &Global, command: Sim) -> Outcome {
+pub async fn run(global: &Global, command: Sim) -> CommandResult {
     let is_one = command.seed.is_some() || command.life.is_some();
     if (command.trace || command.shrink) && !is_one && command.bug.is_none() {
         return Err(Failure::usage("--trace and --shrink need one run: add --seed N"));
@@ -143,43 +148,48 @@ pub async fn run(global: &Global, command: Sim) -> Outcome {
     }
     pool::quiet_panics();
     if command.bugs {
-        return museum::all(global, &command).await;
+        return known_bugs::check_all(global, &command).await;
     }
     if let Some(bug) = command.bug {
-        return museum::one(global, &command, bug).await;
+        return known_bugs::show_one(global, &command, bug).await;
     }
     let (schedule, replay) = match (command.seed, &command.life) {
         (Some(seed), _) => {
             let plan = command.plan()?;
-            (crate::sim::draw(seed, &plan), tell::replay(seed, &plan))
+            (crate::sim::draw(seed, &plan), render::replay_command(seed, &plan))
         }
         (None, Some(file)) => (load(file)?, format!("kvctl sim --life {}", file.display())),
-        (None, None) => return many(global, &command).await,
+        (None, None) => return run_many(global, &command).await,
     };
-    one(global, &command, schedule, replay).await
+    run_one(global, &command, schedule, replay).await
 }
 
 /// Runs one simulation. `replay` is the command that repeats it.
-async fn one(global: &Global, command: &Sim, schedule: Schedule, replay: String) -> Outcome {
+async fn run_one(
+    global: &Global,
+    command: &Sim,
+    schedule: Schedule,
+    replay: String,
+) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     if command.shrink {
         let seed = schedule.seed;
         let Some((schedule, report)) = pool::shrink(&mut interrupt, schedule).await? else {
-            tell::line(&format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
+            render::line(&format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
             return Ok(0);
         };
         command.save(&schedule, &report)?;
-        tell::small(&schedule, &report, command.trace)?;
+        render::print_shrunk(&schedule, &report, command.trace)?;
         return Ok(Exit::Violated as u8);
     }
     let trace = command.trace;
     if trace && global.output == Format::Table {
-        tell::circumstances(&schedule)?;
+        render::print_schedule(&schedule)?;
     }
-    let report = pool::live(&mut interrupt, schedule.clone(), trace).await?;
+    let report = pool::run_one(&mut interrupt, schedule.clone(), trace).await?;
     command.save(&schedule, &report)?;
     let failed = report.broken.is_some();
-    tell::one(global, replay, &report)?;
+    render::print_run(global, replay, &report)?;
     Ok(if failed { Exit::Violated as u8 } else { 0 })
 }
 
@@ -187,15 +197,17 @@ async fn one(global: &Global, command: &Sim, schedule: Schedule, replay: String)
 fn load(file: &Path) -> Result<Schedule, Failure> {
     let wrong = |why: String| Failure::usage(format!("{}: {why}", file.display()));
     let length = std::fs::metadata(file).map_err(|error| wrong(error.to_string()))?.len();
-    if length > MAX_LIFE {
-        return Err(wrong(format!("{length} bytes; a saved run can have at most {MAX_LIFE}")));
+    if length > MAX_SAVED_RUN_BYTES {
+        return Err(wrong(format!(
+            "{length} bytes; a saved run can have at most {MAX_SAVED_RUN_BYTES}"
+        )));
     }
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    Ok(SavedLife::from_json(&text).map_err(wrong)?.schedule)
+    Ok(SavedRun::from_json(&text).map_err(wrong)?.schedule)
 }
 
 /// Maximum size in bytes of a file with a simulation.
-const MAX_LIFE: u64 = 16 << 20;
+const MAX_SAVED_RUN_BYTES: u64 = 16 << 20;
 
 impl Sim {
     /// Writes the simulation to the file given by `--save`.
@@ -210,7 +222,7 @@ impl Sim {
             None => "nothing breaks".to_owned(),
         };
         let wrong = |why: String| Failure::failed(format!("cannot save {}: {why}", file.display()));
-        let text = SavedLife { about, schedule: schedule.clone() }.to_json().map_err(wrong)?;
+        let text = SavedRun { about, schedule: schedule.clone() }.to_json().map_err(wrong)?;
         std::fs::write(file, text).map_err(|error| wrong(error.to_string()))?;
         output::note(format!("saved: kvctl sim --life {}", file.display()));
         Ok(())
@@ -218,7 +230,7 @@ impl Sim {
 }
 
 /// Runs many simulations.
-async fn many(global: &Global, command: &Sim) -> Outcome {
+async fn run_many(global: &Global, command: &Sim) -> CommandResult {
     let plan = command.plan()?;
     let Some(last) = command.from.checked_add(command.seeds) else {
         return Err(Failure::usage("there are no seeds beyond 2⁶⁴"));
@@ -227,7 +239,7 @@ async fn many(global: &Global, command: &Sim) -> Outcome {
     let (seeds, jobs) = (command.from..last, command.jobs());
     let mut interrupt = Interrupt::new()?;
     let totals = pool::run(&mut interrupt, seeds, &plan, jobs, &what, false).await?;
-    tell::many(global, command, &plan, &totals)?;
+    render::print_summary(global, command, &plan, &totals)?;
     Ok(match (totals.violations.is_empty(), totals.interrupted) {
         (false, _) => Exit::Violated as u8,
         (true, true) => Exit::Interrupted as u8,

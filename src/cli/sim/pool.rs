@@ -13,15 +13,15 @@ use tokio::time::sleep_until;
 use crate::cli::failure::{Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::Progress;
-use crate::scenario::{Finding, Held};
-use crate::sim::{self, Coverage, Plan, Report, Schedule};
+use crate::scenario::{ExpectationResult, Finding};
+use crate::sim::{self, Coverage, Report, Schedule, SimulationOptions};
 
 /// Combined results of many seeds.
 #[derive(Debug, Default)]
 pub struct Totals {
     pub seeds: u64,
     pub steps: u64,
-    pub lived: Duration,
+    pub simulated: Duration,
     pub elapsed: Duration,
     pub acknowledged: u64,
     pub undecided: u64,
@@ -46,10 +46,10 @@ const THREAD: &str = "sim";
 
 /// Suppresses the messages of panics in simulated nodes, which are reported as findings.
 pub fn quiet_panics() {
-    let loud = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         if std::thread::current().name() != Some(THREAD) {
-            loud(info);
+            previous_hook(info);
         }
     }));
 }
@@ -59,7 +59,7 @@ pub fn quiet_panics() {
 pub async fn run(
     interrupt: &mut Interrupt,
     seeds: Range<u64>,
-    plan: &Plan,
+    plan: &SimulationOptions,
     jobs: usize,
     what: &str,
     until_broken: bool,
@@ -134,17 +134,17 @@ impl Totals {
             self.next += 1;
         }
         self.steps += report.steps;
-        self.lived += report.lived;
+        self.simulated += report.lived;
         self.acknowledged += report.acknowledged;
         self.undecided += report.undecided;
         self.coverage += &report.coverage;
-        for (place, finding) in report.findings.iter().enumerate() {
-            if self.findings.len() <= place {
+        for (index, finding) in report.findings.iter().enumerate() {
+            if self.findings.len() <= index {
                 self.findings.push((finding.clone(), 0, 0));
             }
-            let (_, held, judged) = &mut self.findings[place];
-            *held += u64::from(finding.held == Held::Yes);
-            *judged += u64::from(finding.held != Held::Unknown);
+            let (_, held, judged) = &mut self.findings[index];
+            *held += u64::from(finding.held == ExpectationResult::Yes);
+            *judged += u64::from(finding.held != ExpectationResult::Unknown);
         }
         if report.broken.is_some() && self.violations.len() < MAX_VIOLATIONS {
             self.violations.push(report);
@@ -156,7 +156,7 @@ impl Totals {
 const MAX_VIOLATIONS: usize = 1_000;
 
 /// Runs long work in its own thread. After an interrupt, the thread ends with the process.
-async fn aside<T: Send + 'static>(
+async fn run_on_thread<T: Send + 'static>(
     interrupt: &mut Interrupt,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
@@ -174,12 +174,12 @@ async fn aside<T: Send + 'static>(
 }
 
 /// Runs one simulation.
-pub async fn live(
+pub async fn run_one(
     interrupt: &mut Interrupt,
     schedule: Schedule,
-    told: bool,
+    tracing: bool,
 ) -> Result<Report, Failure> {
-    aside(interrupt, move || sim::live(schedule, told)).await
+    run_on_thread(interrupt, move || sim::run_schedule(schedule, tracing)).await
 }
 
 /// Reduces a failing simulation to a small one.
@@ -187,19 +187,19 @@ pub async fn shrink(
     interrupt: &mut Interrupt,
     schedule: Schedule,
 ) -> Result<Option<(Schedule, Report)>, Failure> {
-    let progress = Progress::count("shrinking", sim::shrink::MAX_LIVES as u64);
-    let (sender, mut lives) = mpsc::unbounded_channel();
-    let work = aside(interrupt, move || {
-        sim::shrink(schedule, &mut |lives| {
+    let progress = Progress::count("shrinking", sim::shrink::MAX_RUNS as u64);
+    let (sender, mut runs) = mpsc::unbounded_channel();
+    let work = run_on_thread(interrupt, move || {
+        sim::shrink(schedule, &mut |runs| {
             // The receiver is gone only if the command has ended.
-            let _ = sender.send(lives);
+            let _ = sender.send(runs);
         })
     });
     tokio::pin!(work);
     loop {
         tokio::select! {
             done = &mut work => return done,
-            Some(lived) = lives.recv() => progress.position(lived as u64),
+            Some(finished) = runs.recv() => progress.position(finished as u64),
         }
     }
 }

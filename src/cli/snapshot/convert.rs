@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use super::save::{beside, keep, refuse_to_overwrite};
+use super::save::{persist, refuse_to_overwrite, temp_file_beside};
 use crate::cli::Global;
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::short_size;
@@ -42,31 +42,32 @@ pub struct Convert {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     file: &'a Path,
     #[serde(flatten)]
-    facts: Converted,
+    facts: ConversionSummary,
 }
 
 /// Facts of a converted snapshot.
 #[derive(Serialize)]
-struct Converted {
+struct ConversionSummary {
     bytes: u64,
     revision: Revision,
     keys: u64,
     leases: u64,
 }
 
-pub async fn run(global: &Global, command: Convert) -> Outcome {
+pub async fn run(global: &Global, command: Convert) -> CommandResult {
     let path = command.to.as_path();
     refuse_to_overwrite(path, command.force)?;
-    let cannot = |error: std::io::Error| {
+    let write_failure = |error: std::io::Error| {
         Failure::failed(format!("cannot write {}: {error}", path.display()))
     };
     let mut interrupt = Interrupt::new()?;
     // The file is deleted unless it gets its final name, even after Ctrl-C.
-    let file = beside(path)?;
-    let (source, output) = (command.file.clone(), file.as_file().try_clone().map_err(cannot)?);
+    let file = temp_file_beside(path)?;
+    let (source, output) =
+        (command.file.clone(), file.as_file().try_clone().map_err(write_failure)?);
     let progress = Progress::spinner("converting the snapshot");
     let work = tokio::task::spawn_blocking(move || convert(&source, output));
     let converted = tokio::select! {
@@ -76,11 +77,11 @@ pub async fn run(global: &Global, command: Convert) -> Outcome {
             return Err(Failure::new(Exit::Interrupted, text));
         }
     };
-    let facts = converted?.map_err(cannot)?;
-    keep(file, path, command.force)?;
+    let facts = converted?.map_err(write_failure)?;
+    persist(file, path, command.force)?;
     drop(progress);
     match global.output {
-        Format::Json => output::json(&Printed { file: path, facts })?,
+        Format::Json => output::json(&JsonOutput { file: path, facts })?,
         Format::Name => output::line(path.display().to_string())?,
         Format::Table => output::line(format!(
             "{}: {} with {} keys and {} leases at revision {}",
@@ -96,10 +97,13 @@ pub async fn run(global: &Global, command: Convert) -> Outcome {
 
 /// Reads the snapshot at `source` and writes it in etcd's format. The inner error is that of the
 /// output.
-fn convert(source: &Path, mut output: File) -> Result<std::io::Result<Converted>, BackupError> {
+fn convert(
+    source: &Path,
+    mut output: File,
+) -> Result<std::io::Result<ConversionSummary>, BackupError> {
     let (facts, machine) = backup::load(source)?;
     let written = etcd_database::write(&machine, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));
     let (revision, keys, leases) = (facts.revision, facts.keys, machine.leases());
-    Ok(written.map(|bytes| Converted { bytes, revision, keys, leases }))
+    Ok(written.map(|bytes| ConversionSummary { bytes, revision, keys, leases }))
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use crate::cli::Global;
-use crate::cli::failure::Outcome;
+use crate::cli::failure::CommandResult;
 use crate::cli::output::{self, Format};
-use crate::supervisor::backup::{self, Facts};
+use crate::supervisor::backup::{self, BackupInfo};
 use crate::types::NodeId;
 
 /// Verify a snapshot file and show its contents
@@ -30,28 +30,28 @@ pub struct Inspect {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     file: &'a std::path::Path,
     #[serde(flatten)]
-    facts: &'a Facts,
+    facts: &'a BackupInfo,
 }
 
-pub fn run(global: &Global, command: &Inspect) -> Outcome {
+pub fn run(global: &Global, command: &Inspect) -> CommandResult {
     let facts = backup::inspect(&command.file)?;
     match global.output {
-        Format::Json => output::json(&Printed { file: &command.file, facts: &facts })?,
+        Format::Json => output::json(&JsonOutput { file: &command.file, facts: &facts })?,
         Format::Name => output::line(command.file.display().to_string())?,
         Format::Table => print(&facts)?,
     }
     Ok(0)
 }
 
-fn print(facts: &Facts) -> Result<(), crate::cli::failure::Failure> {
+fn print(facts: &BackupInfo) -> Result<(), crate::cli::failure::Failure> {
     let ids = |ids: &[NodeId]| match ids {
         [] => "none".to_owned(),
         ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
     };
-    output::line(super::in_words(facts))?;
+    output::line(super::describe(facts))?;
     output::line(format!("cluster     {}", facts.cluster))?;
     output::line(format!("voters      {}", ids(&facts.voters)))?;
     output::line(format!("learners    {}", ids(&facts.learners)))?;

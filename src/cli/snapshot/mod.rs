@@ -7,8 +7,8 @@ mod restore;
 pub(super) mod save;
 
 use super::Global;
-use super::failure::{Failure, Outcome};
-use crate::supervisor::backup::{BackupError, Facts};
+use super::failure::{CommandResult, Failure};
+use crate::supervisor::backup::{BackupError, BackupInfo};
 
 /// Subcommands of `kvctl snapshot`.
 #[derive(Debug, clap::Subcommand)]
@@ -27,7 +27,7 @@ pub enum Snapshot {
     Convert(convert::Convert),
 }
 
-pub async fn run(global: &Global, command: Snapshot) -> Outcome {
+pub async fn run(global: &Global, command: Snapshot) -> CommandResult {
     match command {
         Snapshot::Now(command) => now::run(global, command).await,
         Snapshot::Save(command) => save::run(global, command).await,
@@ -44,7 +44,7 @@ impl From<BackupError> for Failure {
 }
 
 /// Summarizes a snapshot in one line.
-fn in_words(facts: &Facts) -> String {
+fn describe(facts: &BackupInfo) -> String {
     format!(
         "{} of state as of entry {} (term {}): {} keys at revision {}",
         super::units::short_size(facts.bytes),

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
 use crate::cli::units::parse_positive_duration;
-use crate::cli::{Global, cluster, member, reach};
-use crate::control::Taken;
+use crate::cli::{Global, cluster, connection, member};
+use crate::control::SnapshotResult;
 use crate::types::NodeId;
 
 /// Take a snapshot now on every running node, one after the other
@@ -25,8 +25,8 @@ Examples:
 JSON fields: schema_version, taken: node, done, message")]
 pub struct Now {
     /// Node that takes the snapshot, or `all`
-    #[arg(long, value_name = "ID|all", default_value = "all", value_parser = parse_which)]
-    pub node: Which,
+    #[arg(long, value_name = "ID|all", default_value = "all", value_parser = parse_target)]
+    pub node: SnapshotTarget,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -34,35 +34,35 @@ pub struct Now {
 
 /// One node, or all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
+pub enum SnapshotTarget {
     All,
     Node(NodeId),
 }
 
-fn parse_which(text: &str) -> Result<Which, String> {
+fn parse_target(text: &str) -> Result<SnapshotTarget, String> {
     match text {
-        "all" => Ok(Which::All),
-        _ => reach::parse_node(text)
-            .map(Which::Node)
+        "all" => Ok(SnapshotTarget::All),
+        _ => connection::parse_node(text)
+            .map(SnapshotTarget::Node)
             .map_err(|_| "expected a node ID (1 or greater) or `all`".to_owned()),
     }
 }
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
-    taken: Vec<Taken>,
+struct JsonOutput {
+    taken: Vec<SnapshotResult>,
 }
 
-pub async fn run(global: &Global, command: Now) -> Outcome {
+pub async fn run(global: &Global, command: Now) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
     let node = match command.node {
-        Which::All => None,
-        Which::Node(node) => Some(node),
+        SnapshotTarget::All => None,
+        SnapshotTarget::Node(node) => Some(node),
     };
     let call = supervisor.take_snapshot(node, command.timeout);
     let taken =
-        member::watched(&supervisor, "taking snapshots", call).await.map_err(|failure| {
+        member::with_progress(&supervisor, "taking snapshots", call).await.map_err(|failure| {
             failure.next(format!("check the nodes: kvctl{} cluster status", global.flag()))
         })?;
     let failed: Vec<String> = taken
@@ -71,7 +71,7 @@ pub async fn run(global: &Global, command: Now) -> Outcome {
         .map(|taken| format!("node {}: {}", taken.node, taken.message))
         .collect();
     match global.output {
-        Format::Json => output::json(&Printed { taken })?,
+        Format::Json => output::json(&JsonOutput { taken })?,
         Format::Name => {
             let done = taken.iter().filter(|taken| taken.done);
             done.map(|taken| taken.node.to_string()).try_for_each(output::line)?;

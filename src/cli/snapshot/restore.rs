@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format, Progress};
 use crate::cli::units::parse_positive_duration;
 use crate::cli::{Global, cluster};
 use crate::config::{ClusterConfig, Durability, Home, Transport};
 use crate::control::ClusterStatus;
-use crate::supervisor::backup::{self, BackupError, Facts};
-use crate::supervisor::launch::{self, Start, Until};
+use crate::supervisor::backup::{self, BackupError, BackupInfo};
+use crate::supervisor::launch::{self, StartOptions, Until};
 
 /// Start a new cluster from a saved snapshot
 ///
@@ -51,21 +51,21 @@ pub struct Restore {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed<'a> {
+struct JsonOutput<'a> {
     file: &'a std::path::Path,
     name: &'a str,
     nodes: u32,
     started: bool,
-    snapshot: &'a Facts,
+    snapshot: &'a BackupInfo,
 }
 
-pub async fn run(global: &Global, command: Restore) -> Outcome {
+pub async fn run(global: &Global, command: Restore) -> CommandResult {
     let home = Home::from_environment()?;
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
     (config.transport, config.durability) = (command.transport, command.durability);
     let progress = Progress::spinner("restoring");
-    let mut told = |what: String| progress.message(what);
-    let restored = backup::restore(&home, &config, &command.file, &mut told);
+    let mut on_progress = |what: String| progress.message(what);
+    let restored = backup::restore(&home, &config, &command.file, &mut on_progress);
     drop(progress);
     let facts = restored.map_err(|error| explain(global, error))?;
     cluster::warn_if_even(config.nodes);
@@ -74,7 +74,7 @@ pub async fn run(global: &Global, command: Restore) -> Outcome {
     }
     let name = config.name.as_str();
     match global.output {
-        Format::Json => output::json(&Printed {
+        Format::Json => output::json(&JsonOutput {
             file: &command.file,
             name,
             nodes: config.nodes,
@@ -87,7 +87,7 @@ pub async fn run(global: &Global, command: Restore) -> Outcome {
             output::line(format!(
                 "{how} the cluster `{name}` of {} nodes from {}",
                 config.nodes,
-                super::in_words(&facts)
+                super::describe(&facts)
             ))?;
         }
     }
@@ -110,7 +110,7 @@ fn explain(global: &Global, error: BackupError) -> Failure {
 
 async fn start(global: &Global, home: &Home, timeout: Duration) -> Result<ClusterStatus, Failure> {
     let progress = Progress::spinner("starting");
-    let supervisor = launch::start(&home.cluster(&global.name), &Start::default()).await?;
+    let supervisor = launch::start(&home.cluster(&global.name), &StartOptions::default()).await?;
     let started = launch::wait(&supervisor, Until::Ready, timeout, |_| {}).await;
     drop(progress);
     started.map_err(|error| {

@@ -19,23 +19,23 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use crate::cli::failure::{Exit, Failure, Outcome};
+use crate::cli::connection::{self, ConnectOptions};
+use crate::cli::failure::{CommandResult, Exit, Failure};
 use crate::cli::interrupt::Interrupt;
 use crate::cli::output::{self, Format, Progress};
-use crate::cli::reach::{self, Reach};
 use crate::cli::units::{parse_positive_duration, short_duration, short_size};
 use crate::cli::{Global, cluster};
 use crate::client::Range;
-use crate::control::{NodeClient, NodeState, NodeStatus, SnapshotFacts, SupervisorClient};
-use crate::replica::{Consistency, Order, OrderResult};
-use crate::supervisor::backup::Check;
+use crate::control::{NodeClient, NodeState, NodeStatus, SnapshotDescription, SupervisorClient};
+use crate::replica::{AdminRequest, AdminResult, Consistency};
+use crate::supervisor::backup::SnapshotVerifier;
 use crate::types::{LogIndex, NodeId, Revision, Term};
 
 /// Interval between checks of a node that has not applied enough yet.
-const GLANCE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Time limit for the status of a node.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Save the whole state in one checksummed file
 ///
@@ -56,7 +56,7 @@ pub struct Save {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Node that takes the snapshot [default: the leader]
-    #[arg(long, value_name = "ID", value_parser = reach::parse_node)]
+    #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
     /// Replace an existing file
     #[arg(long)]
@@ -68,7 +68,7 @@ pub struct Save {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct Printed {
+struct JsonOutput {
     file: PathBuf,
     node: NodeId,
     index: LogIndex,
@@ -78,7 +78,7 @@ struct Printed {
     seconds: f64,
 }
 
-pub async fn run(global: &Global, command: Save) -> Outcome {
+pub async fn run(global: &Global, command: Save) -> CommandResult {
     let began = Instant::now();
     refuse_to_overwrite(&command.file, command.force)?;
     let mut interrupt = Interrupt::new()?;
@@ -113,43 +113,43 @@ pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failur
     Ok(())
 }
 
-async fn save(global: &Global, command: &Save, began: Instant) -> Result<Printed, Failure> {
-    let end = began + command.timeout;
+async fn save(global: &Global, command: &Save, began: Instant) -> Result<JsonOutput, Failure> {
+    let deadline = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
-    let mut file = beside(&command.file)?;
+    let mut file = temp_file_beside(&command.file)?;
     let progress = Progress::spinner("reading the newest revision");
     let revision = newest_revision(global, command.timeout).await?;
     progress.message("waiting for an up-to-date node");
     let supervisor = cluster::supervisor(global).await?;
-    let (node, status) = informed(&supervisor, command.node, revision, end).await?;
+    let (node, status) = wait_for_revision(&supervisor, command.node, revision, deadline).await?;
     progress.message(format!("node {} is taking a snapshot", node.node));
     let client = NodeClient::connect(node.node, &node.control).await?;
-    let left = end.saturating_duration_since(Instant::now());
-    match client.order(&Order::TakeSnapshot, left).await? {
-        OrderResult::Done(_) => {}
-        OrderResult::Refused { message, .. } => {
+    let left = deadline.saturating_duration_since(Instant::now());
+    match client.order(&AdminRequest::TakeSnapshot, left).await? {
+        AdminResult::Done(_) => {}
+        AdminResult::Refused { message, .. } => {
             return Err(Failure::failed(format!("node {}: {message}", node.node)));
         }
-        OrderResult::Unknown(why) => {
+        AdminResult::Unknown(why) => {
             let text = format!("node {} has not taken a snapshot: {why}", node.node);
             return Err(Failure::new(Exit::NoQuorum, text));
         }
     }
     drop(progress);
     let facts = copy(&client, &status, &mut file).await?;
-    keep(file, &command.file, command.force)?;
-    let SnapshotFacts { index, term, bytes } = facts;
+    persist(file, &command.file, command.force)?;
+    let SnapshotDescription { index, term, bytes } = facts;
     let seconds = began.elapsed().as_secs_f64();
     let file = command.file.clone();
-    Ok(Printed { file, node: node.node, index, term, bytes, revision, seconds })
+    Ok(JsonOutput { file, node: node.node, index, term, bytes, revision, seconds })
 }
 
 /// Reads the revision that the file must contain.
 async fn newest_revision(global: &Global, timeout: Duration) -> Result<Revision, Failure> {
-    let reach = Reach { endpoints: Vec::new(), timeout };
+    let reach = ConnectOptions { endpoints: Vec::new(), timeout };
     // Select this cluster even if KVRAFT_ENDPOINTS names another.
     let global = &Global { is_named: true, ..global.clone() };
-    let connected = reach::connect(global, &reach, None).await?;
+    let connected = connection::connect(global, &reach, None).await?;
     let range = Range { limit: 1, keys_only: true, ..Range::prefix("") };
     match connected.client.range(range, Consistency::Linearizable).await {
         Ok(read) => Ok(read.answer.revision),
@@ -158,11 +158,11 @@ async fn newest_revision(global: &Global, timeout: Duration) -> Result<Revision,
 }
 
 /// Returns the node that is to take the snapshot, once it has applied everything up to `revision`.
-async fn informed(
+async fn wait_for_revision(
     supervisor: &SupervisorClient,
     wanted: Option<NodeId>,
     revision: Revision,
-    end: Instant,
+    deadline: Instant,
 ) -> Result<(NodeState, NodeStatus), Failure> {
     loop {
         let status = supervisor.status().await?;
@@ -172,27 +172,30 @@ async fn informed(
         let node = wanted.or(status.leader).and_then(|id| status.node(id));
         if let Some(node) = node
             && let Ok(client) = NodeClient::connect(node.node, &node.control).await
-            && let Ok(fresh) = client.status(PATIENCE).await
+            && let Ok(fresh) = client.status(STATUS_TIMEOUT).await
             && fresh.revision >= revision
         {
             return Ok((node.clone(), fresh));
         }
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             let which = wanted.map_or_else(|| "a leader".to_owned(), |id| format!("node {id}"));
             let text = format!("timed out waiting for {which} to apply all acknowledged writes");
             return Err(Failure::new(Exit::NoQuorum, text));
         }
-        tokio::time::sleep(GLANCE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Creates a file in the same directory. It is deleted unless it gets its final name.
-pub(super) fn beside(path: &Path) -> Result<NamedTempFile, Failure> {
+pub(super) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
     temporary_with_mode(path, 0o600)
 }
 
-/// Like [`beside`], with the permissions `mode` less the umask.
-pub(in crate::cli) fn temporary_with_mode(path: &Path, mode: u32) -> Result<NamedTempFile, Failure> {
+/// Like [`temp_file_beside`], with the permissions `mode` less the umask.
+pub(in crate::cli) fn temporary_with_mode(
+    path: &Path,
+    mode: u32,
+) -> Result<NamedTempFile, Failure> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -201,7 +204,11 @@ pub(in crate::cli) fn temporary_with_mode(path: &Path, mode: u32) -> Result<Name
         .file_name()
         .ok_or_else(|| Failure::usage(format!("{} is not a valid file name", path.display())))?;
     let prefix = format!("{}.", name.to_string_lossy());
-    let made = tempfile::Builder::new().prefix(&prefix).suffix(".tmp").permissions(PermissionsExt::from_mode(mode)).tempfile_in(directory);
+    let made = tempfile::Builder::new()
+        .prefix(&prefix)
+        .suffix(".tmp")
+        .permissions(PermissionsExt::from_mode(mode))
+        .tempfile_in(directory);
     made.map_err(|error| {
         Failure::failed(format!("cannot write into {}: {error}", directory.display()))
     })
@@ -212,7 +219,7 @@ async fn copy(
     client: &NodeClient,
     status: &NodeStatus,
     file: &mut NamedTempFile,
-) -> Result<SnapshotFacts, Failure> {
+) -> Result<SnapshotDescription, Failure> {
     let (snapshot, facts) = client.open_snapshot().await?;
     if facts.index < status.applied_index {
         let (has, wants) = (facts.index, status.applied_index);
@@ -226,7 +233,7 @@ async fn copy(
     };
     let unwritable =
         |error: io::Error| Failure::failed(format!("cannot write the snapshot: {error}"));
-    let mut check = Check::default();
+    let mut check = SnapshotVerifier::default();
     let mut offset = 0;
     while offset < facts.bytes {
         let chunk = snapshot.read(offset).await?;
@@ -244,7 +251,11 @@ async fn copy(
 }
 
 /// Gives the file its final name and makes that durable.
-pub(in crate::cli) fn keep(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
+pub(in crate::cli) fn persist(
+    file: NamedTempFile,
+    path: &Path,
+    force: bool,
+) -> Result<(), Failure> {
     let kept = match force {
         true => file.persist(path),
         false => file.persist_noclobber(path),

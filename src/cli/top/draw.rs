@@ -10,8 +10,8 @@ use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Clear, Paragraph};
 
-use super::spark;
-use super::view::{Extent, PAST, Panel, View};
+use super::sparkline;
+use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
 use crate::chaos::Fault;
 use crate::cli::units::timestamp;
 use crate::control::{Health, NodeState, Role, State, Throughput, unix_millis};
@@ -21,13 +21,13 @@ use crate::types::NodeId;
 const BAR: usize = 14;
 
 /// Width of each of the three charts for the last two minutes.
-const PAST_CELLS: usize = 16;
+const HISTORY_CELLS: usize = 16;
 
 /// Minimum number of entries covered by the bar, counted from the newest.
 const WINDOW: u64 = 64;
 
 /// Minimum number of rows for events if links are shown as well.
-const FEWEST_EVENTS: u16 = 4;
+const MIN_EVENT_ROWS: u16 = 4;
 
 const SHORT_KEYS: &str =
     "p pause  r resume  k kill  s stop  i isolate  d delay  h heal  ? keys  q quit";
@@ -52,26 +52,26 @@ fn style(color: Color) -> Style {
 }
 
 /// Maximum number of lines in the footer.
-const MOST_SAID: usize = 6;
+const MAX_FOOTER_LINES: usize = 6;
 
 const BOLD: Modifier = Modifier::BOLD;
 const DIM: Modifier = Modifier::DIM;
 
 /// Draws the whole screen.
-pub fn screen(frame: &mut Frame<'_>, view: &View) {
+pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     let nodes = view.nodes().len() as u16;
-    let said = footer(view, frame.area().width);
-    let heights = [2, nodes + 1, 1, 0, said.len() as u16];
-    let [head, table, past, rest, foot] = Layout::vertical(heights.map(|height| match height {
+    let footer_lines = footer(view, frame.area().width);
+    let heights = [2, nodes + 1, 1, 0, footer_lines.len() as u16];
+    let [head, table, history, rest, foot] = Layout::vertical(heights.map(|height| match height {
         0 => Constraint::Fill(1),
         height => Constraint::Length(height),
     }))
     .areas(frame.area());
     header(frame, head, view);
     frame.render_widget(Paragraph::new(node_lines(view)), table);
-    frame.render_widget(Paragraph::new(past_line(view)), past);
+    frame.render_widget(Paragraph::new(history_line(view)), history);
     let links = nodes + 1;
-    let both = view.panel == Panel::Both && rest.height >= links + 1 + FEWEST_EVENTS;
+    let both = view.panel == Panel::Both && rest.height >= links + 1 + MIN_EVENT_ROWS;
     let height = match view.panel {
         Panel::Links => rest.height,
         Panel::Both if both => links + 1,
@@ -81,13 +81,13 @@ pub fn screen(frame: &mut Frame<'_>, view: &View) {
         Layout::vertical([Constraint::Length(height), Constraint::Fill(1)]).areas(rest);
     frame.render_widget(Paragraph::new(link_lines(view)), above);
     frame.render_widget(Paragraph::new(event_lines(view, below.height)), below);
-    frame.render_widget(Paragraph::new(said), foot);
+    frame.render_widget(Paragraph::new(footer_lines), foot);
     if view.help {
         help(frame);
     }
 }
 
-fn header(frame: &mut Frame<'_>, area: Rect, view: &View) {
+fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
     let Some(status) = &view.status else {
         frame.render_widget(Paragraph::new("waiting for the supervisor …"), area);
         return;
@@ -98,7 +98,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &View) {
         Span::styled(status.name.to_string(), BOLD),
         Span::raw(format!(" {leader} leads, term {}  ", status.term)),
     ];
-    match (view.unheard_for(), status.health()) {
+    match (view.unreachable_for(), status.health()) {
         (Some(since), _) => first.push(Span::styled(
             format!("UNKNOWN: no supervisor for {}", seconds(since)),
             style(Color::Red).add_modifier(BOLD),
@@ -127,37 +127,43 @@ fn fault_line(faults: &[Fault]) -> Line<'static> {
 }
 
 /// Returns the charts for the last two minutes. Each one is scaled to its own maximum.
-fn past_line(view: &View) -> Line<'static> {
+fn history_line(view: &ViewState) -> Line<'static> {
     let end = unix_millis();
-    let span = (end.saturating_sub(PAST.as_millis() as u64), end);
+    let span = (end.saturating_sub(HISTORY_WINDOW.as_millis() as u64), end);
     let row = |name: &str, of: fn(&Throughput) -> Option<f64>| {
-        let figures = view.past.iter().filter_map(|moment| Some((moment.at_millis, of(moment)?)));
-        format!("  {name} {}", spark::line(figures, span, PAST_CELLS, view.ascii))
+        let figures =
+            view.history.iter().filter_map(|sample| Some((sample.at_millis, of(sample)?)));
+        format!("  {name} {}", sparkline::line(figures, span, HISTORY_CELLS, view.ascii))
     };
     let rows = [
-        row("write", |moment| moment.writes),
-        row("read", |moment| moment.reads),
-        row("fail", |moment| moment.failed),
+        row("write", |sample| sample.writes),
+        row("read", |sample| sample.reads),
+        row("fail", |sample| sample.failed),
     ];
     Line::styled(format!("  2 min{}", rows.concat()), DIM)
 }
 
-fn node_lines(view: &View) -> Vec<Line<'static>> {
+fn node_lines(view: &ViewState) -> Vec<Line<'static>> {
     let head = format!(
         "  {:<4} {:<13} {:<9} {:>5} {:>8} {:>6}  {:<BAR$}  {}",
         "NODE", "STATE", "ROLE", "TERM", "COMMIT", "LAG", "LOG", "BELIEVES",
     );
     let mut lines = vec![Line::styled(head, BOLD)];
     let extents: Vec<_> = view.nodes().iter().map(|node| view.extent(node)).collect();
-    let most = extents.iter().flatten().map(Extent::behind).max().unwrap_or(0);
+    let most = extents.iter().flatten().map(LogExtent::behind).max().unwrap_or(0);
     let window = WINDOW.max(most.saturating_mul(6) / 5);
     let nodes = view.nodes().iter().zip(extents);
     lines.extend(nodes.map(|(node, extent)| node_line(view, node, extent, window)));
     lines
 }
 
-fn node_line(view: &View, node: &NodeState, extent: Option<Extent>, window: u64) -> Line<'static> {
-    let chosen = Some(node.node) == view.chosen;
+fn node_line(
+    view: &ViewState,
+    node: &NodeState,
+    extent: Option<LogExtent>,
+    window: u64,
+) -> Line<'static> {
+    let chosen = Some(node.node) == view.selected;
     let mark = if chosen { ">" } else { " " };
     let unknown = view.unknown_for(node);
     let state = match (unknown, node.state) {
@@ -173,13 +179,13 @@ fn node_line(view: &View, node: &NodeState, extent: Option<Extent>, window: u64)
     };
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     let commit = report.map(|it| it.commit_index.0);
-    let lag = extent.as_ref().map(Extent::behind);
+    let lag = extent.as_ref().map(LogExtent::behind);
     let believes = match (report.and_then(|it| it.leader), &view.status) {
         (Some(leader), Some(status)) if Some(leader) == status.leader => format!("{leader}"),
         (Some(leader), _) => format!("{leader} (stale)"),
         (None, _) => "nobody".to_owned(),
     };
-    let bar = extent.map_or(String::new(), |Extent { committed, durable, last }| {
+    let bar = extent.map_or(String::new(), |LogExtent { committed, durable, last }| {
         let at = |index: u64| (index + window).saturating_sub(last) * BAR as u64 / window.max(1);
         bar(view.ascii, at(committed.min(durable)), at(durable), at(last))
     });
@@ -225,14 +231,14 @@ fn bar(ascii: bool, committed: u64, durable: u64, last: u64) -> String {
 }
 
 /// Returns a table of the links, from rows to columns, with messages per second and delivery time.
-fn link_lines(view: &View) -> Vec<Line<'static>> {
+fn link_lines(view: &ViewState) -> Vec<Line<'static>> {
     const CELL: usize = 13;
     let ids: Vec<NodeId> = view.nodes().iter().map(|node| node.node).collect();
     let arrow = if view.ascii { ">" } else { "→" };
     let head = ids.iter().map(|id| format!("{:>CELL$}", format!("{arrow} {id}")));
     let mut lines = vec![Line::styled(format!("  LINKS {}", head.collect::<String>()), BOLD)];
     for from in &ids {
-        let rates = view.meter.of(*from);
+        let rates = view.rates.of(*from);
         let mut spans = vec![Span::raw(format!("  {from:<6}"))];
         for to in &ids {
             let faulty = fault_on(&view.faults, *from, *to);
@@ -264,11 +270,11 @@ fn fault_on(faults: &[Fault], from: NodeId, to: NodeId) -> Option<&'static str> 
     })
 }
 
-fn event_lines(view: &View, height: u16) -> Vec<Line<'static>> {
+fn event_lines(view: &ViewState, height: u16) -> Vec<Line<'static>> {
     let rows = usize::from(height).saturating_sub(1);
-    let end = view.events.len().saturating_sub(view.back);
+    let end = view.events.len().saturating_sub(view.scroll_back);
     let begin = end.saturating_sub(rows);
-    let title = match view.back {
+    let title = match view.scroll_back {
         0 => "  EVENTS".to_owned(),
         back => format!("  EVENTS, {back} newer ones below: Esc"),
     };
@@ -292,30 +298,34 @@ fn event_lines(view: &View, height: u16) -> Vec<Line<'static>> {
     lines
 }
 
-/// Returns the latest message, wrapped into at most `MOST_SAID` lines.
-fn footer(view: &View, width: u16) -> Vec<Line<'static>> {
-    let (text, look) = match (view.trouble(), &view.message) {
-        (Some(trouble), _) => (trouble, style(Color::Red).add_modifier(BOLD)),
+/// Returns the latest message, wrapped into at most `MAX_FOOTER_LINES` lines.
+fn footer(view: &ViewState, width: u16) -> Vec<Line<'static>> {
+    let (text, text_style) = match (view.supervisor_error(), &view.message) {
+        (Some(error), _) => (error, style(Color::Red).add_modifier(BOLD)),
         (None, Some(message)) => (message.as_str(), Style::new().add_modifier(BOLD)),
         (None, None) => (SHORT_KEYS, Style::new().add_modifier(DIM)),
     };
     let lines = textwrap::wrap(text, usize::from(width.max(1)));
-    lines.into_iter().take(MOST_SAID).map(|line| Line::styled(line.into_owned(), look)).collect()
+    lines
+        .into_iter()
+        .take(MAX_FOOTER_LINES)
+        .map(|line| Line::styled(line.into_owned(), text_style))
+        .collect()
 }
 
 fn help(frame: &mut Frame<'_>) {
     let lines: Vec<Line<'_>> = KEYS.lines().map(Line::raw).collect();
     let (width, height) = (80.min(frame.area().width), lines.len() as u16 + 2);
     let area = frame.area();
-    let place = Rect {
+    let popup = Rect {
         x: (area.width - width) / 2,
         y: area.height.saturating_sub(height) / 2,
         width,
         height: height.min(area.height),
     };
-    frame.render_widget(Clear, place);
+    frame.render_widget(Clear, popup);
     let block = ratatui::widgets::Block::bordered().title(" Keys ");
-    frame.render_widget(Paragraph::new(lines).block(block), place);
+    frame.render_widget(Paragraph::new(lines).block(block), popup);
 }
 
 fn seconds(time: Duration) -> String {

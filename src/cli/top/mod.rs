@@ -8,12 +8,12 @@
 //!
 //! Actions take the same path as those of other commands. The screen is updated meanwhile.
 
-mod ask;
-mod deed;
+mod action;
 mod draw;
-mod keys;
+mod key_bindings;
+mod poll;
 mod rates;
-mod spark;
+mod sparkline;
 mod view;
 
 use std::io::IsTerminal;
@@ -21,11 +21,11 @@ use std::io::IsTerminal;
 use ratatui::crossterm::event::{self, Event as Input};
 use tokio::sync::mpsc;
 
-use self::ask::Heard;
-use self::deed::Deed;
-use self::keys::Wish;
-use self::view::View;
-use super::failure::{Failure, Outcome};
+use self::action::UserAction;
+use self::key_bindings::KeyCommand;
+use self::poll::PollResult;
+use self::view::ViewState;
+use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::{Global, cluster};
 use crate::control::SupervisorClient;
@@ -51,19 +51,19 @@ pub struct Top {
     pub ascii: bool,
 }
 
-pub async fn run(global: &Global, command: Top) -> Outcome {
+pub async fn run(global: &Global, command: Top) -> CommandResult {
     if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
         return Err(Failure::usage("`kvctl top` needs a terminal").next("kvctl cluster status"));
     }
     let supervisor = cluster::supervisor(global).await?;
     let mut interrupt = Interrupt::new()?;
-    let mut terminal = ratatui::try_init().map_err(no_screen)?;
+    let mut terminal = ratatui::try_init().map_err(terminal_error)?;
     let watched = watch(global, &command, supervisor, &mut terminal, &mut interrupt).await;
     ratatui::restore();
     watched.map(|()| 0)
 }
 
-fn no_screen(error: std::io::Error) -> Failure {
+fn terminal_error(error: std::io::Error) -> Failure {
     Failure::failed(format!("cannot draw on this terminal: {error}"))
 }
 
@@ -89,42 +89,47 @@ async fn watch(
     interrupt: &mut Interrupt,
 ) -> Result<(), Failure> {
     let mut keyboard = keyboard();
-    let mut view = View::new(command.ascii);
-    let mut heard = ask::begin(global.clone(), supervisor);
-    let mut pace = tokio::time::interval(ask::PACE);
-    pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (done, mut deeds) = mpsc::channel(16);
+    let mut view = ViewState::new(command.ascii);
+    let mut polled = poll::start(global.clone(), supervisor);
+    let mut ticker = tokio::time::interval(poll::POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (done, mut outcomes) = mpsc::channel(16);
     loop {
         tokio::select! {
             // Redraw even if there is no response: the times on the screen advance.
-            _ = pace.tick() => {}
-            Some(heard) = heard.recv() => match heard {
-                Heard::All { status, faults, events, moments } => {
-                    view.heard(*status, faults, events);
-                    view.remember(moments);
+            _ = ticker.tick() => {}
+            Some(polled) = polled.recv() => match polled {
+                PollResult::Update { status, faults, events, moments } => {
+                    view.update(*status, faults, events);
+                    view.add_samples(moments);
                 }
-                Heard::Nothing(why) => view.silent(why),
+                PollResult::Failed(why) => view.set_poll_error(why),
             },
-            Some(input) = keyboard.recv() => match keys::wish(&view, &input) {
-                Some(Wish::Quit) => return Ok(()),
-                Some(Wish::Do(deed)) => begin(global, deed, &done, &mut view),
-                Some(Wish::Show(change)) => change.apply(&mut view),
+            Some(input) = keyboard.recv() => match key_bindings::command_for(&view, &input) {
+                Some(KeyCommand::Quit) => return Ok(()),
+                Some(KeyCommand::Run(user_action)) => start_action(global, user_action, &done, &mut view),
+                Some(KeyCommand::Show(change)) => change.apply(&mut view),
                 None => {}
             },
-            Some(said) = deeds.recv() => view.deed_done(said),
+            Some(outcome) = outcomes.recv() => view.action_finished(outcome),
             () = interrupt.signalled() => return Ok(()),
         }
-        terminal.draw(|frame| draw::screen(frame, &view)).map_err(no_screen)?;
+        terminal.draw(|frame| draw::screen(frame, &view)).map_err(terminal_error)?;
     }
 }
 
 /// Starts an action in its own task, because it may take seconds.
-fn begin(global: &Global, deed: Deed, done: &mpsc::Sender<deed::Said>, view: &mut View) {
-    view.deed_begun(&deed);
+fn start_action(
+    global: &Global,
+    user_action: UserAction,
+    done: &mpsc::Sender<action::ActionOutcome>,
+    view: &mut ViewState,
+) {
+    view.action_started(&user_action);
     let (global, done) = (global.clone(), done.clone());
     tokio::task::spawn_local(async move {
-        let said = deed::perform(&global, deed).await;
+        let outcome = action::perform(&global, user_action).await;
         // The receiver is gone if the screen has been closed.
-        let _ = done.send(said).await;
+        let _ = done.send(outcome).await;
     });
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::control::{LinkTraffic, NodeState, Served};
+use crate::control::{LinkTraffic, NodeState, ServedRequests};
 use crate::types::NodeId;
 
 /// Recent rates of one node.
@@ -30,22 +30,22 @@ pub struct LinkRate {
 
 /// Last report of each node, as the basis for its rates.
 #[derive(Debug, Default)]
-pub struct Meter {
-    last: BTreeMap<NodeId, Last>,
+pub struct RateTracker {
+    last: BTreeMap<NodeId, LastReport>,
 }
 
 #[derive(Debug)]
-struct Last {
+struct LastReport {
     pid: u32,
     at_millis: u64,
-    served: Served,
+    served: ServedRequests,
     links: BTreeMap<NodeId, LinkTraffic>,
     rates: Rates,
 }
 
-impl Meter {
+impl RateTracker {
     /// Updates the rates with the latest report of a node.
-    pub fn take(&mut self, node: &NodeState) {
+    pub fn update(&mut self, node: &NodeState) {
         let (Some(report), Some(at_millis)) = (&node.report, node.report_millis) else {
             self.last.remove(&node.node);
             return;
@@ -61,7 +61,7 @@ impl Meter {
             _ => Rates::default(),
         };
         let served = report.served.clone();
-        let last = Last { pid: report.pid, at_millis, served, links, rates };
+        let last = LastReport { pid: report.pid, at_millis, served, links, rates };
         self.last.insert(node.node, last);
     }
 
@@ -71,8 +71,8 @@ impl Meter {
 }
 
 fn between(
-    last: &Last,
-    served: &Served,
+    last: &LastReport,
+    served: &ServedRequests,
     links: &BTreeMap<NodeId, LinkTraffic>,
     seconds: f64,
 ) -> Rates {

@@ -3,24 +3,24 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::deed::{Deed, Said};
-use super::rates::{Meter, Rates};
+use super::action::{ActionOutcome, UserAction};
+use super::rates::{RateTracker, Rates};
 use crate::chaos::Fault;
 use crate::control::{ClusterStatus, Event, NodeState, State, Throughput, unix_millis};
 use crate::types::NodeId;
 
 /// Age above which a report does not describe the current state of a node.
-const STALE: Duration = Duration::from_secs(2);
+const STALE_AFTER: Duration = Duration::from_secs(2);
 
 /// Maximum number of events to keep.
 const MAX_EVENTS: usize = 1000;
 
 /// Time span for which the throughput is kept.
-pub const PAST: Duration = Duration::from_secs(120);
+pub const HISTORY_WINDOW: Duration = Duration::from_secs(120);
 
 /// Progress of a log, as indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Extent {
+pub struct LogExtent {
     pub committed: u64,
     /// Last durable entry on this node.
     pub durable: u64,
@@ -28,7 +28,7 @@ pub struct Extent {
     pub last: u64,
 }
 
-impl Extent {
+impl LogExtent {
     /// Returns the number of entries that are not durable on this node.
     pub fn behind(&self) -> u64 {
         self.last.saturating_sub(self.durable)
@@ -47,93 +47,93 @@ pub enum Panel {
 
 /// Data behind the screen. See the [module](self).
 #[derive(Debug)]
-pub struct View {
+pub struct ViewState {
     pub ascii: bool,
     pub status: Option<ClusterStatus>,
     pub faults: Vec<Fault>,
     pub events: VecDeque<Event>,
-    pub meter: Meter,
+    pub rates: RateTracker,
     /// Throughput of the last two minutes, oldest first.
-    pub past: VecDeque<Throughput>,
+    pub history: VecDeque<Throughput>,
     /// Selected node, on which the keys act.
-    pub chosen: Option<NodeId>,
+    pub selected: Option<NodeId>,
     pub panel: Panel,
     /// Number of events by which the list is scrolled back.
-    pub back: usize,
+    pub scroll_back: usize,
     pub help: bool,
     /// Latest message about an action.
     pub message: Option<String>,
     /// Action that a safety check refused, and that the user can force.
-    pub guarded: Option<Deed>,
+    pub guarded: Option<UserAction>,
     /// Time of the supervisor's last response. `silence` is the reason for a missing one, if it is
     /// known.
-    heard: Instant,
-    silence: Option<String>,
+    last_response: Instant,
+    poll_error: Option<String>,
 }
 
-impl View {
-    pub fn new(ascii: bool) -> View {
-        View {
+impl ViewState {
+    pub fn new(ascii: bool) -> ViewState {
+        ViewState {
             ascii,
             status: None,
             faults: Vec::new(),
             events: VecDeque::new(),
-            meter: Meter::default(),
-            past: VecDeque::new(),
-            chosen: None,
+            rates: RateTracker::default(),
+            history: VecDeque::new(),
+            selected: None,
             panel: Panel::default(),
-            back: 0,
+            scroll_back: 0,
             help: false,
             message: None,
             guarded: None,
-            heard: Instant::now(),
-            silence: None,
+            last_response: Instant::now(),
+            poll_error: None,
         }
     }
 
     /// Updates the view with a response of the supervisor.
-    pub fn heard(&mut self, status: ClusterStatus, faults: Vec<Fault>, events: Vec<Event>) {
-        status.nodes.iter().for_each(|node| self.meter.take(node));
-        if self.back > 0 {
+    pub fn update(&mut self, status: ClusterStatus, faults: Vec<Fault>, events: Vec<Event>) {
+        status.nodes.iter().for_each(|node| self.rates.update(node));
+        if self.scroll_back > 0 {
             // Keep the position of a user who reads older events.
-            self.back += events.len();
+            self.scroll_back += events.len();
         }
         self.events.extend(events);
         let surplus = self.events.len().saturating_sub(MAX_EVENTS);
         self.events.drain(..surplus);
-        self.back = self.back.min(self.events.len());
+        self.scroll_back = self.scroll_back.min(self.events.len());
         let there = |id| status.nodes.iter().any(|node| node.node == id);
-        if !self.chosen.is_some_and(there) {
-            self.chosen = status.nodes.first().map(|node| node.node);
+        if !self.selected.is_some_and(there) {
+            self.selected = status.nodes.first().map(|node| node.node);
         }
         (self.status, self.faults) = (Some(status), faults);
-        (self.heard, self.silence) = (Instant::now(), None);
+        (self.last_response, self.poll_error) = (Instant::now(), None);
     }
 
     /// Adds the throughput since the last response.
-    pub fn remember(&mut self, moments: Vec<Throughput>) {
-        self.past.extend(moments);
-        let begin = unix_millis().saturating_sub(PAST.as_millis() as u64);
-        while self.past.front().is_some_and(|moment| moment.at_millis < begin) {
-            self.past.pop_front();
+    pub fn add_samples(&mut self, samples: Vec<Throughput>) {
+        self.history.extend(samples);
+        let begin = unix_millis().saturating_sub(HISTORY_WINDOW.as_millis() as u64);
+        while self.history.front().is_some_and(|sample| sample.at_millis < begin) {
+            self.history.pop_front();
         }
     }
 
     /// Records that the supervisor does not respond.
-    pub fn silent(&mut self, why: String) {
-        self.silence = Some(why);
+    pub fn set_poll_error(&mut self, why: String) {
+        self.poll_error = Some(why);
     }
 
     /// Returns the time since the last response if the supervisor does not respond.
-    pub fn unheard_for(&self) -> Option<Duration> {
-        let silence = self.heard.elapsed();
-        (self.silence.is_some() || silence > STALE).then_some(silence)
+    pub fn unreachable_for(&self) -> Option<Duration> {
+        let silence = self.last_response.elapsed();
+        (self.poll_error.is_some() || silence > STALE_AFTER).then_some(silence)
     }
 
     /// Returns the problem with the supervisor, if there is one.
-    pub fn trouble(&self) -> Option<&str> {
-        self.unheard_for()?;
-        Some(self.silence.as_deref().unwrap_or("the supervisor is running but does not answer"))
+    pub fn supervisor_error(&self) -> Option<&str> {
+        self.unreachable_for()?;
+        Some(self.poll_error.as_deref().unwrap_or("the supervisor is running but does not answer"))
     }
 
     pub fn nodes(&self) -> &[NodeState] {
@@ -148,15 +148,15 @@ impl View {
     pub fn unknown_for(&self, node: &NodeState) -> Option<Duration> {
         let since = node.report_millis.unwrap_or(node.since_millis);
         let age = Duration::from_millis(unix_millis().saturating_sub(since));
-        let runs = node.state == State::Running && self.unheard_for().is_none();
-        (!runs || node.report.is_none() || age > STALE).then_some(age)
+        let runs = node.state == State::Running && self.unreachable_for().is_none();
+        (!runs || node.report.is_none() || age > STALE_AFTER).then_some(age)
     }
 
     /// Returns the progress of a node's log relative to the leader's. Nodes report at different
     /// times, so that under load, entries written between two reports would appear as a lead or a
     /// lag. The report of the leader therefore describes all nodes. A node's own report is used
     /// only if there is no leader.
-    pub fn extent(&self, node: &NodeState) -> Option<Extent> {
+    pub fn extent(&self, node: &NodeState) -> Option<LogExtent> {
         let own = node.report.as_ref()?;
         let leader = self.status.as_ref().and_then(|status| self.node(status.leader?));
         let leader = leader.and_then(|leader| leader.report.as_ref());
@@ -166,9 +166,9 @@ impl View {
         });
         Some(match seen {
             Some((leader, durable)) => {
-                Extent { committed: leader.commit_index.0, durable, last: leader.last_index.0 }
+                LogExtent { committed: leader.commit_index.0, durable, last: leader.last_index.0 }
             }
-            None => Extent {
+            None => LogExtent {
                 committed: own.commit_index.0,
                 durable: own.durable_index.0,
                 last: own.last_index.0,
@@ -181,7 +181,7 @@ impl View {
         let mut total = Rates::default();
         let mut micros = 0.0;
         for node in self.nodes() {
-            let rates = self.meter.of(node.node);
+            let rates = self.rates.of(node.node);
             total.reads += rates.reads;
             total.writes += rates.writes;
             total.failed += rates.failed;
@@ -195,27 +195,27 @@ impl View {
     }
 
     /// Moves the selection by `steps` nodes.
-    pub fn choose(&mut self, steps: isize) {
+    pub fn move_selection(&mut self, steps: isize) {
         let ids: Vec<NodeId> = self.nodes().iter().map(|node| node.node).collect();
-        let at = ids.iter().position(|id| Some(*id) == self.chosen).unwrap_or(0);
+        let at = ids.iter().position(|id| Some(*id) == self.selected).unwrap_or(0);
         if !ids.is_empty() {
             let next = (at as isize + steps).rem_euclid(ids.len() as isize);
-            self.chosen = ids.get(next as usize).copied();
+            self.selected = ids.get(next as usize).copied();
         }
     }
 
-    pub fn deed_begun(&mut self, deed: &Deed) {
-        self.message = Some(format!("{} …", deed.what));
+    pub fn action_started(&mut self, action: &UserAction) {
+        self.message = Some(format!("{} …", action.kind));
         self.guarded = None;
     }
 
-    pub fn deed_done(&mut self, said: Said) {
-        match said {
-            Said::Done(words) => self.message = Some(words),
-            Said::Refused(why) => self.message = Some(why),
-            Said::Guarded(why, deed) => {
+    pub fn action_finished(&mut self, outcome: ActionOutcome) {
+        match outcome {
+            ActionOutcome::Done(words) => self.message = Some(words),
+            ActionOutcome::Refused(why) => self.message = Some(why),
+            ActionOutcome::Guarded(why, action) => {
                 self.message = Some(format!("{why}  (y: do it anyway)"));
-                self.guarded = Some(deed);
+                self.guarded = Some(action);
             }
         }
     }

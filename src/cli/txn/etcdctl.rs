@@ -17,10 +17,10 @@ use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
 
-use crate::cli::bytes::{Encoding, parse_lease};
 use crate::cli::failure::Failure;
-use crate::cli::put::How;
-use crate::cli::selection::{Breadth, Keys, Order, SortBy, Want};
+use crate::cli::key_encoding::{Encoding, parse_lease};
+use crate::cli::key_range::{RangeEnd, RangeOptions, SelectedKeys, SortBy, SortDirection};
+use crate::cli::put::PutOptions;
 use crate::kv::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, after};
 use crate::types::{LeaseId, Revision};
 
@@ -133,7 +133,7 @@ fn lease(text: &str) -> Result<LeaseId, String> {
 }
 
 /// Splits an operation into words.
-fn words(line: &str) -> Result<Vec<Bytes>, String> {
+fn split_words(line: &str) -> Result<Vec<Bytes>, String> {
     let is_space = |c: char| matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0c');
     let mut words = Vec::new();
     let mut rest = line.trim_start_matches(is_space);
@@ -141,7 +141,7 @@ fn words(line: &str) -> Result<Vec<Bytes>, String> {
         // A quote that is not closed separates words, too.
         let after_quote = &rest[first.len_utf8()..];
         let (word, after) = match first {
-            '"' if closes(after_quote) => match go_string(rest)? {
+            '"' if has_closing_quote(after_quote) => match go_string(rest)? {
                 Some((word, after)) => (Some(word), after),
                 None => (None, after_quote),
             },
@@ -162,7 +162,7 @@ fn words(line: &str) -> Result<Vec<Bytes>, String> {
 }
 
 /// Returns true if `text` contains a `"` that is not escaped.
-fn closes(text: &str) -> bool {
+fn has_closing_quote(text: &str) -> bool {
     let mut characters = text.chars();
     loop {
         match characters.next() {
@@ -187,13 +187,13 @@ const SWITCHES: &[&str] = &[
 ];
 
 /// Arguments and flags of one command.
-struct Arguments {
-    plain: Vec<Bytes>,
+struct OperationArguments {
+    positional: Vec<Bytes>,
     flags: BTreeMap<String, String>,
 }
 
-impl Arguments {
-    fn parse(words: &[Bytes], known: &[&str]) -> Result<Arguments, String> {
+impl OperationArguments {
+    fn parse(words: &[Bytes], known: &[&str]) -> Result<OperationArguments, String> {
         let (mut plain, mut flags) = (Vec::new(), BTreeMap::new());
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -225,7 +225,7 @@ impl Arguments {
             };
             flags.insert(name.to_owned(), value);
         }
-        Ok(Arguments { plain, flags })
+        Ok(OperationArguments { positional: plain, flags })
     }
 
     fn is_set(&self, name: &str) -> Result<bool, String> {
@@ -257,45 +257,45 @@ impl Arguments {
     }
 
     /// Returns the selected range of keys.
-    fn keys(&self, encoding: Encoding) -> Result<Keys, String> {
-        let breadth =
-            Breadth { prefix: self.is_set("prefix")?, from_key: self.is_set("from-key")? };
-        let key = self.plain.first().ok_or("the key is missing")?;
+    fn keys(&self, encoding: Encoding) -> Result<SelectedKeys, String> {
+        let range_end =
+            RangeEnd { prefix: self.is_set("prefix")?, from_key: self.is_set("from-key")? };
+        let key = self.positional.first().ok_or("the key is missing")?;
         let key = OsStr::from_bytes(key).to_owned();
-        if breadth.prefix && breadth.from_key {
+        if range_end.prefix && range_end.from_key {
             return Err("choose one of --prefix and --from-key".to_owned());
         }
-        let Some(end) = self.plain.get(1) else {
-            return breadth.keys(encoding, &key, None).map_err(message);
+        let Some(end) = self.positional.get(1) else {
+            return range_end.keys(encoding, &key, None).map_err(message);
         };
-        if breadth.prefix || breadth.from_key {
+        if range_end.prefix || range_end.from_key {
             return Err("--prefix and --from-key take one key and no end".to_owned());
         }
         let start = encoding.parse_key(&key).map_err(message)?;
         let end = encoding.parse("end", OsStr::from_bytes(end)).map_err(message)?;
         Ok(match &end[..] {
-            [] => Keys { end: after(&start), start, is_one: true },
+            [] => SelectedKeys { end: after(&start), start, is_single_key: true },
             // The range extends to the last key.
-            [0] => Keys { start, end: Bytes::new(), is_one: false },
+            [0] => SelectedKeys { start, end: Bytes::new(), is_single_key: false },
             // A range that ends before it begins is empty.
-            _ => Keys { end: end.max(start.clone()), start, is_one: false },
+            _ => SelectedKeys { end: end.max(start.clone()), start, is_single_key: false },
         })
     }
 }
 
 /// Parses an operation. The second value is a word that etcdctl reads and ignores.
 pub fn operation(line: &str, encoding: Encoding) -> Result<(RequestOp, Option<String>), String> {
-    let words = words(line)?;
+    let words = split_words(line)?;
     let verb = words.first().map(|word| String::from_utf8_lossy(word)).unwrap_or_default();
     let rest = words.get(1..).unwrap_or_default();
-    let ignored = |arguments: &Arguments| {
-        let word = arguments.plain.get(2);
+    let ignored = |arguments: &OperationArguments| {
+        let word = arguments.positional.get(2);
         word.map(|word| String::from_utf8_lossy(word).into_owned())
     };
     match &*verb {
         "put" => {
             let known = ["lease", "prev-kv", "ignore-value", "ignore-lease"];
-            let arguments = Arguments::parse(rest, &known)?;
+            let arguments = OperationArguments::parse(rest, &known)?;
             Ok((put(&arguments, encoding)?, ignored(&arguments)))
         }
         "get" => {
@@ -311,16 +311,16 @@ pub fn operation(line: &str, encoding: Encoding) -> Result<(RequestOp, Option<St
                 "consistency",
                 "print-value-only",
             ];
-            let arguments = Arguments::parse(rest, &known)?;
-            let request = want(&arguments)?.request(&arguments.keys(encoding)?);
+            let arguments = OperationArguments::parse(rest, &known)?;
+            let request = range_options(&arguments)?.request(&arguments.keys(encoding)?);
             Ok((RequestOp::Range(request), ignored(&arguments)))
         }
         "del" => {
-            let arguments = Arguments::parse(rest, &["prefix", "from-key", "prev-kv"])?;
+            let arguments = OperationArguments::parse(rest, &["prefix", "from-key", "prev-kv"])?;
             if let Some(word) = ignored(&arguments) {
                 return Err(format!("unexpected `{word}`: del takes a key and an optional end"));
             }
-            let Keys { start, end, .. } = arguments.keys(encoding)?;
+            let SelectedKeys { start, end, .. } = arguments.keys(encoding)?;
             let prev_kv = arguments.is_set("prev-kv")?;
             Ok((RequestOp::DeleteRange(DeleteRangeRequest { start, end, prev_kv }), None))
         }
@@ -328,28 +328,28 @@ pub fn operation(line: &str, encoding: Encoding) -> Result<(RequestOp, Option<St
     }
 }
 
-fn put(arguments: &Arguments, encoding: Encoding) -> Result<RequestOp, String> {
-    let [key, value @ ..] = &arguments.plain[..] else {
+fn put(arguments: &OperationArguments, encoding: Encoding) -> Result<RequestOp, String> {
+    let [key, value @ ..] = &arguments.positional[..] else {
         return Err("the key is missing".to_owned());
     };
     let lease = arguments.flags.get("lease").map(|text| lease(text)).transpose()?;
-    let how = How {
+    let options = PutOptions {
         lease: lease.filter(|lease| lease.0 != 0),
         prev_kv: arguments.is_set("prev-kv")?,
         ignore_value: arguments.is_set("ignore-value")?,
         ignore_lease: arguments.is_set("ignore-lease")?,
     };
-    let value = match (value.first(), how.ignore_value) {
+    let value = match (value.first(), options.ignore_value) {
         (Some(value), false) => value.clone(),
         (None, true) => Bytes::new(),
         (None, false) => return Err("the value is missing; an empty one is `\"\"`".to_owned()),
         (Some(_), true) => return Err("--ignore-value does not allow a value".to_owned()),
     };
     let key = encoding.parse_key(OsStr::from_bytes(key)).map_err(message)?;
-    Ok(RequestOp::Put(how.request(key, value)))
+    Ok(RequestOp::Put(options.request(key, value)))
 }
 
-fn want(arguments: &Arguments) -> Result<Want, String> {
+fn range_options(arguments: &OperationArguments) -> Result<RangeOptions, String> {
     let sort_by = [
         ("create", SortBy::Create),
         ("key", SortBy::Key),
@@ -359,18 +359,20 @@ fn want(arguments: &Arguments) -> Result<Want, String> {
     ];
     // Reads in a transaction are always consistent.
     arguments.choice("consistency", &[("l", ()), ("s", ())])?;
-    let want = Want {
+    let options = RangeOptions {
         rev: arguments.number("rev")?,
         sort_by: arguments.choice("sort-by", &sort_by)?,
-        order: arguments
-            .choice("order", &[("ascend", Order::Ascend), ("descend", Order::Descend)])?,
+        order: arguments.choice(
+            "order",
+            &[("ascend", SortDirection::Ascend), ("descend", SortDirection::Descend)],
+        )?,
         limit: arguments.number("limit")?,
         keys_only: arguments.is_set("keys-only")?,
         count_only: arguments.is_set("count-only")?,
     };
-    match want.keys_only && want.count_only {
+    match options.keys_only && options.count_only {
         true => Err("choose one of --keys-only and --count-only".to_owned()),
-        false => Ok(want),
+        false => Ok(options),
     }
 }
 

@@ -1,21 +1,21 @@
 //! `kvctl txn`: compares keys, and applies one of two lists of operations at one revision.
 
 mod etcdctl;
-mod read;
-mod tell;
+mod parse;
+mod render;
 
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
 use super::Global;
-use super::bytes::Encoding;
-use super::failure::{Failure, Outcome};
+use super::connection::{self, ConnectOptions};
+use super::failure::{CommandResult, Failure};
+use super::key_encoding::Encoding;
 use super::output;
 use super::put::read_input;
-use super::reach::{self, Reach};
 use crate::kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
-use crate::kv::{Effect, Operation};
-use read::{Part, Parts};
+use crate::kv::{Operation, OperationResult};
+use parse::{Part, TransactionParts};
 
 /// Compare keys, then apply one of two lists of operations, at one revision
 ///
@@ -67,52 +67,52 @@ pub struct Txn {
     #[command(flatten)]
     pub encoding: Encoding,
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ConnectOptions,
 }
 
-pub async fn run(global: &Global, command: Txn) -> Outcome {
+pub async fn run(global: &Global, command: Txn) -> CommandResult {
     let parts = match command.file.filter(|file| file.as_os_str() != "-") {
         Some(file) => {
             let what = format!("`{}`", file.display());
             let source = std::fs::File::open(&file)
                 .map_err(|error| Failure::usage(format!("cannot read {what}: {error}")))?;
             parse(&read_input(&what, source)?, command.encoding)
-                .map_err(|failure| failure.while_doing(what))?
+                .map_err(|failure| failure.with_context(what))?
         }
-        None if std::io::stdin().is_terminal() => ask(command.encoding)?,
+        None if std::io::stdin().is_terminal() => prompt(command.encoding)?,
         None => {
             let what = "standard input";
             parse(&read_input(what, std::io::stdin())?, command.encoding)
-                .map_err(|failure| failure.while_doing(what))?
+                .map_err(|failure| failure.with_context(what))?
         }
     };
-    let cluster = reach::connect(global, &command.reach, None).await?;
+    let cluster = connection::connect(global, &command.reach, None).await?;
     let operation = Operation::Transaction(parts.transaction());
     let outcome = match cluster.client.write(operation).await {
         Ok(outcome) => outcome,
         Err(error) => return Err(cluster.explain(error).await),
     };
     match &outcome.effect {
-        Effect::Transaction(result) => {
-            tell::print(global, command.encoding, &parts, outcome.revision, result)?;
+        OperationResult::Transaction(result) => {
+            render::print(global, command.encoding, &parts, outcome.revision, result)?;
         }
         _ => return Err(Failure::failed("unexpected response to a transaction")),
     }
     Ok(0)
 }
 
-fn parse(file: &[u8], encoding: Encoding) -> Result<Parts, Failure> {
-    let parts = read::parse(file, encoding)?;
+fn parse(file: &[u8], encoding: Encoding) -> Result<TransactionParts, Failure> {
+    let parts = parse::parse(file, encoding)?;
     parts.warnings.iter().for_each(output::warn);
     Ok(parts)
 }
 
 /// Asks for a transaction line by line. An empty line ends a part. An invalid line must be entered
 /// again.
-fn ask(encoding: Encoding) -> Result<Parts, Failure> {
-    let mut parts = Parts::default();
+fn prompt(encoding: Encoding) -> Result<TransactionParts, Failure> {
+    let mut parts = TransactionParts::default();
     let mut input = std::io::stdin().lock();
-    let mut taken = 0;
+    let mut bytes_read = 0;
     for (part, what) in [
         (Part::Compare, "comparisons, such as value(KEY) = VALUE (an empty line ends them)"),
         (Part::Success, "if they hold: get, put, del (an empty line ends them)"),
@@ -124,10 +124,10 @@ fn ask(encoding: Encoding) -> Result<Parts, Failure> {
             eprint!("> ");
             let _ = std::io::stderr().flush();
             let mut line = String::new();
-            let most = (MAX_REQUEST_BYTES - taken) as u64;
-            let read = std::io::Read::take(&mut input, most).read_line(&mut line);
-            taken += read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?;
-            if taken >= MAX_REQUEST_BYTES {
+            let limit = (MAX_REQUEST_BYTES - bytes_read) as u64;
+            let read = std::io::Read::take(&mut input, limit).read_line(&mut line);
+            bytes_read += read.map_err(|error| Failure::failed(format!("cannot read: {error}")))?;
+            if bytes_read >= MAX_REQUEST_BYTES {
                 return Err(Failure::usage("the transaction exceeds the request size limit"));
             }
             if line.trim().is_empty() {

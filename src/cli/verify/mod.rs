@@ -3,9 +3,9 @@
 //! [`trial`](crate::trial) and [`verify`](crate::verify) do the work. This module selects the
 //! files, decides when the run ends and prints the results.
 
-pub mod keeper;
-pub mod places;
-pub mod tell;
+pub mod output_files;
+pub mod render;
+pub mod supervisor_watchdog;
 
 use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
@@ -14,20 +14,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use self::keeper::Keeper;
-use self::places::{Files, Places};
-use super::check::{Checked, aside, tell as checked};
-use super::failure::{Exit, Failure, Outcome};
+use self::output_files::{OutputFileArgs, OutputFiles};
+use self::supervisor_watchdog::SupervisorWatchdog;
+use super::check::{CheckResult, render as checked, run_blocking};
+use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Progress};
 use super::units;
-use super::{Global, cluster, reach};
-use crate::control::Judged;
-use crate::scenario::Held;
-use crate::supervisor::launch::{self, Start, Until};
-use crate::trial::nemesis::table::{self, Row};
+use super::{Global, cluster, connection};
+use crate::control::VerdictReport;
+use crate::scenario::ExpectationResult;
+use crate::supervisor::launch::{self, StartOptions, Until};
+use crate::trial::nemesis::fault_kinds::{self, NemesisFaultKind};
 use crate::trial::{
-    Judgement, Kind, Reads, Record, Setup, Statistics, Trial, TrialError, Verdict, Workload, report,
+    Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult, TrialVerdict,
+    Workload, WorkloadKind, WorkloadReads, report,
 };
 use crate::verify::judge::{self, Limits};
 
@@ -103,13 +104,13 @@ pub struct Verify {
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub rate: u32,
     /// Consistency of the clients' reads
-    #[arg(long, value_enum, default_value_t = Freshness::Linearizable)]
-    pub reads: Freshness,
+    #[arg(long, value_enum, default_value_t = ReadConsistencyArg::Linearizable)]
+    pub reads: ReadConsistencyArg,
     /// Seed for faults and operations [default: a new one each time, which is printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     #[command(flatten)]
-    pub files: Files,
+    pub files: OutputFileArgs,
     /// File for the verdict as JUnit XML
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
@@ -124,14 +125,14 @@ pub struct Verify {
 
 /// Consistency of the clients' reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Freshness {
+pub enum ReadConsistencyArg {
     Linearizable,
     /// Local state of a replica, possibly outdated; causes violations on purpose
     Stale,
 }
 
 /// Time allowed for the cluster to become ready before the trial.
-const PATIENCE: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum search steps for each key, as in `kvctl check`.
 const MAX_STEPS: u64 = 10_000_000;
 
@@ -142,8 +143,8 @@ impl Verify {
             kinds: self.kinds()?,
             rate: self.rate,
             reads: match self.reads {
-                Freshness::Linearizable => Reads::Linearizable,
-                Freshness::Stale => Reads::Stale,
+                ReadConsistencyArg::Linearizable => WorkloadReads::Linearizable,
+                ReadConsistencyArg::Stale => WorkloadReads::Stale,
             },
             ..Workload::default()
         };
@@ -151,9 +152,9 @@ impl Verify {
         Ok(workload)
     }
 
-    fn kinds(&self) -> Result<Vec<Kind>, Failure> {
+    fn kinds(&self) -> Result<Vec<WorkloadKind>, Failure> {
         match self.workloads.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => Ok(Kind::ALL.to_vec()),
+            ["all"] => Ok(WorkloadKind::ALL.to_vec()),
             ref names => names
                 .iter()
                 .map(|name| name.parse())
@@ -162,35 +163,36 @@ impl Verify {
         }
     }
 
-    fn rows(&self) -> Result<Vec<&'static Row>, Failure> {
+    fn fault_kinds(&self) -> Result<Vec<&'static NemesisFaultKind>, Failure> {
         match self.faults.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => Ok(table::TABLE.iter().collect()),
+            ["all"] => Ok(fault_kinds::FAULT_KINDS.iter().collect()),
             ["none"] => Ok(Vec::new()),
-            ref names => names.iter().map(|name| row(name)).collect(),
+            ref names => names.iter().map(|name| parse_fault_kind(name)).collect(),
         }
     }
 }
 
-fn row(name: &str) -> Result<&'static Row, Failure> {
-    table::row(name).ok_or_else(|| {
-        let known: Vec<_> = table::TABLE.iter().map(|row| row.name).collect();
+fn parse_fault_kind(name: &str) -> Result<&'static NemesisFaultKind, Failure> {
+    fault_kinds::by_name(name).ok_or_else(|| {
+        let known: Vec<_> = fault_kinds::FAULT_KINDS.iter().map(|row| row.name).collect();
         let known = known.join(", ");
         Failure::usage(format!("`{name}` is not a kind of fault; choose from {known}; all, none"))
     })
 }
 
-pub async fn run(global: &Global, command: Verify) -> Outcome {
-    let (rows, workload) = (command.rows()?, command.workload()?);
-    let directory = reach::directory(global)?;
+pub async fn run(global: &Global, command: Verify) -> CommandResult {
+    let (rows, workload) = (command.fault_kinds()?, command.workload()?);
+    let directory = connection::directory(global)?;
     let supervisor = cluster::supervisor(global).await?;
-    launch::wait(&supervisor, Until::Ready, PATIENCE, |_| {}).await.map_err(Failure::from)?;
+    launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await.map_err(Failure::from)?;
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let places = Places::choose(&command.files, &places::of_cluster(&directory), seed)?;
-    output::note(format!("seed {seed}, history in {}", places.history.display()));
+    let output_files =
+        OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
+    output::note(format!("seed {seed}, history in {}", output_files.history.display()));
     let mut interrupt = Interrupt::new()?;
-    let history = BufWriter::with_capacity(256 << 10, places.claim()?);
-    command.junit.iter().try_for_each(|path| places::create(path).map(drop))?;
-    let setup = Setup {
+    let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
+    command.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
+    let setup = TrialOptions {
         seed,
         workload,
         faults: rows,
@@ -199,53 +201,59 @@ pub async fn run(global: &Global, command: Verify) -> Outcome {
         history: Some(Box::new(history) as Box<dyn Write>),
     };
     let mut trial = Trial::start(setup).await?;
-    let mut keeper = Keeper::new(&directory, Start::default());
-    let interrupted = watch(&mut trial, command.duration, &mut keeper, &mut interrupt).await;
-    let record = finish(global, trial, &mut interrupt, &places).await?;
-    let (record, judgement, took) = judge(record, command.check_timeout, &mut interrupt).await?;
+    let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
+    let interrupted =
+        wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;
+    let record = finish(global, trial, &mut interrupt, &output_files).await?;
+    let (record, judgement, took) =
+        check_with_progress(record, command.check_timeout, &mut interrupt).await?;
     let statistics = Statistics::of(&record);
-    let path = places.history.display().to_string();
-    places::write(&places.report, &report::html(&record, &judgement, &statistics, &path))?;
+    let path = output_files.history.display().to_string();
+    output_files::write(
+        &output_files.report,
+        &report::html(&record, &judgement, &statistics, &path),
+    )?;
     let checked =
-        Checked { history: record.history(), subjects: &judgement.subjects, elapsed: took };
+        CheckResult { history: record.history(), subjects: &judgement.subjects, elapsed: took };
     if let Some(path) = &command.junit {
-        checked::write_junit(&tell::junit(&checked, &record, &statistics), path)?;
+        checked::write_junit(&render::junit(&checked, &record, &statistics), path)?;
     }
-    let told = tell::Told {
+    let summary = render::TrialSummary {
         record: &record,
         verdict: judgement.verdict,
         statistics: &statistics,
         checked,
-        places: &places,
+        output_files: &output_files,
         interrupted,
     };
-    told.print(global)?;
+    summary.print(global)?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
     if let Ok(supervisor) = cluster::supervisor(global).await
-        && let Err(error) = supervisor.judged(&judged(&record, &judgement)).await
+        && let Err(error) = supervisor.judged(&verdict_report(&record, &judgement)).await
     {
         output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
     }
     Ok(match judgement.verdict {
-        Verdict::Valid => 0,
-        Verdict::Violation => Exit::Violated as u8,
-        Verdict::Unknown => Exit::Undecided as u8,
+        TrialVerdict::Valid => 0,
+        TrialVerdict::Violation => Exit::Violated as u8,
+        TrialVerdict::Unknown => Exit::Undecided as u8,
     })
 }
 
 /// Converts the verdict into the form that the supervisor expects.
-fn judged(record: &Record, judgement: &Judgement) -> Judged {
+fn verdict_report(record: &TrialRecording, judgement: &TrialResult) -> VerdictReport {
     let mut violations = BTreeMap::<String, u64>::new();
     for subject in &judgement.subjects {
-        if let judge::Judged::Violated(violation) = &subject.verdict {
+        if let judge::SubjectVerdict::Violated(violation) = &subject.verdict {
             *violations.entry(violation.property.name().to_owned()).or_default() += 1;
         }
     }
-    let broken = record.expectations.iter().filter(|it| it.held == Held::No).count() as u64;
+    let broken =
+        record.expectations.iter().filter(|it| it.held == ExpectationResult::No).count() as u64;
     if broken > 0 {
         violations.insert("expectation".to_owned(), broken);
     }
-    Judged {
+    VerdictReport {
         verdict: judgement.verdict.name().to_owned(),
         seed: record.seed,
         operations: record.history().operations.len() as u64,
@@ -254,10 +262,10 @@ fn judged(record: &Record, judgement: &Judgement) -> Judged {
 }
 
 /// Waits until the time is over or the cluster is gone. Returns true if interrupted.
-async fn watch(
+async fn wait_for_end(
     trial: &mut Trial,
     duration: Duration,
-    keeper: &mut Keeper<'_>,
+    watchdog: &mut SupervisorWatchdog<'_>,
     interrupt: &mut Interrupt,
 ) -> bool {
     let progress = Progress::spinner("");
@@ -268,10 +276,10 @@ async fn watch(
             () = interrupt.signalled() => return true,
         }
         let elapsed = trial.elapsed();
-        if elapsed >= duration || trial.trouble().is_some() || !keeper.look().await {
+        if elapsed >= duration || trial.trouble().is_some() || !watchdog.check_if_due().await {
             return false;
         }
-        progress.message(tell::progress(trial, elapsed, duration));
+        progress.message(render::progress(trial, elapsed, duration));
     }
 }
 
@@ -280,30 +288,30 @@ async fn finish(
     global: &Global,
     mut trial: Trial,
     interrupt: &mut Interrupt,
-    places: &Places,
-) -> Result<Record, Failure> {
+    output_files: &OutputFiles,
+) -> Result<TrialRecording, Failure> {
     let _progress =
         Progress::spinner("healing the faults and reading every key through every node");
     // A fault that cannot be healed ends by itself. The record will report it.
     let _ = trial.heal().await;
     tokio::select! {
         record = trial.finish() => Ok(record?),
-        () = interrupt.signalled() => Err(left(global, places)),
+        () = interrupt.signalled() => Err(interrupted_failure(global, output_files)),
     }
 }
 
 /// Checks the history in its own thread.
-pub async fn judge(
-    record: Record,
+pub async fn check_with_progress(
+    record: TrialRecording,
     timeout: Duration,
     interrupt: &mut Interrupt,
-) -> Result<(Record, Judgement, Duration), Failure> {
+) -> Result<(TrialRecording, TrialResult, Duration), Failure> {
     let began = Instant::now();
     let done = Arc::new(AtomicUsize::new(0));
     let progress = Progress::count("checking keys", record.history().keys.len() as u64);
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let (is_done, is_stopped) = (Arc::clone(&done), Arc::clone(&stop));
-    let work = aside(move || {
+    let work = run_blocking(move || {
         let mut go_on = |keys| {
             is_done.store(keys, Ordering::Relaxed);
             began.elapsed() < timeout && !is_stopped.load(Ordering::Relaxed)
@@ -324,12 +332,12 @@ pub async fn judge(
 }
 
 /// Creates the failure for a user who leaves before the end.
-pub fn left(global: &Global, places: &Places) -> Failure {
+pub fn interrupted_failure(global: &Global, output_files: &OutputFiles) -> Failure {
     let status = format!("kvctl{} chaos status", global.flag());
     let what =
         format!("interrupted; no more faults will begin ({status}), and nothing was checked");
     Failure::new(Exit::Interrupted, what)
-        .next(format!("check the recorded history: kvctl check {}", places.history.display()))
+        .next(format!("check the recorded history: kvctl check {}", output_files.history.display()))
 }
 
 impl From<TrialError> for Failure {

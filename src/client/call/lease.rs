@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{Attempts, ClientError, Want};
+use super::{Attempts, ClientError, EndpointChoice};
 use crate::client::Client;
 use crate::kv::{Answer, LeaseStatus, Query, Refusal};
-use crate::replica::{Consistency, LeaseAsk, Request, Response};
+use crate::replica::{Consistency, LeaseRequest, Request, Response};
 use crate::types::LeaseId;
 
 impl Client {
@@ -13,9 +13,9 @@ impl Client {
     /// does not exist.
     pub async fn lease(&self, id: LeaseId) -> Result<Option<LeaseStatus>, ClientError> {
         let mut attempts = Attempts::new(false);
-        let _turn = self.turn(&attempts).await?;
-        let request = Request::Lease { id, ask: LeaseAsk::TimeToLive };
-        match self.execute(&request, Want::Leader, &mut attempts).await?.response {
+        let _turn = self.acquire_permit(&attempts).await?;
+        let request = Request::Lease { id, ask: LeaseRequest::TimeToLive };
+        match self.execute(&request, EndpointChoice::Leader, &mut attempts).await?.response {
             Response::Answer(bytes) => match Answer::decode(&bytes) {
                 Ok(Answer { refused: Some(Refusal::LeaseNotFound), .. }) => Ok(None),
                 Ok(Answer { refused: Some(why), .. }) => Err(ClientError::Refused(why.to_string())),

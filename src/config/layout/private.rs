@@ -24,9 +24,9 @@ pub(super) fn create(path: &Path) -> Result<(), LayoutError> {
         match DirBuilder::new().mode(0o700).create(directory) {
             // Another process created it first.
             Err(_) if directory.is_dir() => {}
-            Err(error) => return Err(refused(directory, error)),
+            Err(error) => return Err(creation_error(directory, error)),
             Ok(()) if directory == path => {}
-            Ok(()) => give_to_parents_owner(directory)
+            Ok(()) => inherit_owner(directory)
                 .map_err(LayoutError::io("change the owner of", directory))?,
         }
         let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -37,7 +37,7 @@ pub(super) fn create(path: &Path) -> Result<(), LayoutError> {
     Ok(())
 }
 
-fn give_to_parents_owner(directory: &Path) -> io::Result<()> {
+fn inherit_owner(directory: &Path) -> io::Result<()> {
     let Some(parent) = directory.parent() else { return Ok(()) };
     let parent = fs::metadata(parent)?;
     match nix::unistd::geteuid().is_root() && parent.uid() != 0 {
@@ -49,7 +49,7 @@ fn give_to_parents_owner(directory: &Path) -> io::Result<()> {
 
 /// Returns the error for a directory that could not be created. The usual cause is that another
 /// user owns its parent.
-fn refused(directory: &Path, error: io::Error) -> LayoutError {
+fn creation_error(directory: &Path, error: io::Error) -> LayoutError {
     let user = nix::unistd::geteuid().as_raw();
     let above = directory.parent().and_then(|above| Some((above, fs::metadata(above).ok()?)));
     match above {

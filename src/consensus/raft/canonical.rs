@@ -39,7 +39,7 @@
 
 use super::progress::State;
 use super::state::{Leader, Raft, RoleState};
-use crate::types::{Instant, LogIndex, Random, Seq};
+use crate::types::{Instant, LogIndex, Random, WriteId};
 
 /// Normal time of all events.
 pub const NOW: Instant = Instant::from_millis(1_000_000);
@@ -54,7 +54,7 @@ impl Raft {
     ///
     /// # Panics
     /// If leases are enabled, because their safety depends on the removed times.
-    pub fn canonical(mut self) -> (Raft, Seq) {
+    pub fn canonical(mut self) -> (Raft, WriteId) {
         assert!(self.config.lease.is_none(), "leases depend on clocks");
         self.random = Random::from_seed(0);
         self.elections_started = 0;
@@ -67,13 +67,13 @@ impl Raft {
             RoleState::Follower { deadline, .. } => *deadline = FAR,
             RoleState::PreCandidate { retry, deadline, .. }
             | RoleState::Candidate { retry, deadline, .. } => (*retry, *deadline) = (NOW, FAR),
-            RoleState::Leader(leader) => leader.forget_time(),
+            RoleState::Leader(leader) => leader.normalize_times(),
         }
         if let Some(question) = &mut self.questions.open {
             question.again_at = NOW;
         }
         let done = self.durability.done;
-        let count = |seq: &mut Seq| *seq = Seq(seq.0.saturating_sub(done.0));
+        let count = |seq: &mut WriteId| *seq = WriteId(seq.0.saturating_sub(done.0));
         let durability = &mut self.durability;
         count(&mut durability.asked);
         count(&mut durability.done);
@@ -85,7 +85,7 @@ impl Raft {
 }
 
 impl Leader {
-    fn forget_time(&mut self) {
+    fn normalize_times(&mut self) {
         self.since = LATE;
         self.heartbeat_due = NOW;
         self.last_commit = NOW;

@@ -43,7 +43,7 @@ use std::time::Duration;
 
 use super::progress::State;
 use super::state::{Leader, Raft};
-use crate::museum::Bug;
+use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, Term};
 
 /// Commits less than this apart are announced in one message.
@@ -102,7 +102,7 @@ impl Raft {
     /// known to share with the leader's. The logs are identical at least up to `matched`.
     pub(super) fn learn_commit_index(&mut self, index: LogIndex, matched: LogIndex) {
         self.note_commit_index(index);
-        let is_leaders = self.log.last_term() == self.term() || self.has(Bug::CommitPastMatch);
+        let is_leaders = self.log.last_term() == self.term() || self.has_bug(Bug::CommitPastMatch);
         let agreed = if is_leaders { self.log.last_index() } else { matched };
         self.commit_up_to(self.leader_commit.min(agreed));
     }

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{LogIndex, Seq};
+use crate::types::{LogIndex, WriteId};
 
 /// Durable state and pending writes. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,14 +18,14 @@ pub struct Durability {
     /// Last durable log entry.
     pub index: LogIndex,
     /// Last write that was requested.
-    pub asked: Seq,
+    pub asked: WriteId,
     /// Last write that is complete.
-    pub done: Seq,
+    pub done: WriteId,
     /// Write that contains the current hard state.
-    pub hard_state: Seq,
+    pub hard_state: WriteId,
     /// Pending writes with entries or a snapshot's mark: the number of each write, and the last
     /// entry that it makes durable.
-    pub(super) pending: VecDeque<(Seq, LogIndex)>,
+    pub(super) pending: VecDeque<(WriteId, LogIndex)>,
 }
 
 impl Durability {
@@ -33,20 +33,20 @@ impl Durability {
     pub fn recover(last_index: LogIndex) -> Durability {
         Durability {
             index: last_index,
-            asked: Seq(0),
-            done: Seq(0),
-            hard_state: Seq(0),
+            asked: WriteId(0),
+            done: WriteId(0),
+            hard_state: WriteId(0),
             pending: VecDeque::new(),
         }
     }
 
     /// Records the pending write `seq`, which makes the log durable up to `last`.
-    pub fn vouch(&mut self, seq: Seq, last: LogIndex) {
+    pub fn add_pending(&mut self, seq: WriteId, last: LogIndex) {
         self.pending.push_back((seq, last));
     }
 
     /// Handles the completion of all writes up to `seq`.
-    pub fn persisted(&mut self, seq: Seq) {
+    pub fn persisted(&mut self, seq: WriteId) {
         assert!(seq <= self.asked, "the disk reports a write that was never requested");
         self.done = self.done.max(seq);
         while let Some((_, last)) = self.pending.pop_front_if(|write| write.0 <= seq) {
@@ -55,7 +55,7 @@ impl Durability {
     }
 
     /// Returns the write that makes `index` durable; `None` if it already is.
-    pub fn awaited_for(&self, index: LogIndex) -> Option<Seq> {
+    pub fn awaited_for(&self, index: LogIndex) -> Option<WriteId> {
         if index <= self.index {
             return None;
         }

@@ -87,7 +87,7 @@ use super::message::Message;
 use super::quorum::quorum;
 use super::state::{HardState, Raft, RoleState};
 use crate::consensus::Configuration;
-use crate::museum::Bug;
+use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term};
 
 /// Role changes.
@@ -116,10 +116,10 @@ impl Raft {
     ///
     /// The vote of the current term is kept. A candidate has voted for itself; if it forgot that,
     /// it could help to elect a second leader.
-    pub(super) fn follow(&mut self, now: Instant, term: Term, leader: Option<NodeId>) {
+    pub(super) fn become_follower(&mut self, now: Instant, term: Term, leader: Option<NodeId>) {
         debug_assert!(term >= self.term());
         let changed = term > self.term() || leader != self.known_leader();
-        let forgets = self.has(Bug::StepDownClearsVote) && self.role().is_candidate();
+        let forgets = self.has_bug(Bug::StepDownClearsVote) && self.role().is_candidate();
         if term > self.term() || forgets {
             self.set_hard_state(HardState { term, voted_for: None });
         }
@@ -140,7 +140,7 @@ impl Raft {
         };
         self.become_role(RoleState::Follower { leader, deadline });
         if changed {
-            self.abandon_questions();
+            self.abandon_forwarded_reads();
         }
     }
 
@@ -164,24 +164,24 @@ impl Raft {
     /// Steps down if no quorum has responded for an election timeout. The others may have elected
     /// another leader, and clients would wait for this one in vain (dissertation §6.2).
     pub(super) fn check_quorum(&mut self, now: Instant) {
-        let patience = self.config.election_timeout.end;
+        let timeout = self.config.election_timeout.end;
         let id = self.id();
         let Some(leader) = self.leading() else { return };
         let heard = |other: NodeId| {
             let progress = leader.progress.get(&other);
             other == id
                 || progress.is_some_and(|progress| {
-                    now.since(progress.last_heard.unwrap_or(leader.since)) < patience
+                    now.since(progress.last_heard.unwrap_or(leader.since)) < timeout
                 })
         };
-        if !quorum(self.log.configuration(), heard) && !self.has(Bug::NoCheckQuorum) {
+        if !quorum(self.log.configuration(), heard) && !self.has_bug(Bug::NoCheckQuorum) {
             let term = self.term();
-            self.follow(now, term, None);
+            self.become_follower(now, term, None);
         }
     }
 
     /// Returns true if `message` requests a vote against a leader that this server hears.
-    pub(super) fn is_disturbed_by(&self, now: Instant, message: &Message) -> bool {
+    pub(super) fn is_disruptive_vote_request(&self, now: Instant, message: &Message) -> bool {
         let Message::RequestVote { transfer, .. } = message else { return false };
         !transfer && self.is_loyal(now)
     }
@@ -195,19 +195,19 @@ impl Raft {
 /// Pre-vote.
 impl Raft {
     /// Begins a pre-vote.
-    pub(super) fn ask_whether_it_could_win(&mut self, now: Instant) {
+    pub(super) fn start_pre_vote(&mut self, now: Instant) {
         if !self.may_campaign() || self.leading().is_some() {
             return;
         }
-        if self.has(Bug::NoPreVote) {
+        if self.has_bug(Bug::NoPreVote) {
             self.campaign(now, false);
             return;
         }
-        self.abandon_questions();
+        self.abandon_forwarded_reads();
         let deadline = self.election_deadline(now);
         let votes = BTreeMap::from([(self.id(), true)]);
         self.role = RoleState::PreCandidate { votes, retry: now, deadline };
-        self.ask_for_votes(now);
+        self.send_vote_requests(now);
         self.count_votes(now);
     }
 
@@ -256,20 +256,20 @@ impl Raft {
         if !self.may_campaign() || self.leading().is_some() {
             return;
         }
-        self.abandon_questions();
+        self.abandon_forwarded_reads();
         let term = self.term().next();
         self.set_hard_state(HardState { term, voted_for: Some(self.id()) });
         self.elections_started += 1;
         let deadline = self.election_deadline(now);
         self.role = RoleState::Candidate { votes: BTreeMap::new(), retry: now, deadline, transfer };
-        self.ask_for_votes(now);
-        if self.has(Bug::VoteBeforeDisk) || self.has(Bug::ForgottenTerm) {
+        self.send_vote_requests(now);
+        if self.has_bug(Bug::VoteBeforeDisk) || self.has_bug(Bug::ForgottenTerm) {
             self.own_vote_is_durable(now);
         }
     }
 
     /// Sends requests to all servers that have not responded. Lost requests are retried (§5.5).
-    pub(super) fn ask_for_votes(&mut self, now: Instant) {
+    pub(super) fn send_vote_requests(&mut self, now: Instant) {
         let (last_log_index, last_log_term) = (self.log.last_index(), self.log.last_term());
         let term = self.term();
         let heartbeat_interval = self.config.heartbeat_interval;
@@ -288,16 +288,16 @@ impl Raft {
             }
             RoleState::Follower { .. } | RoleState::Leader(_) => return,
         };
-        let asks_only = matches!(request, Message::PreVote { .. });
+        let is_pre_vote = matches!(request, Message::PreVote { .. });
         // A server that denied its pre-vote may have lost its leader since, so it is asked again.
         let answered: Vec<NodeId> =
-            votes.iter().filter(|(_, yes)| **yes || !asks_only).map(|(id, _)| *id).collect();
+            votes.iter().filter(|(_, yes)| **yes || !is_pre_vote).map(|(id, _)| *id).collect();
         let log_is_durable = self.durability.awaited_for(last_log_index);
         for id in self.others() {
             if answered.contains(&id) {
                 continue;
             }
-            if asks_only || self.has(Bug::VoteBeforeDisk) {
+            if is_pre_vote || self.has_bug(Bug::VoteBeforeDisk) {
                 self.send(id, request.clone());
             } else {
                 self.send_durably(id, request.clone(), log_is_durable);
@@ -308,8 +308,8 @@ impl Raft {
     /// Counts the candidate's own vote, once it is on disk.
     pub(super) fn own_vote_is_durable(&mut self, now: Instant) {
         let durable = self.durability.done >= self.durability.hard_state
-            || self.has(Bug::VoteBeforeDisk)
-            || self.has(Bug::ForgottenTerm);
+            || self.has_bug(Bug::VoteBeforeDisk)
+            || self.has_bug(Bug::ForgottenTerm);
         let id = self.id();
         let RoleState::Candidate { votes, .. } = &mut self.role else { return };
         if durable && votes.insert(id, true).is_none() {
@@ -326,7 +326,7 @@ impl Raft {
         last: (Term, LogIndex),
     ) {
         let free = self.hard_state.voted_for.is_none_or(|id| id == from);
-        let refuses = self.has(Bug::LearnerRefusesVote) && !self.may_campaign();
+        let refuses = self.has_bug(Bug::LearnerRefusesVote) && !self.may_campaign();
         let granted = term == self.term() && free && self.is_up_to_date(last) && !refuses;
         if granted {
             if self.hard_state.voted_for.is_none() {
@@ -342,7 +342,7 @@ impl Raft {
             }
         }
         let reply = Message::RequestVoteReply { term: self.term(), granted };
-        if self.has(Bug::VoteBeforeDisk) {
+        if self.has_bug(Bug::VoteBeforeDisk) {
             self.send(from, reply);
         } else {
             self.send_durably(from, reply, None);
@@ -378,7 +378,7 @@ impl Raft {
         };
         match &self.role {
             RoleState::PreCandidate { votes, .. } if yes(votes) => self.campaign(now, false),
-            RoleState::Candidate { votes, .. } if yes(votes) => self.lead(now),
+            RoleState::Candidate { votes, .. } if yes(votes) => self.become_leader(now),
             _ => {}
         }
     }

@@ -26,7 +26,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::{Configuration, Entry, Payload, SnapshotMark};
+use crate::consensus::{Configuration, Entry, Payload, SnapshotMetadata};
 use crate::types::{LogIndex, Term};
 
 /// Log of one server.
@@ -35,7 +35,7 @@ pub struct Log {
     /// Index and term of the entry immediately preceding the log; zeros if the log is complete.
     start: (LogIndex, Term),
     /// Latest snapshot, at or after `start`; zeros if there is none.
-    snapshot: SnapshotMark,
+    snapshot: SnapshotMetadata,
     /// First index and term of each run, in ascending order. A run ends where the next begins.
     runs: Vec<(LogIndex, Term)>,
     last_index: LogIndex,
@@ -50,7 +50,7 @@ impl Log {
     /// Restores the log from the data on disk. No entries are cached yet.
     pub fn recover(
         start: (LogIndex, Term),
-        snapshot: SnapshotMark,
+        snapshot: SnapshotMetadata,
         mut configurations: Vec<(LogIndex, Configuration)>,
         runs: Vec<(LogIndex, Term)>,
         last_index: LogIndex,
@@ -67,7 +67,7 @@ impl Log {
     }
 
     /// Returns the mark of the latest snapshot; zeros if there is none.
-    pub fn snapshot(&self) -> &SnapshotMark {
+    pub fn snapshot(&self) -> &SnapshotMetadata {
         &self.snapshot
     }
 
@@ -133,13 +133,13 @@ impl Log {
     }
 
     /// Records a snapshot as of `index`, which must be in the log, and returns its mark.
-    pub fn cover(&mut self, index: LogIndex) -> SnapshotMark {
+    pub fn cover(&mut self, index: LogIndex) -> SnapshotMetadata {
         assert!(index > self.snapshot.index, "snapshots never go back");
         let Some(term) = self.term(index) else {
             panic!("broken invariant: a snapshot of entry {index}, which the log does not hold")
         };
         let configuration = self.configuration_at(index).clone();
-        self.snapshot = SnapshotMark { index, term, configuration };
+        self.snapshot = SnapshotMetadata { index, term, configuration };
         self.configurations.retain(|(at, _)| *at > index);
         self.snapshot.clone()
     }
@@ -160,7 +160,7 @@ impl Log {
     }
 
     /// Discards all entries. The log continues immediately after `snapshot`.
-    pub fn reset(&mut self, snapshot: SnapshotMark) {
+    pub fn reset(&mut self, snapshot: SnapshotMetadata) {
         assert!(snapshot.index > self.snapshot.index, "snapshots never go back");
         self.start = (snapshot.index, snapshot.term);
         self.last_index = snapshot.index;
@@ -259,7 +259,7 @@ mod tests {
     fn log(terms: &[u64]) -> Log {
         let mut log = Log::recover(
             (LogIndex(0), Term(0)),
-            SnapshotMark::default(),
+            SnapshotMetadata::default(),
             Vec::new(),
             Vec::new(),
             LogIndex(0),
@@ -323,7 +323,11 @@ mod tests {
         assert_eq!(log.configuration_index(), LogIndex(4));
         log.append(entry(5, 6));
         assert_eq!(log.term(LogIndex(5)), Some(Term(6)));
-        log.reset(SnapshotMark { index: LogIndex(9), term: Term(6), configuration: members(9) });
+        log.reset(SnapshotMetadata {
+            index: LogIndex(9),
+            term: Term(6),
+            configuration: members(9),
+        });
         assert_eq!((log.last_index(), log.last_term()), (LogIndex(9), Term(6)));
         assert_eq!(log.term(LogIndex(5)), None);
     }

@@ -88,13 +88,18 @@
 use super::message::Message;
 use super::progress::Progress;
 use super::state::Raft;
-use crate::consensus::{Change, Configuration, Consensus, Entry, Payload, Refusal};
-use crate::museum::Bug;
-use crate::types::{Instant, NodeId, Ticket};
+use crate::consensus::{Configuration, Consensus, Entry, MembershipChange, Payload, Refusal};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, NodeId, RequestId};
 
 impl Raft {
     /// Handles a request to change the members.
-    pub(super) fn change_membership(&mut self, now: Instant, ticket: Ticket, changes: &[Change]) {
+    pub(super) fn change_membership(
+        &mut self,
+        now: Instant,
+        ticket: RequestId,
+        changes: &[MembershipChange],
+    ) {
         match self.changed_configuration(now, changes) {
             Ok(next) => {
                 self.append_next(ticket, Payload::Configuration(next));
@@ -108,7 +113,7 @@ impl Raft {
     fn changed_configuration(
         &self,
         now: Instant,
-        changes: &[Change],
+        changes: &[MembershipChange],
     ) -> Result<Configuration, Refusal> {
         let Some(leader) = self.leading() else {
             return Err(Refusal::NotLeader { leader: self.leader() });
@@ -117,11 +122,11 @@ impl Raft {
         let settled = self.log.configuration_index() <= self.commit_index
             && current.outgoing.is_empty()
             && leader.first_of_term <= self.commit_index;
-        let hasty = self.has(Bug::SingleServerChange);
-        if (!settled || leader.transfer.is_some()) && !hasty {
+        let skips_checks = self.has_bug(Bug::SingleServerChange);
+        if (!settled || leader.transfer.is_some()) && !skips_checks {
             return Err(Refusal::ChangeUnderWay);
         }
-        let mut next = changed(current, changes).map_err(Refusal::Invalid)?;
+        let mut next = apply_changes(current, changes).map_err(Refusal::Invalid)?;
         let limit = self.config.election_timeout.end;
         let behind = |node: &&NodeId| {
             !leader.progress.get(node).is_some_and(|progress| progress.has_caught_up(now, limit))
@@ -131,7 +136,7 @@ impl Raft {
         if let Some(node) = promoted.find(behind) {
             return Err(Refusal::NotCaughtUp { node: *node });
         }
-        let joint = !hasty && !self.has(Bug::JointIgnoresOld);
+        let joint = !skips_checks && !self.has_bug(Bug::JointIgnoresOld);
         if next.voters != current.voters && joint {
             next.outgoing = current.voters.clone();
             // Members that leave must be reachable until C_new is committed.
@@ -157,7 +162,7 @@ impl Raft {
     }
 
     /// Takes the next step of a change after a configuration is committed.
-    pub(super) fn go_on_changing(&mut self, now: Instant) {
+    pub(super) fn advance_membership_change(&mut self, now: Instant) {
         let Some(leader) = self.leading() else { return };
         if self.log.configuration_index() > self.commit_index
             || leader.first_of_term > self.commit_index
@@ -187,12 +192,15 @@ impl Raft {
         if let Some(to) = self.best_successor(now) {
             self.send(to, Message::TimeoutNow { term });
         }
-        self.follow(now, term, None);
+        self.become_follower(now, term, None);
     }
 }
 
 /// Applies all `changes` to `current`, without the joint configuration.
-fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration, String> {
+fn apply_changes(
+    current: &Configuration,
+    changes: &[MembershipChange],
+) -> Result<Configuration, String> {
     let mut next = current.clone();
     if changes.is_empty() {
         return Err("no change was requested".into());
@@ -202,33 +210,35 @@ fn changed(current: &Configuration, changes: &[Change]) -> Result<Configuration,
     };
     for change in changes {
         match change {
-            Change::AddLearner { node, .. } if node.0 == 0 => {
+            MembershipChange::AddLearner { node, .. } if node.0 == 0 => {
                 return Err("0 is not a valid node id".into());
             }
-            Change::AddLearner { node, .. } if is_member(&next, node) => {
+            MembershipChange::AddLearner { node, .. } if is_member(&next, node) => {
                 return Err(format!("node {node} is already a member"));
             }
-            Change::AddLearner { node, address } => {
+            MembershipChange::AddLearner { node, address } => {
                 next.learners.insert(*node);
                 next.addresses.insert(*node, address.clone());
             }
-            Change::Promote { node } if next.learners.remove(node) => {
+            MembershipChange::Promote { node } if next.learners.remove(node) => {
                 next.voters.insert(*node);
             }
-            Change::Promote { node } => return Err(format!("node {node} is not a learner")),
-            Change::Demote { node } if next.voters.remove(node) => {
+            MembershipChange::Promote { node } => {
+                return Err(format!("node {node} is not a learner"));
+            }
+            MembershipChange::Demote { node } if next.voters.remove(node) => {
                 next.learners.insert(*node);
             }
-            Change::Demote { node } => return Err(format!("node {node} is not a voter")),
-            Change::Remove { node } if is_member(&next, node) => {
+            MembershipChange::Demote { node } => return Err(format!("node {node} is not a voter")),
+            MembershipChange::Remove { node } if is_member(&next, node) => {
                 next.voters.remove(node);
                 next.learners.remove(node);
                 next.addresses.remove(node);
             }
-            Change::Relocate { node, address } if is_member(&next, node) => {
+            MembershipChange::Relocate { node, address } if is_member(&next, node) => {
                 next.addresses.insert(*node, address.clone());
             }
-            Change::Remove { node } | Change::Relocate { node, .. } => {
+            MembershipChange::Remove { node } | MembershipChange::Relocate { node, .. } => {
                 return Err(format!("node {node} is not a member"));
             }
         }

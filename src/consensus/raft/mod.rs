@@ -32,15 +32,15 @@
 //! 6. [`commit_index`]: how followers learn which entries are committed (§5.3).
 //! 7. [`membership`]: cluster membership changes (§6).
 //! 8. [`snapshot`]: log compaction (§7).
-//! 9. [`reads`]: linearizable reads that do not write to the log (§8).
+//! 9. [`read_index`]: linearizable reads that do not write to the log (§8).
 //! 10. [`transfer`]: leadership transfer (dissertation §3.10).
 //!
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
 //! and names the scripts that demonstrate it.
 //!
-//! The other modules support the chapters: [`message`] (the messages between servers), [`intake`]
+//! The other modules support the chapters: [`message`] (the messages between servers), [`validation`]
 //! (validation of incoming messages), [`log`] (the log in memory), [`durability`] (pending disk
-//! writes), [`applying`] (delivery of committed entries to the state machine), [`quorum`]
+//! writes), [`apply`] (delivery of committed entries to the state machine), [`quorum`]
 //! (majorities) and [`canonical`] (state reduction for the model checker).
 //!
 //! # Scripts
@@ -58,7 +58,7 @@
 //! A new cluster's log has one entry, `1/1`, which lists the members. So the first elected leader
 //! has term 2.
 //!
-//! A script whose name begins with *museum* enables a known bug (see [`museum`](crate::museum)). It
+//! A script whose name begins with *museum* enables a known bug (see [`known_bugs`](crate::known_bugs)). It
 //! ends with `BROKEN:` and the violated property, or with a group that makes no progress. The
 //! simulator finds the same bugs in whole clusters by random search, and explains what happened:
 //! `kvctl sim --bug figure-8`.
@@ -79,24 +79,24 @@
 //!   configuration is part of the snapshot, and not of each message ([`snapshot`]).
 //! - There is no periodic tick: the core reports its next deadline.
 
-pub mod applying;
+pub mod apply;
 pub mod canonical;
 pub mod commit_index;
 pub mod durability;
 pub mod election;
-pub mod intake;
 pub mod log;
 pub mod membership;
 pub mod message;
 pub mod progress;
 pub mod quorum;
-pub mod reads;
+pub mod read_index;
 pub mod replication;
 pub mod safety;
 pub mod snapshot;
 pub mod state;
 mod status;
 pub mod transfer;
+pub mod validation;
 
 pub use message::{AppendResult, Message, ReadContext, SnapshotResult};
 pub use state::{HardState, Raft};

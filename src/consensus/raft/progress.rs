@@ -66,7 +66,7 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::snapshot::Sending;
+use super::snapshot::SnapshotSend;
 use crate::consensus::PeerStatus;
 use crate::types::{Instant, LogIndex};
 
@@ -78,7 +78,7 @@ pub struct Progress {
     /// Index of the next entry to send; always greater than `match_index`.
     pub next_index: LogIndex,
     pub state: State,
-    /// Newest round of heartbeats that it has confirmed: see [`super::reads`].
+    /// Newest round of heartbeats that it has confirmed: see [`super::read_index`].
     pub acknowledged_round: u64,
     /// Time of its last response.
     pub last_heard: Option<Instant>,
@@ -88,15 +88,15 @@ pub struct Progress {
     pub reading_from: Option<LogIndex>,
     /// Response timeout, in election timeouts.
     pub(super) patience: u32,
-    pub catching_up: CatchingUp,
+    pub catching_up: CatchUpRound,
 }
 
 /// Longest response timeout, in election timeouts.
-const MAX_PATIENCE: u32 = 8;
+const MAX_TIMEOUT_FACTOR: u32 = 8;
 
 /// Current round of replication, which shows whether the member keeps up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CatchingUp {
+pub struct CatchUpRound {
     /// The leader's last index when the round began.
     target: LogIndex,
     pub(super) since: Instant,
@@ -112,7 +112,7 @@ pub enum State {
     /// Many requests at a time.
     Replicate(InFlight),
     /// A snapshot instead of entries.
-    Snapshot(Sending),
+    Snapshot(SnapshotSend),
 }
 
 /// Requests with entries that have no response yet.
@@ -168,17 +168,17 @@ impl Progress {
             commit_notice_due: None,
             reading_from: None,
             patience: 1,
-            catching_up: CatchingUp { target: next_index.previous(), since: now, done: false },
+            catching_up: CatchUpRound { target: next_index.previous(), since: now, done: false },
         }
     }
 
     /// Ends the current round if it is complete, and begins the next. `last` is the leader's last
     /// index, `limit` the longest time that a round may take.
     pub fn count_rounds(&mut self, now: Instant, last: LogIndex, limit: std::time::Duration) {
-        let CatchingUp { target, since, .. } = self.catching_up;
+        let CatchUpRound { target, since, .. } = self.catching_up;
         if self.match_index >= target {
             let done = now.since(since) <= limit;
-            self.catching_up = CatchingUp { target: last, since: now, done };
+            self.catching_up = CatchUpRound { target: last, since: now, done };
         }
     }
 
@@ -229,7 +229,7 @@ impl Progress {
     pub fn give_up_overdue(&mut self, now: Instant, timeout: std::time::Duration) {
         let State::Replicate(in_flight) = &self.state else { return };
         if in_flight.overdue(now) > timeout * self.patience {
-            self.patience = (self.patience * 2).min(MAX_PATIENCE);
+            self.patience = (self.patience * 2).min(MAX_TIMEOUT_FACTOR);
             self.probe_from(self.match_index.next());
         }
     }

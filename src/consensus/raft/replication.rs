@@ -61,7 +61,7 @@
 //! 2. S1 is deposed, and wins term 5 with S2's vote. Its rounds start again at zero.
 //! 3. The heartbeat of term 4 arrives. S2 refuses it, in term 5. If the response repeated round 7,
 //!    S1 would count it for round 7 of term 5, and serve stale reads for a long time
-//!    ([`reads`](super::reads)).
+//!    ([`read_index`](super::read_index)).
 //!
 //! **Discarded entries match.** Entries that were discarded after a snapshot were committed, so
 //! they are identical on all servers. A follower accepts a previous entry that precedes its log. A
@@ -83,11 +83,11 @@ use std::collections::{BTreeMap, VecDeque};
 use super::log::Log;
 use super::message::{AppendResult, Message};
 use super::progress::{Progress, State};
-use super::reads::Reads;
+use super::read_index::PendingReads;
 use super::state::{Leader, Raft, RoleState};
 use crate::consensus::{Config, Consensus, Effect, Entry, Payload, Proposal, Refusal};
-use crate::museum::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Term, Ticket};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 /// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
 /// flight. While one is read from the leader's disk, the next is on the network, a third is written
@@ -97,7 +97,7 @@ const CATCH_UP_PARTS: usize = 4;
 /// The leader's side.
 impl Raft {
     /// Becomes the leader: appends a no-op entry (§8) and replicates it.
-    pub(super) fn lead(&mut self, now: Instant) {
+    pub(super) fn become_leader(&mut self, now: Instant) {
         let first_of_term = self.log.last_index().next();
         let progress: BTreeMap<NodeId, Progress> =
             self.others().into_iter().map(|id| (id, Progress::new(now, first_of_term))).collect();
@@ -110,7 +110,7 @@ impl Raft {
             progress,
             first_of_term,
             heartbeat_due: now + self.config.heartbeat_interval,
-            reads: Reads::default(),
+            reads: PendingReads::default(),
             proposed: VecDeque::new(),
             proposed_bytes: 0,
             transfer: None,
@@ -125,7 +125,7 @@ impl Raft {
         let mut batch_bytes = 0;
         for proposal in proposals {
             let (ticket, size) = (proposal.ticket, proposal.command.len());
-            match self.take(proposal) {
+            match self.accept_proposal(proposal) {
                 Ok(true) => batch_bytes += size,
                 Ok(false) => {}
                 Err(why) => self.refuse(ticket, why),
@@ -139,9 +139,9 @@ impl Raft {
     }
 
     /// Accepts one command. Returns false if it is held back during a leadership transfer.
-    fn take(&mut self, Proposal { ticket, command }: Proposal) -> Result<bool, Refusal> {
+    fn accept_proposal(&mut self, Proposal { ticket, command }: Proposal) -> Result<bool, Refusal> {
         let (limit, size) = (self.config.max_uncommitted_bytes, command.len());
-        let regardless = self.has(Bug::TransferToLagging);
+        let regardless = self.has_bug(Bug::TransferToLagging);
         let known = self.leader();
         let Some(leader) = self.leading_mut() else {
             return Err(Refusal::NotLeader { leader: known });
@@ -159,7 +159,7 @@ impl Raft {
     }
 
     /// Appends an entry to the leader's log, and reports its index and term.
-    pub(super) fn append_next(&mut self, ticket: Ticket, payload: Payload) {
+    pub(super) fn append_next(&mut self, ticket: RequestId, payload: Payload) {
         let (term, index) = (self.term(), self.log.last_index().next());
         self.append(Entry { term, index, payload });
         self.effect(Effect::Accepted { ticket, index, term });
@@ -180,7 +180,7 @@ impl Raft {
     /// Sends `id` one message with entries, or reads them from disk. Returns true if more can be
     /// sent.
     fn send_next(&mut self, now: Instant, id: NodeId) -> bool {
-        let header = Header::of(self);
+        let header = AppendHeader::of(self);
         let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
             return false;
         };
@@ -224,7 +224,7 @@ impl Raft {
         entries.truncate(still);
         self.log_read_for_applying(from, &entries);
         for id in self.others() {
-            let header = Header::of(self);
+            let header = AppendHeader::of(self);
             let Raft { role: RoleState::Leader(leader), log, effects, config, .. } = self else {
                 return;
             };
@@ -247,8 +247,8 @@ impl Raft {
         let Config { heartbeat_interval, election_timeout, .. } = &self.config;
         let (due, timeout) = (now + *heartbeat_interval, election_timeout.end);
         self.check_quorum(now);
-        self.look_after_transfer(now);
-        self.look_after_snapshots(now);
+        self.maintain_transfer(now);
+        self.maintain_snapshot_transfers(now);
         let Some(leader) = self.leading_mut() else { return };
         leader.heartbeat_due = due;
         for progress in leader.progress.values_mut() {
@@ -265,7 +265,7 @@ impl Raft {
 
     /// Sends a heartbeat to the followers for which `is_wanted` is true.
     pub(super) fn send_heartbeats_to(&mut self, is_wanted: impl Fn(&Progress) -> bool) {
-        let header = Header::of(self);
+        let header = AppendHeader::of(self);
         let Raft { role: RoleState::Leader(leader), log, effects, .. } = self else { return };
         for (id, progress) in leader.progress.iter_mut().filter(|(_, it)| is_wanted(it)) {
             progress.commit_notice_due = None;
@@ -309,14 +309,14 @@ impl Raft {
                     State::Snapshot(_) => false,
                 };
                 if open {
-                    progress.probe_from(agreement_hint(log, rejected, term, index));
+                    progress.probe_from(next_index_after_conflict(log, rejected, term, index));
                 }
             }
         }
         self.advance_commit(now);
         self.confirm_reads(now);
         self.replicate_to(now, from);
-        self.tell_successor(from);
+        self.maybe_send_timeout_now(from);
     }
 }
 
@@ -350,7 +350,7 @@ impl Raft {
             self.send_durably(from, stale, None);
             return;
         }
-        self.follow(now, term, Some(from));
+        self.become_follower(now, term, Some(from));
         let compacted = prev_log_index < self.log.first_index().previous();
         if !compacted && self.log.term(prev_log_index) != Some(prev_log_term) {
             // The commit index shows how much this server lacks.
@@ -361,7 +361,7 @@ impl Raft {
         }
         let matched = prev_log_index + entries.len() as u64;
         let is_heartbeat = entries.is_empty();
-        self.take_entries(matched, entries);
+        self.merge_entries(matched, entries);
         self.learn_commit_index(leader_commit, matched);
         if is_heartbeat {
             let durable = AppendResult::Matched(matched.min(self.durability.index));
@@ -373,12 +373,12 @@ impl Raft {
     }
 
     /// Removes existing entries that conflict with `entries`, and appends the new ones.
-    fn take_entries(&mut self, matched: LogIndex, entries: Vec<Entry>) {
+    fn merge_entries(&mut self, matched: LogIndex, entries: Vec<Entry>) {
         let first_index = self.log.first_index();
         let has = |e: &&Entry| e.index < first_index || self.log.term(e.index) == Some(e.term);
         let known = entries.iter().take_while(has).count();
         let shortened = matched.next().max(self.commit_index.next());
-        if self.has(Bug::ShortAppendTruncates)
+        if self.has_bug(Bug::ShortAppendTruncates)
             && !entries.is_empty()
             && known == entries.len()
             && shortened <= self.log.last_index()
@@ -412,20 +412,20 @@ impl Raft {
 
 /// Fields that all AppendEntries requests of a leader share.
 #[derive(Clone, Copy)]
-struct Header {
+struct AppendHeader {
     term: Term,
     leader_commit: LogIndex,
     round: u64,
 }
 
-impl Header {
-    fn of(raft: &Raft) -> Header {
+impl AppendHeader {
+    fn of(raft: &Raft) -> AppendHeader {
         let round = raft.leading().map_or(0, |leader| leader.reads.newest_round());
-        Header { term: raft.term(), leader_commit: raft.commit_index, round }
+        AppendHeader { term: raft.term(), leader_commit: raft.commit_index, round }
     }
 
     fn append_entries(self, log: &Log, previous: LogIndex, entries: Vec<Entry>) -> Message {
-        let Header { term, leader_commit, round } = self;
+        let AppendHeader { term, leader_commit, round } = self;
         // All servers have the discarded entries.
         let (prev_log_index, prev_log_term) =
             log.term(previous).map_or_else(Default::default, |term| (previous, term));
@@ -447,7 +447,7 @@ fn send_entries(
     log: &Log,
     effects: &mut Vec<Effect<Raft>>,
     (id, progress): (NodeId, &mut Progress),
-    header: Header,
+    header: AppendHeader,
     entries: Vec<Entry>,
 ) -> bool {
     let previous = progress.next_index.previous();
@@ -486,7 +486,12 @@ fn window_is_full(config: &Config, progress: &Progress, parts: usize) -> bool {
 /// The follower has `term` at `rejected`, from `index` on, or its log ends before `index`. If the
 /// leader has entries of that term, the logs may be identical up to the last of them. Otherwise the
 /// follower's entries of that term must all be replaced.
-fn agreement_hint(log: &Log, rejected: LogIndex, term: Term, index: LogIndex) -> LogIndex {
+fn next_index_after_conflict(
+    log: &Log,
+    rejected: LogIndex,
+    term: Term,
+    index: LogIndex,
+) -> LogIndex {
     let next = match log.last_index_of_term(term) {
         Some(last) if term > Term(0) => last.next(),
         _ => index,

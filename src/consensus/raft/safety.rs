@@ -70,7 +70,7 @@
 use super::quorum;
 use super::state::Raft;
 use crate::consensus::{Checkpoint, Role};
-use crate::museum::Bug;
+use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId};
 
 /// Commits.
@@ -85,12 +85,12 @@ impl Raft {
             None => LogIndex(0),
         };
         let reached = quorum::reached(self.log.configuration(), durable_on);
-        let own = self.log.term(reached) == Some(self.term()) || self.has(Bug::CommitOldTerm);
+        let own = self.log.term(reached) == Some(self.term()) || self.has_bug(Bug::CommitOldTerm);
         if reached > self.commit_index && own {
             self.commit_up_to(reached);
             self.schedule_commit_notices(now);
             self.start_round(now);
-            self.go_on_changing(now);
+            self.advance_membership_change(now);
         }
     }
 

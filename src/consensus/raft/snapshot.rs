@@ -80,30 +80,30 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::applying::Applying;
+use super::apply::ApplyProgress;
 use super::message::{Message, SnapshotResult};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
-use crate::consensus::{Chunk, Effect, SnapshotMark};
-use crate::museum::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Seq, Term};
+use crate::consensus::{Effect, SnapshotChunk, SnapshotMetadata};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Sending {
+pub struct SnapshotSend {
     pub index: LogIndex,
     term: Term,
     /// Number of bytes that the follower has stored.
     bytes: u64,
     /// Stage of the chunk that begins at `bytes`.
-    chunk: Stage,
+    chunk: ChunkStage,
     /// Time at which this stage began.
     pub(super) since: Instant,
 }
 
 /// Stage of the next chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-enum Stage {
+enum ChunkStage {
     /// Being read from disk.
     Reading,
     /// Sent to the follower.
@@ -112,7 +112,7 @@ enum Stage {
 
 /// Snapshot that this server is receiving from a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Receiving {
+pub struct SnapshotReceive {
     from: NodeId,
     index: LogIndex,
     term: Term,
@@ -141,19 +141,19 @@ impl Raft {
 
     /// Discards the entries whose compaction waited for the write `seq`, except those that a
     /// follower needs to catch up.
-    pub(super) fn compact(&mut self, now: Instant, seq: Seq) {
+    pub(super) fn compact(&mut self, now: Instant, seq: WriteId) {
         while let Some((_, to)) = self.compactions.pop_front_if(|(after, _)| *after <= seq) {
             let limit = self.config.election_timeout.end;
             let followers = self.leading().into_iter().flat_map(|l| l.progress.values());
             let needed = followers.filter(|it| it.is_catching_up(now, limit));
             let needed = needed.map(Progress::covered).min().unwrap_or(to);
-            self.forget(to.min(needed));
+            self.discard_up_to(to.min(needed));
         }
     }
 
     /// Discards the entries up to `to`, except those after a snapshot that is being sent: the
     /// follower will need them next.
-    pub(super) fn forget(&mut self, to: LogIndex) {
+    pub(super) fn discard_up_to(&mut self, to: LogIndex) {
         let sending = self.leading().into_iter().flat_map(|l| l.progress.values());
         let needed = sending.filter_map(Progress::snapshot).min().unwrap_or(to);
         let to = to.min(needed);
@@ -170,15 +170,15 @@ impl Raft {
     /// Begins to send the snapshot to a follower whose next entries are discarded, if the follower
     /// responds.
     pub(super) fn begin_snapshot(&mut self, now: Instant, id: NodeId) {
-        let patience = self.config.election_timeout.end;
+        let response_timeout = self.config.election_timeout.end;
         let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
         let Some(progress) = leader.progress.get_mut(&id) else { return };
-        let SnapshotMark { index, term, .. } = *log.snapshot();
-        if progress.last_heard.is_none_or(|heard| now.since(heard) > patience) {
+        let SnapshotMetadata { index, term, .. } = *log.snapshot();
+        if progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout) {
             return;
         }
-        let chunk = Stage::Reading;
-        progress.state = State::Snapshot(Sending { index, term, bytes: 0, chunk, since: now });
+        let chunk = ChunkStage::Reading;
+        progress.state = State::Snapshot(SnapshotSend { index, term, bytes: 0, chunk, since: now });
         self.read_chunk(id);
     }
 
@@ -191,7 +191,7 @@ impl Raft {
         }
     }
 
-    fn sending(&mut self, to: NodeId) -> Option<(&mut LogIndex, &mut Sending)> {
+    fn sending(&mut self, to: NodeId) -> Option<(&mut LogIndex, &mut SnapshotSend)> {
         let progress = self.leading_mut()?.progress.get_mut(&to)?;
         let Progress { state: State::Snapshot(sending), match_index, .. } = progress else {
             return None;
@@ -205,19 +205,19 @@ impl Raft {
         now: Instant,
         to: NodeId,
         (index, offset): (LogIndex, u64),
-        chunk: Option<Chunk>,
+        chunk: Option<SnapshotChunk>,
     ) {
         let term = self.term();
         let Some((_, sending)) = self.sending(to) else { return };
-        if (sending.index, sending.bytes, sending.chunk) != (index, offset, Stage::Reading) {
+        if (sending.index, sending.bytes, sending.chunk) != (index, offset, ChunkStage::Reading) {
             return;
         }
-        let Some(Chunk { data, done }) = chunk else {
+        let Some(SnapshotChunk { data, done }) = chunk else {
             // A newer snapshot has replaced it.
             self.restart_from_probe(to);
             return;
         };
-        sending.chunk = Stage::Sent;
+        sending.chunk = ChunkStage::Sent;
         sending.since = now;
         let snapshot_term = sending.term;
         let snapshot_index = index;
@@ -236,17 +236,20 @@ impl Raft {
 
     /// Resends chunks without a response, and gives up on followers that are silent. Called with
     /// each heartbeat.
-    pub(super) fn look_after_snapshots(&mut self, now: Instant) {
-        let patience = self.config.election_timeout.end;
+    pub(super) fn maintain_snapshot_transfers(&mut self, now: Instant) {
+        let response_timeout = self.config.election_timeout.end;
         let Some(leader) = self.leading_mut() else { return };
         let mut again = Vec::new();
         for (id, progress) in &mut leader.progress {
-            let silent = progress.last_heard.is_none_or(|heard| now.since(heard) > patience * 4);
+            let silent =
+                progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout * 4);
             let State::Snapshot(sending) = &mut progress.state else { continue };
             if silent {
                 progress.probe_from(progress.match_index.next());
-            } else if sending.chunk == Stage::Sent && now.since(sending.since) > patience {
-                sending.chunk = Stage::Reading;
+            } else if sending.chunk == ChunkStage::Sent
+                && now.since(sending.since) > response_timeout
+            {
+                sending.chunk = ChunkStage::Reading;
                 sending.since = now;
                 again.push(*id);
             }
@@ -278,10 +281,10 @@ impl Raft {
                 // An unchanged position is a delayed response, and the response to the current
                 // chunk is still to come. Any other position is accepted: the follower may have
                 // more than was sent, from an earlier attempt or term of this leader.
-                let answers = sending.index == index && sending.chunk == Stage::Sent;
+                let answers = sending.index == index && sending.chunk == ChunkStage::Sent;
                 if answers && bytes != sending.bytes {
                     sending.bytes = bytes;
-                    sending.chunk = Stage::Reading;
+                    sending.chunk = ChunkStage::Reading;
                     sending.since = now;
                     self.read_chunk(from);
                 }
@@ -310,16 +313,16 @@ impl Raft {
             self.reply_received(from, index, 0);
             return;
         }
-        self.follow(now, term, Some(from));
+        self.become_follower(now, term, Some(from));
         // All entries that a snapshot covers are committed.
         self.note_commit_index(index);
         let has_it = self.log.term(index) == Some(snapshot_term);
-        if index <= self.commit_index && !self.has(Bug::OldSnapshotInstalled) || has_it {
+        if index <= self.commit_index && !self.has_bug(Bug::OldSnapshotInstalled) || has_it {
             self.commit_up_to(index);
             self.reply_installed(from, index);
             return;
         }
-        let known = Receiving { from, index, term: snapshot_term, bytes: 0, busy: false };
+        let known = SnapshotReceive { from, index, term: snapshot_term, bytes: 0, busy: false };
         let receiving = match &mut self.receiving {
             Some(it) if (it.from, it.index, it.term) == (from, index, snapshot_term) => it,
             other => other.insert(known),
@@ -333,7 +336,7 @@ impl Raft {
             return;
         }
         receiving.busy = true;
-        let chunk = Chunk { data, done };
+        let chunk = SnapshotChunk { data, done };
         self.effect(Effect::WriteSnapshot { index, term: snapshot_term, offset, chunk });
     }
 
@@ -372,15 +375,17 @@ impl Raft {
 
     /// Installs a complete, verified and durable snapshot: resets the state machine, and continues
     /// the log after the snapshot (figure 13, steps 5–8).
-    pub(super) fn snapshot_received(&mut self, mark: SnapshotMark) {
-        let expected = |it: &mut Receiving| (it.index, it.term) == (mark.index, mark.term);
-        let Some(Receiving { from, index, .. }) = self.receiving.take_if(expected) else { return };
-        if index <= self.commit_index && !self.has(Bug::OldSnapshotInstalled) {
+    pub(super) fn snapshot_received(&mut self, mark: SnapshotMetadata) {
+        let expected = |it: &mut SnapshotReceive| (it.index, it.term) == (mark.index, mark.term);
+        let Some(SnapshotReceive { from, index, .. }) = self.receiving.take_if(expected) else {
+            return;
+        };
+        if index <= self.commit_index && !self.has_bug(Bug::OldSnapshotInstalled) {
             self.reply_installed(from, index);
             return;
         }
         let continues = self.log.term(index) == Some(mark.term)
-            || self.has(Bug::SnapshotKeepsSuffix) && index <= self.log.last_index();
+            || self.has_bug(Bug::SnapshotKeepsSuffix) && index <= self.log.last_index();
         let draft = self.draft();
         draft.snapshot = Some(mark.clone());
         draft.discard_log = !continues;
@@ -394,14 +399,14 @@ impl Raft {
             self.log.reset(mark);
         }
         self.commit_index = index;
-        self.applying = Applying::starting_from(index);
+        self.applying = ApplyProgress::starting_from(index);
         self.compactions.push_back((seq, index));
         self.effect(Effect::InstallSnapshot { index });
         self.reply_installed_after(from, index, seq);
         self.apply_committed();
     }
 
-    fn reply_installed_after(&mut self, to: NodeId, snapshot_index: LogIndex, seq: Seq) {
+    fn reply_installed_after(&mut self, to: NodeId, snapshot_index: LogIndex, seq: WriteId) {
         let (term, result) = (self.term(), SnapshotResult::Installed);
         let reply = Message::InstallSnapshotReply { term, snapshot_index, result };
         self.send_durably(to, reply, Some(seq));

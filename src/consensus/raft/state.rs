@@ -38,7 +38,7 @@
 //! | currentTerm, votedFor | [`HardState`] | yes |
 //! | log\[\] | [`Log`], on disk in `storage` | yes |
 //! | commitIndex | `commit_index` | no: learned again from the leader |
-//! | lastApplied | [`Applying`] | no: the state machine restarts from its snapshot |
+//! | lastApplied | [`ApplyProgress`] | no: the state machine restarts from its snapshot |
 //! | nextIndex\[\], matchIndex\[\] | [`Progress`] | no: initialized by each new leader |
 //!
 //! [`Raft::step`] is the only entry point. It handles one event at a time, to completion.
@@ -57,20 +57,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
-use super::applying::Applying;
+use super::apply::ApplyProgress;
 use super::durability::Durability;
 use super::log::Log;
 use super::message::Message;
 use super::progress::Progress;
-use super::reads::{Questions, Reads};
-use super::snapshot::Receiving;
+use super::read_index::{ForwardedReads, PendingReads};
+use super::snapshot::SnapshotReceive;
 use super::transfer::Transfer;
 use crate::consensus::{
-    Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, Persist, Refusal, Role,
-    Saved, Status, ToBytes,
+    Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, Persist, PersistedState,
+    Refusal, Role, Status, ToBytes,
 };
-use crate::museum::Bug;
-use crate::types::{Instant, LogIndex, NodeId, Random, Seq, Term, Ticket};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 
 /// Current term and vote: the persistent state besides the log (figure 2).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -106,17 +106,17 @@ pub struct Raft {
     pub(super) commit_index: LogIndex,
     /// Highest commit index received from another server. The log may lack the entries up to there.
     pub(super) leader_commit: LogIndex,
-    pub(super) applying: Applying,
+    pub(super) applying: ApplyProgress,
     pub(super) durability: Durability,
     pub(super) role: RoleState,
     /// End of the time in which this server ignores candidates, because it has heard from a leader.
     pub(super) loyal_until: Instant,
     /// Reads on a follower that wait for an answer from the leader.
-    pub(super) questions: Questions,
+    pub(super) questions: ForwardedReads,
     /// Snapshot that a leader is sending to this server.
-    pub(super) receiving: Option<Receiving>,
+    pub(super) receiving: Option<SnapshotReceive>,
     /// Compactions that wait until the mark of their snapshot is durable.
-    pub(super) compactions: VecDeque<(Seq, LogIndex)>,
+    pub(super) compactions: VecDeque<(WriteId, LogIndex)>,
     pub(super) elections_started: u64,
     pub(super) elections_won: u64,
     /// Disk write of the current step. It and `effects` are empty between steps.
@@ -152,7 +152,7 @@ pub struct Leader {
     /// Index of the first entry of its term, a no-op.
     pub first_of_term: LogIndex,
     pub heartbeat_due: Instant,
-    pub reads: Reads,
+    pub reads: PendingReads,
     /// Last index and size in bytes of each batch of proposals that is not yet applied.
     pub proposed: VecDeque<(LogIndex, usize)>,
     pub proposed_bytes: usize,
@@ -165,7 +165,7 @@ impl Consensus for Raft {
     type HardState = HardState;
     type Proof = ();
 
-    fn recover(now: Instant, config: Config, saved: Saved<Raft>) -> Raft {
+    fn recover(now: Instant, config: Config, saved: PersistedState<Raft>) -> Raft {
         let start = saved.snapshot.index;
         let log = Log::recover(
             saved.log_start,
@@ -188,12 +188,12 @@ impl Consensus for Raft {
             hard_state,
             commit_index: start,
             leader_commit: start,
-            applying: Applying::starting_from(start),
+            applying: ApplyProgress::starting_from(start),
             durability: Durability::recover(log.last_index()),
             log,
             role: RoleState::Follower { leader: None, deadline },
             loyal_until: now + loyal,
-            questions: Questions::new(config.seed),
+            questions: ForwardedReads::new(config.seed),
             receiving: None,
             compactions: VecDeque::new(),
             elections_started: 0,
@@ -226,7 +226,7 @@ impl Consensus for Raft {
             Input::Committed { term, index } => self.committed_by_member(term, index),
             Input::Applied { index } => self.applied(index),
             Input::LogRead { from, entries } => self.log_read(now, from, entries),
-            Input::Compact { to } => self.forget(to),
+            Input::Compact { to } => self.discard_up_to(to),
         }
         self.take_effects()
     }
@@ -300,7 +300,7 @@ impl Raft {
     }
 
     /// Returns true if the known bug is enabled, which only happens in simulations and tests.
-    pub(super) fn has(&self, bug: Bug) -> bool {
+    pub(super) fn has_bug(&self, bug: Bug) -> bool {
         self.config.bugs.has(bug)
     }
 
@@ -333,44 +333,46 @@ impl Raft {
     fn elapsed(&mut self, now: Instant) {
         match &self.role {
             RoleState::Follower { deadline, .. } if now >= *deadline && self.may_campaign() => {
-                self.ask_whether_it_could_win(now);
+                self.start_pre_vote(now);
             }
             RoleState::PreCandidate { deadline, .. } | RoleState::Candidate { deadline, .. }
                 if now >= *deadline =>
             {
-                self.ask_whether_it_could_win(now);
+                self.start_pre_vote(now);
             }
             RoleState::PreCandidate { retry, .. } | RoleState::Candidate { retry, .. }
                 if now >= *retry =>
             {
-                self.ask_for_votes(now);
+                self.send_vote_requests(now);
             }
             RoleState::Leader(leader) if now >= leader.heartbeat_due => self.heartbeat(now),
             RoleState::Leader(_) => self.send_commit_notices(now),
             _ => {}
         }
-        self.ask_again(now);
+        self.retry_read_index(now);
     }
 
     /// Handles a message: first the rules for all messages, then the rules for its type.
     fn receive(&mut self, now: Instant, from: NodeId, message: Message) {
-        if let Err(why) = super::intake::check_message(self, from, &message) {
+        if let Err(why) = super::validation::check_message(self, from, &message) {
             self.effect(Effect::PeerRejected { from, why });
             return;
         }
-        if self.is_disturbed_by(now, &message) {
+        if self.is_disruptive_vote_request(now, &message) {
             return;
         }
         // "If RPC request or response contains term T > currentTerm: set currentTerm = T, convert
         // to follower" (figure 2, rules for all servers). A pre-vote request does not change the
         // receiver's term.
         let term = match &message {
-            Message::PreVote { next_term, .. } if self.has(Bug::PreVoteRaisesTerm) => *next_term,
+            Message::PreVote { next_term, .. } if self.has_bug(Bug::PreVoteRaisesTerm) => {
+                *next_term
+            }
             Message::PreVote { .. } => self.term(),
             message => message.term(),
         };
         if term > self.term() {
-            self.follow(now, term, None);
+            self.become_follower(now, term, None);
         }
         match message {
             Message::PreVote { next_term, last_log_index, last_log_term } => {
@@ -402,7 +404,7 @@ impl Raft {
     }
 
     /// Handles the completion of all disk writes up to `seq`.
-    fn persisted(&mut self, now: Instant, seq: Seq) {
+    fn persisted(&mut self, now: Instant, seq: WriteId) {
         self.durability.persisted(seq);
         self.own_vote_is_durable(now);
         self.advance_commit(now);
@@ -421,20 +423,20 @@ impl Raft {
     }
 
     /// Sends a message once the current hard state, and the write `also` if given, are durable.
-    pub(super) fn send_durably(&mut self, to: NodeId, message: Message, also: Option<Seq>) {
+    pub(super) fn send_durably(&mut self, to: NodeId, message: Message, also: Option<WriteId>) {
         let after = also.unwrap_or_default().max(self.durability.hard_state);
         let after = (after > self.durability.done).then_some(after);
         self.effect(Effect::Send { to, message, after });
     }
 
-    pub(super) fn refuse(&mut self, ticket: Ticket, why: Refusal) {
+    pub(super) fn refuse(&mut self, ticket: RequestId, why: Refusal) {
         self.effect(Effect::Refuse { ticket, why });
     }
 
     /// Sets term and vote, and writes them as one record.
     pub(super) fn set_hard_state(&mut self, hard_state: HardState) {
         self.hard_state = hard_state.clone();
-        if self.has(Bug::ForgottenTerm) {
+        if self.has_bug(Bug::ForgottenTerm) {
             return;
         }
         self.draft().hard_state = Some(hard_state);
@@ -445,7 +447,7 @@ impl Raft {
     pub(super) fn truncate_from(&mut self, index: LogIndex) {
         assert!(index > self.commit_index, "a committed entry is never removed");
         let removed = self.log.truncate_from(index);
-        if self.has(Bug::TruncationKeepsConfiguration) {
+        if self.has_bug(Bug::TruncationKeepsConfiguration) {
             removed.into_iter().take(1).for_each(|it| self.log.keep_configuration(it));
         }
         self.durability.truncate_from(index);
@@ -482,9 +484,9 @@ impl Raft {
             return std::mem::take(&mut self.effects);
         };
         if let Some(last) = draft.entries.last() {
-            self.durability.vouch(draft.seq, last.index);
+            self.durability.add_pending(draft.seq, last.index);
         } else if let Some(snapshot) = draft.snapshot.as_ref().filter(|_| draft.discard_log) {
-            self.durability.vouch(draft.seq, snapshot.index);
+            self.durability.add_pending(draft.seq, snapshot.index);
         }
         let mut effects = Vec::with_capacity(1 + self.effects.len());
         effects.push(Effect::Persist(draft));

@@ -33,7 +33,7 @@
 //! # Details
 //! TimeoutNow may be lost, so the leader repeats it with each heartbeat. It may also arrive after
 //! the leader has given up, and still depose the leader. So a leader that has sent TimeoutNow
-//! serves no further reads by its lease, until it is elected again ([`reads`](super::reads)).
+//! serves no further reads by its lease, until it is elected again ([`read_index`](super::read_index)).
 //!
 //! If a request to the target is lost, the leader notices only after an election timeout
 //! ([`progress`](super::progress)). By then it has given up, and the operator must try again.
@@ -49,14 +49,14 @@ use serde::{Deserialize, Serialize};
 use super::message::Message;
 use super::state::Raft;
 use crate::consensus::{Proposal, Refusal};
-use crate::museum::Bug;
-use crate::types::{Instant, NodeId, Term, Ticket};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, NodeId, RequestId, Term};
 
 /// Transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Transfer {
     pub to: NodeId,
-    ticket: Option<Ticket>,
+    ticket: Option<RequestId>,
     /// Time at which the leader gives up.
     pub(super) deadline: Instant,
     /// Client commands held back during the transfer.
@@ -79,7 +79,7 @@ impl Transfer {
 
 impl Raft {
     /// Handles a request to transfer the leadership to `to`, or to the most advanced voter.
-    pub(super) fn transfer(&mut self, now: Instant, ticket: Ticket, to: Option<NodeId>) {
+    pub(super) fn transfer(&mut self, now: Instant, ticket: RequestId, to: Option<NodeId>) {
         match self.transfer_target(now, to) {
             Ok(to) => self.begin_transfer(now, Some(ticket), to),
             Err(why) => self.refuse(ticket, why),
@@ -109,31 +109,31 @@ impl Raft {
 
     /// Returns the most advanced of the other voters that have responded recently.
     pub(super) fn best_successor(&self, now: Instant) -> Option<NodeId> {
-        let patience = self.config.election_timeout.end;
+        let timeout = self.config.election_timeout.end;
         let leader = self.leading()?;
         let voters = self.log.configuration().voters.iter().filter(|id| **id != self.id());
         let alive = voters.filter_map(|id| {
             let progress = leader.progress.get(id)?;
             let heard = progress.last_heard?;
-            (now.since(heard) < patience).then_some((progress.match_index, *id))
+            (now.since(heard) < timeout).then_some((progress.match_index, *id))
         });
         alive.max_by_key(|(match_index, _)| *match_index).map(|(_, id)| id)
     }
 
     /// Begins a transfer. `ticket` is `None` if no client requested it.
-    pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<Ticket>, to: NodeId) {
+    pub(super) fn begin_transfer(&mut self, now: Instant, ticket: Option<RequestId>, to: NodeId) {
         let deadline = now + self.config.election_timeout.end;
         let Some(leader) = self.leading_mut() else { return };
         let (held, held_bytes) = (Vec::new(), 0);
         leader.transfer = Some(Transfer { to, ticket, deadline, held, held_bytes });
-        self.tell_successor(to);
+        self.maybe_send_timeout_now(to);
         self.replicate_to(now, to);
     }
 
     /// Sends TimeoutNow to `id`, if it is the target and has all entries.
-    pub(super) fn tell_successor(&mut self, id: NodeId) {
+    pub(super) fn maybe_send_timeout_now(&mut self, id: NodeId) {
         let (term, last) = (self.term(), self.log.last_index());
-        let regardless = self.has(Bug::TransferToLagging);
+        let regardless = self.has_bug(Bug::TransferToLagging);
         let Some(leader) = self.leading_mut() else { return };
         let is_successor = leader.transfer.as_ref().is_some_and(|transfer| transfer.to == id);
         let has_all = leader.progress.get(&id).is_some_and(|p| p.match_index == last);
@@ -144,11 +144,11 @@ impl Raft {
     }
 
     /// Repeats TimeoutNow, or gives up. Called with each heartbeat.
-    pub(super) fn look_after_transfer(&mut self, now: Instant) {
+    pub(super) fn maintain_transfer(&mut self, now: Instant) {
         let Some(leader) = self.leading_mut() else { return };
         let Some(transfer) = leader.transfer.take_if(|transfer| now >= transfer.deadline) else {
             if let Some(to) = leader.transfer.as_ref().map(|transfer| transfer.to) {
-                self.tell_successor(to);
+                self.maybe_send_timeout_now(to);
             }
             return;
         };

@@ -25,9 +25,9 @@ fn text(huffman: bool, text: &[u8]) -> Vec<u8> {
 }
 
 /// Parses `bytes` in pieces of `size`.
-fn followed(bytes: &[u8], size: usize) -> (Vec<u8>, usize) {
-    let (mut follower, mut bytes) = (Follower::default(), bytes.to_vec());
-    let begun = bytes.chunks_mut(size).map(|piece| follower.follow(piece)).sum();
+fn parse_in_chunks(bytes: &[u8], size: usize) -> (Vec<u8>, usize) {
+    let (mut parser, mut bytes) = (FrameParser::default(), bytes.to_vec());
+    let begun = bytes.chunks_mut(size).map(|piece| parser.parse(piece)).sum();
     (bytes, begun)
 }
 
@@ -58,7 +58,7 @@ fn the_authority_loses_its_scheme_and_nothing_else_changes() {
             .concat()
         };
         for size in 1..200 {
-            let (changed, begun) = followed(&stream(&from), size);
+            let (changed, begun) = parse_in_chunks(&stream(&from), size);
             assert!(changed == stream(&to), "in pieces of {size}: {}", changed.escape_ascii());
             assert_eq!(begun, 7);
         }
@@ -71,6 +71,6 @@ fn random_bytes_never_panic() {
     for _ in 0..2000 {
         let bytes: Vec<u8> = (0..300).map(|_| random.below(256) as u8).collect();
         let frame = frame(HEADERS, random.below(256) as u8, &bytes);
-        followed(&[PREFACE, &frame, &bytes].concat(), 1 + random.below(50) as usize);
+        parse_in_chunks(&[PREFACE, &frame, &bytes].concat(), 1 + random.below(50) as usize);
     }
 }

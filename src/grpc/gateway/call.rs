@@ -13,31 +13,31 @@ use tonic::body::Body;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Status, Streaming};
 
-use super::catalog::{Method, catalog};
-use super::values::{MAX_VALUE_BYTES, too_large};
-use super::writing::Writer;
-use super::{Answer, Gateway, reading, success};
-use crate::grpc::bounds::Claim;
-use crate::grpc::message::PREFIX_BYTES;
+use super::descriptors::{Method, descriptors};
+use super::json_encoder::JsonEncoder;
+use super::json_stream::{MAX_VALUE_BYTES, too_large};
+use super::{Gateway, HttpResponse, json_decoder, success};
+use crate::grpc::admission::CallPermit;
 use crate::grpc::status;
+use crate::grpc::unary::PREFIX_BYTES;
 
 /// Bytes of JSON that are written at a time. Longer answers are sent in pieces of this size, and
 /// other tasks run in between.
-pub const PIECE: usize = 256 << 10;
+pub const CHUNK_BYTES: usize = 256 << 10;
 
 impl Gateway {
     pub async fn unary(
         &self,
         method: &Method,
         request: Request<Body>,
-        claim: Arc<Claim>,
-    ) -> Result<Answer, Status> {
+        permit: Arc<CallPermit>,
+    ) -> Result<HttpResponse, Status> {
         let (parts, body) = request.into_parts();
         let message = message(method, body, self.limit).await?;
         let body = Body::new(Full::new(framed(&message)?));
-        let answer = self.call(method, &parts.headers, body, Arc::clone(&claim)).await?;
-        let (output, is_long) = (method.output, answer.len() > PIECE);
-        let open = move || Writer::new(catalog(), output, answer);
+        let answer = self.call(method, &parts.headers, body, Arc::clone(&permit)).await?;
+        let (output, is_long) = (method.output, answer.len() > CHUNK_BYTES);
+        let open = move || JsonEncoder::new(descriptors(), output, answer);
         // Opening scans the whole message, so a long one is opened on another thread.
         let writer = match is_long {
             true => tokio::task::spawn_blocking(open).await.map_err(internal)?,
@@ -45,9 +45,9 @@ impl Gateway {
         };
         let mut writer = writer.map_err(internal)?;
         let mut text = String::new();
-        Ok(success(match writer.write(&mut text, PIECE).map_err(internal)? {
+        Ok(success(match writer.write(&mut text, CHUNK_BYTES).map_err(internal)? {
             true => Body::new(Full::from(text)),
-            false => Body::new(StreamBody::new(pieces(text, writer, claim))),
+            false => Body::new(StreamBody::new(chunks(text, writer, permit))),
         }))
     }
 
@@ -57,9 +57,9 @@ impl Gateway {
         method: &Method,
         headers: &HeaderMap,
         body: Body,
-        claim: Arc<Claim>,
+        permit: Arc<CallPermit>,
     ) -> Result<Bytes, Status> {
-        let answer = self.respond(method, headers, body, claim).await?.collect().await?.to_bytes();
+        let answer = self.respond(method, headers, body, permit).await?.collect().await?.to_bytes();
         match answer.len() < PREFIX_BYTES {
             true => Err(internal("the call returned no response")),
             false => Ok(answer.slice(PREFIX_BYTES..)),
@@ -72,10 +72,10 @@ impl Gateway {
         method: &Method,
         headers: &HeaderMap,
         body: Body,
-        claim: Arc<Claim>,
+        permit: Arc<CallPermit>,
     ) -> Result<Streaming<Bytes>, Status> {
-        let body = self.respond(method, headers, body, claim).await?;
-        Ok(Streaming::new_response(Raw, body, StatusCode::OK, None, Some(usize::MAX)))
+        let body = self.respond(method, headers, body, permit).await?;
+        Ok(Streaming::new_response(RawDecoder, body, StatusCode::OK, None, Some(usize::MAX)))
     }
 
     async fn respond(
@@ -83,13 +83,13 @@ impl Gateway {
         method: &Method,
         headers: &HeaderMap,
         body: Body,
-        claim: Arc<Claim>,
+        permit: Arc<CallPermit>,
     ) -> Result<Body, Status> {
         let mut request = Request::new(body);
         *request.method_mut() = Verb::POST;
         *request.uri_mut() = Uri::try_from(&method.path).map_err(|e| internal(&e))?;
         *request.headers_mut() = metadata(headers);
-        let response = (self.calls)(request, self.limit, claim).await;
+        let response = (self.calls)(request, self.limit, permit).await;
         match Status::from_header_map(response.headers()) {
             Some(status) if status.code() != tonic::Code::Ok => Err(status),
             _ => Ok(response.into_body()),
@@ -108,7 +108,7 @@ pub async fn message(method: &Method, body: Body, limit: Duration) -> Result<Vec
         }
     })?;
     let whole = whole.to_bytes();
-    reading::read(catalog(), method.input, &whole).map_err(Status::invalid_argument)
+    json_decoder::read(descriptors(), method.input, &whole).map_err(Status::invalid_argument)
 }
 
 /// Encodes a message for gRPC: the flag "not compressed", its length, and the message.
@@ -151,12 +151,12 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 
 /// Returns the rest of an answer that has begun. Holds the permit until the last piece is
 /// requested.
-fn pieces(
+fn chunks(
     begun: String,
-    writer: Writer,
-    claim: Arc<Claim>,
+    writer: JsonEncoder,
+    permit: Arc<CallPermit>,
 ) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
-    futures::stream::try_unfold((begun, Some(writer), claim), async |(piece, writer, claim)| {
+    futures::stream::try_unfold((begun, Some(writer), permit), async |(piece, writer, permit)| {
         if piece.is_empty() {
             return Ok(None);
         }
@@ -164,10 +164,10 @@ fn pieces(
         let mut writer = writer;
         if let Some(writer) = &mut writer {
             tokio::task::yield_now().await;
-            is_done = writer.write(&mut next, PIECE).map_err(internal)?;
+            is_done = writer.write(&mut next, CHUNK_BYTES).map_err(internal)?;
         }
         let writer = writer.filter(|_| !is_done);
-        Ok(Some((Frame::data(Bytes::from(piece)), (next, writer, claim))))
+        Ok(Some((Frame::data(Bytes::from(piece)), (next, writer, permit))))
     })
 }
 
@@ -176,9 +176,9 @@ pub fn internal(error: impl std::fmt::Display) -> Status {
 }
 
 /// Decoder that leaves messages as they are.
-struct Raw;
+struct RawDecoder;
 
-impl Decoder for Raw {
+impl Decoder for RawDecoder {
     type Item = Bytes;
     type Error = Status;
 

@@ -25,7 +25,7 @@ pub fn http_status(code: Code) -> StatusCode {
 }
 
 /// Returns the JSON for a call that fails.
-pub fn of_call(status: &Status) -> String {
+pub fn unary_json(status: &Status) -> String {
     #[derive(Serialize)]
     struct Refusal<'a> {
         error: &'a str,
@@ -37,7 +37,7 @@ pub fn of_call(status: &Status) -> String {
 }
 
 /// Returns the JSON that ends a stream after an error.
-pub fn in_stream(status: &Status) -> String {
+pub fn stream_json(status: &Status) -> String {
     #[derive(Serialize)]
     struct Last<'a> {
         error: Error<'a>,
@@ -73,14 +73,14 @@ mod tests {
     fn call_and_stream_errors_match_etcds_formats() {
         let text = "etcdserver: key is not provided";
         assert_eq!(
-            of_call(&Status::invalid_argument(text)),
+            unary_json(&Status::invalid_argument(text)),
             format!(r#"{{"error":"{text}","message":"{text}","code":3}}"#)
         );
         let text = "etcdserver: no leader";
         let numbers = r#""grpc_code":14,"http_code":503"#;
         let http = r#""http_status":"Service Unavailable""#;
         assert_eq!(
-            in_stream(&Status::unavailable(text)),
+            stream_json(&Status::unavailable(text)),
             format!(r#"{{"error":{{{numbers},"message":"{text}",{http}}}}}"#)
         );
     }

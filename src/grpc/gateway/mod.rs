@@ -19,16 +19,16 @@
 //! server limits the time that a connection may be silent or take nothing.
 
 mod call;
-mod catalog;
-mod checks;
+mod descriptors;
 mod errors;
-mod pages;
+mod health_checks;
+mod http_endpoints;
+mod json_decoder;
+mod json_encoder;
+mod json_stream;
 mod paths;
-mod reading;
 mod stream;
-mod values;
 mod websocket;
-mod writing;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,34 +41,34 @@ use http_body_util::Full;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::bounds::{Bounds, Claim};
-pub(super) use catalog::catalog;
-use checks::Check;
-pub use pages::MetricsPage;
-pub use websocket::Afterwards;
+use super::admission::{AdmissionControl, CallPermit};
+pub(super) use descriptors::descriptors;
+use health_checks::HealthCheck;
+pub use http_endpoints::MetricsPage;
+pub use websocket::UpgradeTask;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Headers that allow pages of any origin to read the answers. Same as etcd's default.
-const EVERY_ANSWER: [(&str, &str); 3] = [
+const CORS_HEADERS: [(&str, &str); 3] = [
     ("access-control-allow-headers", "accept, content-type, authorization"),
     ("access-control-allow-methods", "POST, GET, OPTIONS, PUT, DELETE"),
     ("access-control-allow-origin", "*"),
 ];
 
 /// Function that answers gRPC calls. Their message must arrive within the given time.
-pub type Answering =
-    Rc<dyn Fn(Request<Body>, Duration, Arc<Claim>) -> LocalBoxFuture<'static, Answer>>;
+pub type GrpcHandler =
+    Rc<dyn Fn(Request<Body>, Duration, Arc<CallPermit>) -> LocalBoxFuture<'static, HttpResponse>>;
 
 /// HTTP response with any body.
-pub type Answer = Response<Body>;
+pub type HttpResponse = Response<Body>;
 
 /// Gateway of one connection.
 #[derive(Clone)]
 pub struct Gateway {
-    pub calls: Answering,
-    pub bounds: Arc<Bounds>,
+    pub calls: GrpcHandler,
+    pub admission: Arc<AdmissionControl>,
     /// Time limit for a request to arrive.
     pub limit: Duration,
     pub metrics: MetricsPage,
@@ -77,21 +77,25 @@ pub struct Gateway {
 impl Gateway {
     /// True if a path belongs to the API itself, not to a server's own pages.
     pub fn is_api(path: &str) -> bool {
-        path == "/version" || paths::is_method(path) || Check::at(path).is_some()
+        path == "/version" || paths::is_method(path) || HealthCheck::for_path(path).is_some()
     }
 
     /// Answers a request. If the client asks for a WebSocket, stores the task that serves it in
     /// `to`.
-    pub async fn answer_or_upgrade(&self, request: Request<Body>, to: &Afterwards) -> Answer {
-        match websocket::is_wanted(&request) {
+    pub async fn answer_or_upgrade(
+        &self,
+        request: Request<Body>,
+        to: &UpgradeTask,
+    ) -> HttpResponse {
+        match websocket::is_upgrade_request(&request) {
             true => self.web_socket(request, to),
             false => self.answer(request).await,
         }
     }
 
-    pub async fn answer(&self, request: Request<Body>) -> Answer {
+    pub async fn answer(&self, request: Request<Body>) -> HttpResponse {
         let path = request.uri().path();
-        let checks = Check::at(path);
+        let checks = HealthCheck::for_path(path);
         let is_page = checks.is_some() || matches!(path, "/health" | "/version");
         let mut answer = match path {
             _ if request.method() == Method::OPTIONS => Response::new(Body::empty()),
@@ -102,49 +106,49 @@ impl Gateway {
                 refusal
             }
             "/health" => self.health(request.uri().query().unwrap_or_default()).await,
-            "/version" => pages::version(),
+            "/version" => http_endpoints::version(),
             _ if paths::is_method(path) => self.method(request).await,
             _ if let Some(checks) = checks => {
                 self.check(checks, request.uri().query().unwrap_or_default()).await
             }
             _ => reply(StatusCode::NOT_FOUND, TEXT, "404 page not found\n"),
         };
-        for (name, value) in EVERY_ANSWER {
+        for (name, value) in CORS_HEADERS {
             let name = HeaderName::from_static(name);
             answer.headers_mut().insert(name, HeaderValue::from_static(value));
         }
         answer
     }
 
-    async fn method(&self, request: Request<Body>) -> Answer {
+    async fn method(&self, request: Request<Body>) -> HttpResponse {
         let Some(method) = paths::method(request.uri().path()) else {
             return reply(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
         };
         if request.method() != Method::POST {
             return not_allowed();
         }
-        let answered = match self.bounds.admit() {
-            Ok(claim) if method.gives_many => self.stream(method, request, claim).await,
-            Ok(claim) => self.unary(method, request, claim).await,
+        let answered = match self.admission.admit() {
+            Ok(permit) if method.server_streaming => self.stream(method, request, permit).await,
+            Ok(permit) => self.unary(method, request, permit).await,
             Err(refusal) => Err(refusal),
         };
         answered.unwrap_or_else(|status| refused(&status))
     }
 }
 
-fn not_allowed() -> Answer {
+fn not_allowed() -> HttpResponse {
     reply(StatusCode::METHOD_NOT_ALLOWED, TEXT, "Method Not Allowed\n")
 }
 
-fn refused(status: &Status) -> Answer {
-    reply(errors::http_status(status.code()), JSON, errors::of_call(status))
+fn refused(status: &Status) -> HttpResponse {
+    reply(errors::http_status(status.code()), JSON, errors::unary_json(status))
 }
 
-fn reply(status: StatusCode, kind: &'static str, text: impl Into<String>) -> Answer {
-    of_body(status, kind, Body::new(Full::from(text.into())))
+fn reply(status: StatusCode, kind: &'static str, text: impl Into<String>) -> HttpResponse {
+    with_body(status, kind, Body::new(Full::from(text.into())))
 }
 
-fn of_body(status: StatusCode, kind: &'static str, body: Body) -> Answer {
+fn with_body(status: StatusCode, kind: &'static str, body: Body) -> HttpResponse {
     let mut answer = Response::new(body);
     *answer.status_mut() = status;
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -152,14 +156,14 @@ fn of_body(status: StatusCode, kind: &'static str, body: Body) -> Answer {
 }
 
 /// Creates the response to a successful call, with the header that gRPC's own gateway adds.
-fn success(body: Body) -> Answer {
-    let mut answer = of_body(StatusCode::OK, JSON, body);
+fn success(body: Body) -> HttpResponse {
+    let mut answer = with_body(StatusCode::OK, JSON, body);
     let (name, value) = ("grpc-metadata-content-type", "application/grpc");
     answer.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     answer
 }
 
 #[cfg(test)]
-mod strangers;
+mod fuzz_tests;
 #[cfg(test)]
 mod tests;

@@ -1,24 +1,24 @@
 //! Paths of the methods. They are defined by etcd, not derived from gRPC's.
 
-use super::catalog::{Method, catalog};
+use super::descriptors::{Method, descriptors};
 
 /// Prefixes of all paths. Older clients use the second.
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
 /// True if a path may belong to a method.
 pub fn is_method(path: &str) -> bool {
-    below(path).is_some()
+    strip_api_prefix(path).is_some()
 }
 
-fn below(path: &str) -> Option<&str> {
+fn strip_api_prefix(path: &str) -> Option<&str> {
     PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix))
 }
 
 /// Returns the method of a path, if there is one.
 pub fn method(path: &str) -> Option<&'static Method> {
-    let path = below(path)?;
+    let path = strip_api_prefix(path)?;
     let (_, method) = PATHS.iter().find(|(known, _)| *known == path)?;
-    catalog().method(method)
+    descriptors().method(method)
 }
 
 const PATHS: &[(&str, &str)] = &[
@@ -85,7 +85,7 @@ mod tests {
             let [now, older] = PREFIXES.map(|prefix| method(&format!("{prefix}{path}")).unwrap());
             assert_eq!(now.path, older.path);
         }
-        let names = catalog().methods().map(|method| method.path.as_str());
+        let names = descriptors().methods().map(|method| method.path.as_str());
         // The standard services of gRPC servers are only available over gRPC, as is etcd's
         // `RangeStream`.
         let is_for_grpc =

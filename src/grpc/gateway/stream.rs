@@ -14,12 +14,12 @@ use hyper::body::Frame;
 use tonic::body::Body;
 use tonic::{Status, Streaming};
 
-use super::call::{PIECE, framed, internal, message};
-use super::catalog::{MessageIndex, Method, catalog};
-use super::values::Values;
-use super::writing::Writer;
-use super::{Answer, Gateway, JSON, errors, of_body, reading, success};
-use crate::grpc::bounds::Claim;
+use super::call::{CHUNK_BYTES, framed, internal, message};
+use super::descriptors::{MessageIndex, Method, descriptors};
+use super::json_encoder::JsonEncoder;
+use super::json_stream::JsonStream;
+use super::{Gateway, HttpResponse, JSON, errors, json_decoder, success, with_body};
+use crate::grpc::admission::CallPermit;
 use crate::grpc::status;
 
 impl Gateway {
@@ -30,16 +30,16 @@ impl Gateway {
         &self,
         method: &Method,
         request: Request<Body>,
-        claim: Arc<Claim>,
-    ) -> Result<Answer, Status> {
+        permit: Arc<CallPermit>,
+    ) -> Result<HttpResponse, Status> {
         let (parts, body) = request.into_parts();
-        let body = match method.takes_many {
+        let body = match method.client_streaming {
             true => {
-                let mut values = Values::new(body);
+                let mut values = JsonStream::new(body);
                 let first = tokio::time::timeout(self.limit, values.next()).await;
                 match first.map_err(|_| status::timed_out())?? {
                     Some(first) => {
-                        let first = reading::read(catalog(), method.input, &first);
+                        let first = json_decoder::read(descriptors(), method.input, &first);
                         let first = framed(&first.map_err(Status::unknown)?)?;
                         Body::new(StreamBody::new(messages(first, values, method.input)))
                     }
@@ -48,26 +48,26 @@ impl Gateway {
             }
             false => Body::new(Full::new(framed(&message(method, body, self.limit).await?)?)),
         };
-        let first = match self.open(method, &parts.headers, body, Arc::clone(&claim)).await {
+        let first = match self.open(method, &parts.headers, body, Arc::clone(&permit)).await {
             Ok(mut answers) => answers.message().await.map(|first| (first, answers)),
             Err(status) => Err(status),
         };
         Ok(match first {
             Ok((first, answers)) => {
-                let lines = Lines {
-                    is_over: first.is_none(),
+                let lines = JsonLines {
+                    is_finished: first.is_none(),
                     first,
                     answers,
                     output: method.output,
                     unfinished: None,
-                    _claim: claim,
+                    _permit: permit,
                 };
                 success(Body::new(StreamBody::new(lines.stream())))
             }
             Err(status) => {
-                let text = errors::in_stream(&status);
+                let text = errors::stream_json(&status);
                 let status = errors::http_status(status.code());
-                of_body(status, JSON, Body::new(Full::from(text)))
+                with_body(status, JSON, Body::new(Full::from(text)))
             }
         })
     }
@@ -77,7 +77,7 @@ impl Gateway {
 /// service then continues with the messages that it has.
 fn messages(
     first: Bytes,
-    values: Values,
+    values: JsonStream,
     input: MessageIndex,
 ) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
     futures::stream::try_unfold((Some(first), values), move |(first, mut values)| async move {
@@ -85,7 +85,7 @@ fn messages(
             Some(first) => first,
             None => {
                 let Some(value) = values.next().await? else { return Ok(None) };
-                match reading::read(catalog(), input, &value) {
+                match json_decoder::read(descriptors(), input, &value) {
                     Ok(message) => framed(&message)?,
                     Err(_) => return Ok(None),
                 }
@@ -95,25 +95,25 @@ fn messages(
     })
 }
 
-struct Lines {
+struct JsonLines {
     first: Option<Bytes>,
     answers: Streaming<Bytes>,
     output: MessageIndex,
     /// Answer of which only the beginning was sent.
-    unfinished: Option<Writer>,
-    is_over: bool,
-    _claim: Arc<Claim>,
+    unfinished: Option<JsonEncoder>,
+    is_finished: bool,
+    _permit: Arc<CallPermit>,
 }
 
-impl Lines {
+impl JsonLines {
     fn stream(self) -> impl Stream<Item = Result<Frame<Bytes>, Status>> {
         futures::stream::try_unfold(self, |mut lines| async move {
-            let piece = lines.piece().await?;
+            let piece = lines.next_chunk().await?;
             Ok(piece.map(|piece| (Frame::data(Bytes::from(piece)), lines)))
         })
     }
 
-    async fn piece(&mut self) -> Result<Option<String>, Status> {
+    async fn next_chunk(&mut self) -> Result<Option<String>, Status> {
         let mut piece = String::new();
         let mut writer = match self.unfinished.take() {
             Some(writer) => {
@@ -123,23 +123,23 @@ impl Lines {
             None => {
                 let answer = match self.first.take() {
                     Some(first) => Ok(Some(first)),
-                    None if self.is_over => Ok(None),
+                    None if self.is_finished => Ok(None),
                     None => self.answers.message().await,
                 };
                 match answer {
                     Ok(Some(answer)) => {
                         piece.push_str("{\"result\":");
-                        Writer::new(catalog(), self.output, answer).map_err(internal)?
+                        JsonEncoder::new(descriptors(), self.output, answer).map_err(internal)?
                     }
                     Ok(None) => return Ok(None),
                     Err(status) => {
-                        self.is_over = true;
-                        return Ok(Some(errors::in_stream(&status)));
+                        self.is_finished = true;
+                        return Ok(Some(errors::stream_json(&status)));
                     }
                 }
             }
         };
-        match writer.write(&mut piece, PIECE).map_err(internal)? {
+        match writer.write(&mut piece, CHUNK_BYTES).map_err(internal)? {
             true => piece.push_str("}\n"),
             false => self.unfinished = Some(writer),
         }

@@ -14,10 +14,10 @@ use tonic::Streaming;
 
 use super::*;
 use crate::grpc::call::{Call, Replies, reply as send};
-use crate::grpc::idle;
-use crate::grpc::meter::{Counted, Meter};
+use crate::grpc::call_metrics::{CallMetrics, CallTracker};
 use crate::grpc::pb::etcdserverpb as pb;
 use crate::grpc::server::{GrpcLimits, Server};
+use crate::grpc::stub_backend;
 
 const PERMITS: usize = 3;
 const BUDGET: u32 = 16 << 20;
@@ -25,20 +25,20 @@ const BUDGET: u32 = 16 << 20;
 /// Creates a gateway to a single service, which answers all calls.
 fn gateway<F>(limit: Duration, answer: impl Fn(Call) -> F + 'static) -> Gateway
 where
-    F: Future<Output = Answer> + 'static,
+    F: Future<Output = HttpResponse> + 'static,
 {
     Gateway {
-        calls: Rc::new(move |request, limit, claim| {
-            let (backend, counted) = (idle::node(None), Counted::nowhere());
-            answer(Call { request, backend, counted, limit, claim }).boxed_local()
+        calls: Rc::new(move |request, limit, permit| {
+            let (backend, tracker) = (stub_backend::node(None), CallTracker::untracked());
+            answer(Call { request, backend, tracker, limit, permit }).boxed_local()
         }),
-        bounds: Arc::new(Bounds::new(PERMITS, BUDGET)),
+        admission: Arc::new(AdmissionControl::new(PERMITS, BUDGET)),
         limit,
         metrics: Rc::new(|| Response::new(Full::from("figures\n"))),
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Creates a service that numbers its watches. It fails when the client's messages end.
 fn watches() -> Gateway {
@@ -57,13 +57,13 @@ fn watches() -> Gateway {
         }
         Err(Status::unavailable("etcdserver: server stopped"))
     }
-    gateway(PATIENCE, |call| call.stream(serve))
+    gateway(TIMEOUT, |call| call.stream(serve))
 }
 
 fn locally(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(3 * PATIENCE, test).await.expect("the test timed out")
+        tokio::time::timeout(3 * TIMEOUT, test).await.expect("the test timed out")
     });
 }
 
@@ -82,14 +82,14 @@ fn open_body() -> (mpsc::UnboundedSender<&'static str>, Body) {
     (sender, Body::new(StreamBody::new(frames)))
 }
 
-async fn whole(answer: Answer) -> (u16, String) {
+async fn read_all(answer: HttpResponse) -> (u16, String) {
     let status = answer.status().as_u16();
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
 /// Returns the next piece of an answer.
-async fn next(answer: &mut Answer) -> String {
+async fn next(answer: &mut HttpResponse) -> String {
     let data = answer.body_mut().frame().await.unwrap().unwrap().into_data().unwrap();
     String::from_utf8(data.to_vec()).unwrap()
 }
@@ -113,7 +113,7 @@ fn a_stream_answers_each_message_at_once_and_reports_its_final_status() {
         assert_eq!(next(&mut answer).await, line(1));
         client.unbounded_send("{}} ").unwrap();
         assert_eq!(next(&mut answer).await, line(2));
-        assert_eq!(gateway.bounds.free().0, PERMITS - 1, "an open stream holds a permit");
+        assert_eq!(gateway.admission.free().0, PERMITS - 1, "an open stream holds a permit");
         drop(client);
         assert_eq!(next(&mut answer).await, STOPPED);
         assert!(answer.body_mut().frame().await.is_none());
@@ -127,12 +127,12 @@ fn an_invalid_first_message_is_refused_and_a_later_one_ends_the_input() {
         let first = gateway.answer(post("/v3/watch", text(r#"{"create_request":7}{}"#))).await;
         let why = "json: cannot unmarshal number into Go value of type map[string]json.RawMessage";
         let flat = format!(r#"{{"error":"{why}","message":"{why}","code":2}}"#);
-        assert_eq!(whole(first).await, (500, flat));
+        assert_eq!(read_all(first).await, (500, flat));
         let later = gateway.answer(post("/v3/watch", text("{} nonsense {}"))).await;
         let line = "{\"result\":{\"watch_id\":\"1\",\"created\":true}}\n";
-        assert_eq!(whole(later).await, (200, format!("{line}{STOPPED}")));
+        assert_eq!(read_all(later).await, (200, format!("{line}{STOPPED}")));
         let none = gateway.answer(post("/v3/watch", text(""))).await;
-        assert_eq!(whole(none).await, (503, STOPPED.to_owned()), "the first is an error");
+        assert_eq!(read_all(none).await, (503, STOPPED.to_owned()), "the first is an error");
     });
 }
 
@@ -145,7 +145,7 @@ fn when_the_client_goes_away_its_stream_ends() {
         let mut answer = gateway.answer(post("/v3/watch", body)).await;
         next(&mut answer).await;
         drop(answer);
-        while gateway.bounds.free().0 < PERMITS {
+        while gateway.admission.free().0 < PERMITS {
             tokio::task::yield_now().await;
         }
         assert!(client.is_closed(), "the call and its body are gone");
@@ -162,7 +162,7 @@ fn the_total_number_of_calls_is_limited() {
             client.unbounded_send("{}").unwrap();
             open.push((client, gateway.answer(post("/v3/watch", body)).await));
         }
-        let (status, why) = whole(gateway.answer(post("/v3/kv/put", text("{}"))).await).await;
+        let (status, why) = read_all(gateway.answer(post("/v3/kv/put", text("{}"))).await).await;
         assert_eq!(status, 500);
         assert!(why.contains("etcdserver: too many requests"), "{why}");
     });
@@ -181,20 +181,20 @@ fn a_large_response_arrives_complete_in_chunks() {
     }
     locally(async {
         let gateway =
-            gateway(PATIENCE, |call| call.unary(async |_: pb::RangeRequest, _| Ok(range())));
+            gateway(TIMEOUT, |call| call.unary(async |_: pb::RangeRequest, _| Ok(range())));
         let mut answer = gateway.answer(post("/v3/kv/range", text("{}"))).await;
         let (mut all, mut pieces) = (String::new(), 0);
         while let Some(frame) = answer.body_mut().frame().await {
             let piece = frame.unwrap().into_data().unwrap();
             assert!(piece.len() < 300 << 10, "{}", piece.len());
-            let (places, bytes) = gateway.bounds.free();
-            assert!(places == PERMITS - 1 && bytes < BUDGET as usize - 2_000_000, "{bytes}");
+            let (permits, bytes) = gateway.admission.free();
+            assert!(permits == PERMITS - 1 && bytes < BUDGET as usize - 2_000_000, "{bytes}");
             all.push_str(std::str::from_utf8(&piece).unwrap());
             pieces += 1;
         }
         assert!(pieces > 5, "{pieces}");
         drop(answer);
-        assert_eq!(gateway.bounds.free(), (PERMITS, BUDGET as usize));
+        assert_eq!(gateway.admission.free(), (PERMITS, BUDGET as usize));
         let all: serde_json::Value = serde_json::from_str(&all).unwrap();
         assert_eq!(all["count"], "2000");
         let kvs = all["kvs"].as_array().unwrap();
@@ -212,7 +212,7 @@ fn a_service_sees_an_ordinary_grpc_call() {
     locally(async {
         let seen = Rc::new(Cell::new(None));
         let sees = Rc::clone(&seen);
-        let gateway = gateway(PATIENCE, move |call: Call| {
+        let gateway = gateway(TIMEOUT, move |call: Call| {
             let header = |name| call.request.headers().get(name).cloned();
             sees.set(Some((
                 call.request.uri().path().to_owned(),
@@ -237,7 +237,7 @@ fn a_service_sees_an_ordinary_grpc_call() {
         }
         let why = "etcdserver: requested lease not found";
         let flat = format!(r#"{{"error":"{why}","message":"{why}","code":5}}"#);
-        assert_eq!(whole(gateway.answer(request).await).await, (404, flat));
+        assert_eq!(read_all(gateway.answer(request).await).await, (404, flat));
         let (path, wants_leader, timeout, token) = seen.take().unwrap();
         assert_eq!((path.as_str(), wants_leader), ("/etcdserverpb.KV/Put", true));
         assert_eq!((timeout, token.unwrap()), (Duration::from_secs(2), "secret".parse().unwrap()));
@@ -254,9 +254,9 @@ fn an_incomplete_request_times_out() {
         for path in ["/v3/kv/put", "/v3/watch"] {
             let (client, body) = open_body();
             client.unbounded_send(r#"{"key":"#).unwrap();
-            let (status, why) = whole(gateway.answer(post(path, body)).await).await;
+            let (status, why) = read_all(gateway.answer(post(path, body)).await).await;
             assert!(status == 503 && why.contains("request timed out"), "{path}: {why}");
-            assert_eq!(gateway.bounds.free().0, PERMITS);
+            assert_eq!(gateway.admission.free().0, PERMITS);
         }
         let large = Body::new(Full::from(vec![b' '; 5 << 20]));
         assert_eq!(gateway.answer(post("/v3/kv/put", large)).await.status(), 429);
@@ -270,10 +270,10 @@ fn http_endpoints_and_errors_match_etcd() {
         let ask = async |method: &str, path: &str| {
             let request = Request::builder().method(method).uri(path).body(text("{}")).unwrap();
             let answer = gateway.answer(request).await;
-            for (name, value) in EVERY_ANSWER {
+            for (name, value) in CORS_HEADERS {
                 assert_eq!(answer.headers()[name], value, "{method} {path}");
             }
-            whole(answer).await
+            read_all(answer).await
         };
         let is = |status: u16, text: &str| (status, text.to_owned());
         assert_eq!(ask("GET", "/v3/kv/put").await, is(405, "Method Not Allowed\n"));
@@ -294,13 +294,13 @@ fn http_endpoints_and_errors_match_etcd() {
 #[test]
 fn health_checks_alarms_the_leader_and_a_read() {
     // Status that the member reports, and true if it has a quorum.
-    let (said, has_quorum) = (Rc::new(RefCell::default()), Rc::new(Cell::new(false)));
-    let say = |leader, alarms: &[&str]| {
+    let (reported, has_quorum) = (Rc::new(RefCell::default()), Rc::new(Cell::new(false)));
+    let set_status = |leader, alarms: &[&str]| {
         let errors = alarms.iter().map(|it| format!("memberID:33 alarm:{it} ")).collect();
-        *said.borrow_mut() = pb::StatusResponse { leader, errors, ..Default::default() };
+        *reported.borrow_mut() = pb::StatusResponse { leader, errors, ..Default::default() };
     };
-    let (status, reads) = (Rc::clone(&said), Rc::clone(&has_quorum));
-    let gateway = gateway(PATIENCE, move |call| {
+    let (status, reads) = (Rc::clone(&reported), Rc::clone(&has_quorum));
+    let gateway = gateway(TIMEOUT, move |call| {
         let (status, reads): (pb::StatusResponse, _) = (status.borrow().clone(), reads.get());
         async move {
             if call.request.uri().path().ends_with("/Status") {
@@ -315,33 +315,33 @@ fn health_checks_alarms_the_leader_and_a_read() {
     });
     let ask = async |query: &str| {
         let path = format!("/health{query}");
-        whole(gateway.answer(Request::get(path).body(Body::empty()).unwrap()).await).await
+        read_all(gateway.answer(Request::get(path).body(Body::empty()).unwrap()).await).await
     };
-    let well = (200, r#"{"health":"true","reason":""}"#.to_owned());
-    let ill = |reason: &str| (503, format!(r#"{{"health":"false","reason":"{reason}"}}"#));
+    let healthy = (200, r#"{"health":"true","reason":""}"#.to_owned());
+    let unhealthy = |reason: &str| (503, format!(r#"{{"health":"false","reason":"{reason}"}}"#));
     locally(async {
-        say(0, &[]);
-        assert_eq!(ask("").await, ill("RAFT NO LEADER"));
-        assert_eq!(ask("?serializable=true").await, well, "the member itself is healthy");
-        say(2, &[]);
-        assert_eq!(ask("").await, ill("RANGE ERROR:etcdserver: request timed out"));
+        set_status(0, &[]);
+        assert_eq!(ask("").await, unhealthy("RAFT NO LEADER"));
+        assert_eq!(ask("?serializable=true").await, healthy, "the member itself is healthy");
+        set_status(2, &[]);
+        assert_eq!(ask("").await, unhealthy("RANGE ERROR:etcdserver: request timed out"));
         assert_eq!(ask("?serializable=false").await.0, 503);
         has_quorum.set(true);
-        assert_eq!(ask("").await, well);
-        say(2, &["NOSPACE", "CORRUPT"]);
-        assert_eq!(ask("").await, ill("ALARM NOSPACE"));
-        assert_eq!(ask("?exclude=NOSPACE&serializable=true").await, ill("ALARM CORRUPT"));
-        assert_eq!(ask("?exclude=NOSPACE&exclude=CORRUPT").await, well);
-        say(2, &["NOSPACE"]);
-        assert_eq!(ask("?serializable=true&exclude=NOSPACE").await, well);
-        assert_eq!(ask("?exclude=").await, ill("ALARM NOSPACE"));
+        assert_eq!(ask("").await, healthy);
+        set_status(2, &["NOSPACE", "CORRUPT"]);
+        assert_eq!(ask("").await, unhealthy("ALARM NOSPACE"));
+        assert_eq!(ask("?exclude=NOSPACE&serializable=true").await, unhealthy("ALARM CORRUPT"));
+        assert_eq!(ask("?exclude=NOSPACE&exclude=CORRUPT").await, healthy);
+        set_status(2, &["NOSPACE"]);
+        assert_eq!(ask("?serializable=true&exclude=NOSPACE").await, healthy);
+        assert_eq!(ask("?exclude=").await, unhealthy("ALARM NOSPACE"));
     });
 }
 
 #[test]
 fn livez_and_readyz_list_the_failed_checks() {
     locally(async {
-        let gateway = gateway(PATIENCE, |call| async {
+        let gateway = gateway(TIMEOUT, |call| async {
             if call.request.uri().path().ends_with("/Status") {
                 let errors = vec!["memberID:1 alarm:CORRUPT ".to_owned()];
                 let status = pb::StatusResponse { is_learner: true, errors, ..Default::default() };
@@ -355,7 +355,7 @@ fn livez_and_readyz_list_the_failed_checks() {
         });
         let get = async |path: &str| {
             let request = Request::get(path).body(Body::empty()).unwrap();
-            whole(gateway.answer(request).await).await
+            read_all(gateway.answer(request).await).await
         };
         let is = |status: u16, text: &str| (status, text.to_owned());
         assert_eq!(get("/livez").await, is(200, "ok\n"));
@@ -370,8 +370,8 @@ fn livez_and_readyz_list_the_failed_checks() {
         let learner = "[+]serializable_read ok\n\
                        [-]non_learner failed: not supported for learner\n\n";
         assert_eq!(get(one).await, is(503, learner));
-        let well = format!("{one}&exclude=non_learner");
-        assert_eq!(get(&well).await, is(200, "ok\n"));
+        let healthy = format!("{one}&exclude=non_learner");
+        assert_eq!(get(&healthy).await, is(200, "ok\n"));
         for nothing in ["/livez/", "/livez/linearizable_read", "/livezz", "/readyz/nope"] {
             assert_eq!(get(nothing).await, is(404, "404 page not found\n"), "{nothing}");
         }
@@ -384,7 +384,12 @@ async fn listen(limits: GrpcLimits) -> SocketAddr {
     let address = listener.local_addr().unwrap();
     let figures = Bytes::from(vec![b'x'; 64 << 20]);
     let metrics: MetricsPage = Rc::new(move || Response::new(Full::new(figures.clone())));
-    let server = Server::new(limits, Rc::new(|| idle::node(None)), metrics, Rc::new(Meter::new()));
+    let server = Server::new(
+        limits,
+        Rc::new(|| stub_backend::node(None)),
+        metrics,
+        Rc::new(CallMetrics::new()),
+    );
     tokio::task::spawn_local(Rc::new(server).serve(listener));
     address
 }
@@ -420,7 +425,7 @@ fn silent_and_stalled_clients_are_disconnected() {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(begun.as_bytes()).await.unwrap();
             let mut rest = Vec::new();
-            let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
+            let ended = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut rest)).await;
             assert!(ended.is_ok(), "the connection stayed open after {begun:?}");
         }
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -431,6 +436,6 @@ fn silent_and_stalled_clients_are_disconnected() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        assert!(tokio::time::timeout(PATIENCE, cut).await.is_ok(), "the connection stayed open");
+        assert!(tokio::time::timeout(TIMEOUT, cut).await.is_ok(), "the connection stayed open");
     });
 }

@@ -32,19 +32,19 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tonic::Status;
 use tonic::body::Body;
 
-use super::values::MAX_VALUE_BYTES;
-use super::{Answer, Gateway, TEXT, paths, reply};
+use super::json_stream::MAX_VALUE_BYTES;
+use super::{Gateway, HttpResponse, TEXT, paths, reply};
 
 /// Task that runs on a connection after its last HTTP response.
-pub type Afterwards = Rc<Cell<Option<LocalBoxFuture<'static, ()>>>>;
+pub type UpgradeTask = Rc<Cell<Option<LocalBoxFuture<'static, ()>>>>;
 
 /// Interval between pings. The client has the same time to answer.
-const PING: Duration = Duration::from_secs(60);
+const PING_INTERVAL: Duration = Duration::from_secs(60);
 
 const BUFFER_BYTES: usize = 8 << 10;
 
 /// True if the client asks for a WebSocket.
-pub fn is_wanted(request: &Request<Body>) -> bool {
+pub fn is_upgrade_request(request: &Request<Body>) -> bool {
     let has = |name: header::HeaderName, word: &str| {
         let values = request.headers().get_all(name).into_iter().filter_map(|it| it.to_str().ok());
         values.flat_map(|it| it.split(',')).any(|it| it.trim().eq_ignore_ascii_case(word))
@@ -55,8 +55,8 @@ pub fn is_wanted(request: &Request<Body>) -> bool {
 }
 
 impl Gateway {
-    /// Accepts a WebSocket, and stores the task that serves it in `afterwards`.
-    pub fn web_socket(&self, request: Request<Body>, afterwards: &Afterwards) -> Answer {
+    /// Accepts a WebSocket, and stores the task that serves it in `upgrade_task`.
+    pub fn web_socket(&self, request: Request<Body>, upgrade_task: &UpgradeTask) -> HttpResponse {
         if paths::method(request.uri().path()).is_none() {
             return reply(StatusCode::NOT_FOUND, TEXT, "Not Found\n");
         }
@@ -87,19 +87,19 @@ impl Gateway {
             metadata.extend(HeaderValue::try_from(token).map(|it| (header::AUTHORIZATION, it)));
         }
         let (gateway, uri) = (self.clone(), request.uri().clone());
-        let converse = async move {
+        let serve = async move {
             if let Ok(upgraded) = hyper::upgrade::on(request).await {
                 let mut call = Request::new(Body::empty());
                 (*call.method_mut(), *call.uri_mut()) = (Method::POST, uri);
                 *call.headers_mut() = metadata;
-                gateway.converse(upgraded, call).await;
+                gateway.serve_web_socket(upgraded, call).await;
             }
         };
-        afterwards.set(Some(converse.boxed_local()));
+        upgrade_task.set(Some(serve.boxed_local()));
         answer
     }
 
-    async fn converse(&self, upgraded: Upgraded, call: Request<Body>) {
+    async fn serve_web_socket(&self, upgraded: Upgraded, call: Request<Body>) {
         let config = WebSocketConfig::default()
             .max_message_size(Some(MAX_VALUE_BYTES))
             .max_frame_size(Some(MAX_VALUE_BYTES))
@@ -109,18 +109,19 @@ impl Gateway {
             WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config));
         let (mut outgoing, incoming) = socket.await.split();
         let (messages, body) = mpsc::channel(0);
-        let heard = Cell::new(Instant::now());
-        let is_of_many = paths::method(call.uri().path()).is_some_and(|method| method.takes_many);
+        let last_received = Cell::new(Instant::now());
+        let client_streaming =
+            paths::method(call.uri().path()).is_some_and(|method| method.client_streaming);
         let answering = async {
             let body = Body::new(StreamBody::new(body.map(|it| Ok::<_, Status>(Frame::data(it)))));
             let answer = self.method(call.map(|_| body)).await;
-            let sent = send(answer.into_body(), &mut outgoing, &heard).await;
+            let sent = send(answer.into_body(), &mut outgoing, &last_received).await;
             if sent.is_ok() {
                 let _ = outgoing.close().await;
             }
         };
         tokio::select! {
-            () = receive(incoming, messages, is_of_many, &heard) => {}
+            () = receive(incoming, messages, client_streaming, &last_received) => {}
             () = answering => {}
         }
     }
@@ -131,12 +132,12 @@ impl Gateway {
 async fn receive(
     mut incoming: impl Stream<Item = Result<Message, Error>> + Unpin,
     messages: mpsc::Sender<Bytes>,
-    is_of_many: bool,
-    heard: &Cell<Instant>,
+    client_streaming: bool,
+    last_received: &Cell<Instant>,
 ) {
     let mut messages = Some(messages);
     while let Some(Ok(message)) = incoming.next().await {
-        heard.set(Instant::now());
+        last_received.set(Instant::now());
         if message.is_close() {
             return;
         }
@@ -149,7 +150,7 @@ async fn receive(
             // Fails if the answer is already complete, because nothing reads the body then.
             let _ = open.send(line).await;
         }
-        if !is_of_many {
+        if !client_streaming {
             messages = None;
         }
     }
@@ -159,15 +160,15 @@ async fn receive(
 async fn send(
     mut body: Body,
     outgoing: &mut (impl Sink<Message, Error = Error> + Unpin),
-    heard: &Cell<Instant>,
+    last_received: &Cell<Instant>,
 ) -> Result<(), Error> {
-    let mut pings = interval_at(Instant::now() + PING, PING);
-    let mut is_within = false;
+    let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
+    let mut is_continuation = false;
     loop {
         let frame = tokio::select! {
             frame = body.frame() => frame,
             _ = pings.tick() => {
-                if heard.get().elapsed() > 2 * PING {
+                if last_received.get().elapsed() > 2 * PING_INTERVAL {
                     return Err(Error::ConnectionClosed);
                 }
                 outgoing.send(Message::Ping(Bytes::new())).await?;
@@ -180,18 +181,18 @@ async fn send(
             let end = data.iter().position(|byte| *byte == b'\n');
             let piece = data.split_to(end.unwrap_or(data.len()));
             data.advance(usize::from(end.is_some()));
-            outgoing.send(fragment(piece, is_within, end.is_some())).await?;
-            is_within = end.is_none();
+            outgoing.send(fragment(piece, is_continuation, end.is_some())).await?;
+            is_continuation = end.is_none();
         }
     }
-    match is_within {
+    match is_continuation {
         true => outgoing.send(fragment(Bytes::new(), true, true)).await,
         false => Ok(()),
     }
 }
 
-/// Creates a fragment of a message. `is_within` is true for all but the first.
-fn fragment(piece: Bytes, is_within: bool, is_last: bool) -> Message {
-    let kind = if is_within { Data::Continue } else { Data::Text };
+/// Creates a fragment of a message. `is_continuation` is true for all but the first.
+fn fragment(piece: Bytes, is_continuation: bool, is_last: bool) -> Message {
+    let kind = if is_continuation { Data::Continue } else { Data::Text };
     Message::Frame(Fragment::message(piece, OpCode::Data(kind), is_last))
 }

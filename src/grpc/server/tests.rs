@@ -9,14 +9,14 @@ use prost::Message;
 use tokio::task::{JoinHandle, LocalSet};
 
 use super::*;
-use crate::grpc::idle;
 use crate::grpc::pb::etcdserverpb as pb;
+use crate::grpc::stub_backend;
 use crate::kv::{Answer as Found, KeyValue, Query};
 use crate::types::{LeaseId, Revision};
 
 mod frames;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
 /// Initial sizes of the client's stream windows. With the first, an answer stays in its body; with
@@ -35,25 +35,25 @@ fn found(query: Query) -> Found {
 }
 
 /// Running server with its address.
-struct Listening {
+struct TestServer {
     server: Rc<Server>,
     address: SocketAddr,
 }
 
-impl Listening {
-    async fn begin(limits: GrpcLimits) -> Listening {
+impl TestServer {
+    async fn start(limits: GrpcLimits) -> TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let metrics: MetricsPage = Rc::new(|| Response::new(Full::default()));
-        let backends: Backends = Rc::new(|| idle::answering(found));
-        let server = Rc::new(Server::new(limits, backends, metrics, Rc::new(Meter::new())));
+        let backends: Backends = Rc::new(|| stub_backend::with_answers(found));
+        let server = Rc::new(Server::new(limits, backends, metrics, Rc::new(CallMetrics::new())));
         tokio::task::spawn_local(Rc::clone(&server).serve(listener));
-        Listening { server, address }
+        TestServer { server, address }
     }
 
-    async fn is_free(&self) {
+    async fn wait_until_idle(&self) {
         let limits = self.server.limits;
-        while self.server.bounds.free() != (limits.all_streams, limits.unread as usize) {
+        while self.server.admission.free() != (limits.all_streams, limits.unread as usize) {
             tokio::task::yield_now().await;
         }
     }
@@ -63,7 +63,7 @@ impl Listening {
         stream.set_nonblocking(true).unwrap();
         let socket = stream.try_clone().unwrap();
         let stream = TcpStream::from_std(stream).unwrap();
-        let mut builder = Builder::new(OnThisThread);
+        let mut builder = Builder::new(LocalExecutor);
         builder.initial_stream_window_size(window);
         let (requests, connection) = builder.handshake(TokioIo::new(stream)).await.unwrap();
         let connection = tokio::task::spawn_local(async move { drop(connection.await) });
@@ -123,7 +123,7 @@ const TOO_MANY: Option<&str> = Some("etcdserver:%20too%20many%20requests");
 fn locally(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(3 * PATIENCE, test).await.expect("the test timed out");
+        tokio::time::timeout(3 * TIMEOUT, test).await.expect("the test timed out");
     });
 }
 
@@ -132,10 +132,10 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
     const LARGE: usize = 3 << 20;
     locally(async {
         let limits = GrpcLimits { unread: 8 << 20, ..GrpcLimits::default() };
-        let listening = Listening::begin(limits).await;
-        let good = listening.client(1 << 20).await;
+        let test_server = TestServer::start(limits).await;
+        let good = test_server.client(1 << 20).await;
         for window in WINDOWS {
-            let bad = listening.client(window).await;
+            let bad = test_server.client(window).await;
             let unread = [bad.range(LARGE).await, bad.range(LARGE).await];
             assert!(unread.iter().all(|answer| refusal(answer).is_none()));
             for client in [&bad, &bad, &good] {
@@ -151,7 +151,7 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
             drop(bad);
             // Larger than the whole budget.
             assert!(length(good.range(20 << 20).await).await > 20 << 20);
-            listening.is_free().await;
+            test_server.wait_until_idle().await;
         }
     });
 }
@@ -160,10 +160,10 @@ fn large_answers_that_nobody_reads_are_bounded_and_others_are_served() {
 fn a_call_holds_its_permit_until_its_response_is_read() {
     locally(async {
         let limits = GrpcLimits { all_streams: 4, ..GrpcLimits::default() };
-        let listening = Listening::begin(limits).await;
-        let good = listening.client(1 << 20).await;
+        let test_server = TestServer::start(limits).await;
+        let good = test_server.client(1 << 20).await;
         for window in [0, 1] {
-            let bad = listening.client(window).await;
+            let bad = test_server.client(window).await;
             let mut unread = Vec::new();
             for _ in 0..4 {
                 unread.push(bad.range(10).await);
@@ -172,7 +172,7 @@ fn a_call_holds_its_permit_until_its_response_is_read() {
             unread.pop();
             while refusal(&good.range(10).await).is_some() {}
             drop(bad);
-            listening.is_free().await;
+            test_server.wait_until_idle().await;
             assert!(length(good.range(10).await).await > 10);
         }
     });
@@ -182,17 +182,18 @@ fn a_call_holds_its_permit_until_its_response_is_read() {
 fn a_stalled_unary_response_closes_the_connection_but_a_stalled_stream_does_not() {
     let soon = Duration::from_millis(50);
     locally(async {
-        let listening = Listening::begin(GrpcLimits { stall: soon, ..GrpcLimits::default() }).await;
-        let patient = listening.client(0).await;
+        let test_server =
+            TestServer::start(GrpcLimits { stall: soon, ..GrpcLimits::default() }).await;
+        let patient = test_server.client(0).await;
         let nothing = pb::StatusRequest {};
         let stream = patient.call("/grpc.health.v1.Health/Watch", nothing).await;
         assert_eq!(refusal(&stream), None);
         // One after the other: a stream with the same limit would be cut before the last of them.
         for bytes in [10, 1 << 20, 10, 1 << 20] {
             for window in [0, 1] {
-                let mut bad = listening.client(window).await;
+                let mut bad = test_server.client(window).await;
                 let _unread = bad.range(bytes).await;
-                let cut = tokio::time::timeout(PATIENCE, &mut bad.connection).await;
+                let cut = tokio::time::timeout(TIMEOUT, &mut bad.connection).await;
                 assert!(cut.is_ok(), "the connection stayed open");
             }
         }
@@ -201,6 +202,6 @@ fn a_stalled_unary_response_closes_the_connection_but_a_stalled_stream_does_not(
             "unknown%20service%20nope"
         );
         drop((stream, patient));
-        listening.is_free().await;
+        test_server.wait_until_idle().await;
     });
 }

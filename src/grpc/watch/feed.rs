@@ -12,42 +12,42 @@ use std::rc::Rc;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::hub::{Hub, NoWatch};
-use super::range::{KeyRange, Wants};
-use super::watcher::{Changes, Outlet, Place, Watcher, bytes_of};
-use crate::kv::version::KEYS_HAVE_A_PAST;
-use crate::kv::{Change, Machine};
+use super::hub::{Hub, WatchRefusal};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::{Changes, FeedQueue, SyncState, Watcher, bytes_of};
+use crate::kv::version::HISTORY_VERSION;
+use crate::kv::{Change, StateMachine};
 use crate::types::Revision;
 
 /// Number of changes that one step reads from the history.
-const PIECE: usize = 1000;
+const CHANGES_PER_STEP: usize = 1000;
 
 /// Maximum number of revisions in a message to a watch that catches up. Same as in etcd.
-const REVISIONS: usize = 1000;
+const MAX_BATCH_REVISIONS: usize = 1000;
 /// Size at which such a message is complete. Even with the replaced versions, and with a last
 /// revision of the maximum request size, it is smaller than many gRPC clients accept (4 MiB).
-const BYTES: usize = 512 << 10;
+const MAX_BATCH_BYTES: usize = 512 << 10;
 
 /// Watches of one owner. Dropping the feed ends them.
 pub struct Feed {
     hub: Rc<Hub>,
-    outlet: Rc<Outlet>,
+    queue: Rc<FeedQueue>,
     watches: BTreeMap<u64, Rc<Watcher>>,
     /// Next message to the first watch that is behind.
-    gathering: Gathering,
+    catch_up_batch: CatchUpBatch,
     /// True if the watches that are behind come next.
-    is_their_turn: bool,
+    prefer_catch_up: bool,
 }
 
 #[derive(Default)]
-struct Gathering {
+struct CatchUpBatch {
     changes: Vec<Rc<Change>>,
     revisions: usize,
     bytes: usize,
 }
 
 /// Next output of a feed.
-pub enum Next {
+pub enum FeedOutput {
     /// Whole revisions for one watch.
     Events { watch: u64, changes: Changes },
     /// End of the watch, because its next change is compacted.
@@ -59,7 +59,7 @@ pub enum Next {
 }
 
 /// Result of reading a piece of the history.
-enum Piece {
+enum HistoryRead {
     Compacted(Revision),
     /// The message is full.
     Full,
@@ -74,10 +74,10 @@ impl Feed {
         hub.feed_opened();
         Feed {
             hub: Rc::clone(hub),
-            outlet: Rc::default(),
+            queue: Rc::default(),
             watches: BTreeMap::new(),
-            gathering: Gathering::default(),
-            is_their_turn: false,
+            catch_up_batch: CatchUpBatch::default(),
+            prefer_catch_up: false,
         }
     }
 
@@ -89,17 +89,18 @@ impl Feed {
     pub fn watch(
         &mut self,
         range: KeyRange,
-        wants: Wants,
+        event_filter: EventFilter,
         from: Option<Revision>,
-    ) -> Result<(u64, Revision), NoWatch> {
-        let look =
-            |machine: &Machine| (machine.version(), machine.revision(), machine.told_revision());
-        let (version, now, told) = self.hub.peek(look).ok_or(NoWatch::Repairing)?;
-        if version < KEYS_HAVE_A_PAST {
-            return Err(NoWatch::NoHistory);
+    ) -> Result<(u64, Revision), WatchRefusal> {
+        let look = |machine: &StateMachine| {
+            (machine.version(), machine.revision(), machine.watchable_revision())
+        };
+        let (version, now, published) = self.hub.peek(look).ok_or(WatchRefusal::Repairing)?;
+        if version < HISTORY_VERSION {
+            return Err(WatchRefusal::NoHistory);
         }
         let from = from.unwrap_or(Revision(now.0 + 1));
-        let watch = self.hub.add(&self.outlet, range, wants, from, told)?;
+        let watch = self.hub.add(&self.queue, range, event_filter, from, published)?;
         let number = watch.number;
         self.watches.insert(number, watch);
         Ok((number, now))
@@ -108,82 +109,84 @@ impl Feed {
     /// Ends a watch and discards its changes. Returns false if it does not exist.
     pub fn cancel(&mut self, watch: u64) -> bool {
         let Some(watch) = self.watches.remove(&watch) else { return false };
-        let is_first = self.outlet.behind.borrow().front().map(|it| it.number);
+        let is_first = self.queue.behind.borrow().front().map(|it| it.number);
         if is_first == Some(watch.number) {
-            self.gathering = Gathering::default();
+            self.catch_up_batch = CatchUpBatch::default();
         }
         self.hub.remove(&watch);
         true
     }
 
     /// Waits until there is something to deliver.
-    pub async fn rings(&self) {
-        self.outlet.bell.notified().await;
+    pub async fn notified(&self) {
+        self.queue.wakeup.notified().await;
     }
 
     /// True if changes are queued or a watch is behind.
     pub fn has_more(&self) -> bool {
-        !self.outlet.is_empty() || !self.outlet.behind.borrow().is_empty()
+        !self.queue.is_empty() || !self.queue.behind.borrow().is_empty()
     }
 
     /// Returns the watch that reads the history next, or `None` if the queue comes first.
     fn reader(&self) -> Option<Rc<Watcher>> {
         // The first watch that is behind may still have changes in the queue.
-        let behind = self.outlet.behind.borrow();
+        let behind = self.queue.behind.borrow();
         let ready = behind.front().filter(|watch| watch.queued.get() == 0);
-        ready.filter(|_| self.is_their_turn || self.outlet.is_empty()).cloned()
+        ready.filter(|_| self.prefer_catch_up || self.queue.is_empty()).cloned()
     }
 
     /// Waits until [`Feed::next`] may be called. Reading the history requires a permit, which the
     /// caller keeps until other tasks have run.
-    pub async fn leave(&self) -> Option<OwnedSemaphorePermit> {
+    pub async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
         match self.reader() {
-            Some(_) => self.hub.leave_to_read().await,
+            Some(_) => self.hub.read_permit().await,
             None => None,
         }
     }
 
     /// Returns the next output. Takes a bounded time.
-    pub fn next(&mut self) -> Next {
+    pub fn next(&mut self) -> FeedOutput {
         let reader = self.reader();
-        self.is_their_turn = !self.is_their_turn;
+        self.prefer_catch_up = !self.prefer_catch_up;
         match reader {
             Some(watch) => self.catch_up(&watch),
             None => self.take_queued(),
         }
     }
 
-    fn take_queued(&mut self) -> Next {
-        let Some(batch) = self.outlet.pop() else { return Next::Nothing };
-        match batch.watch.place.get() {
-            Place::Gone => Next::Later,
-            _ => Next::Events { watch: batch.watch.number, changes: batch.changes },
+    fn take_queued(&mut self) -> FeedOutput {
+        let Some(batch) = self.queue.pop() else { return FeedOutput::Nothing };
+        match batch.watch.sync_state.get() {
+            SyncState::Removed => FeedOutput::Later,
+            _ => FeedOutput::Events { watch: batch.watch.number, changes: batch.changes },
         }
     }
 
     /// Reads a piece of the history for the first watch that is behind.
-    fn catch_up(&mut self, watch: &Rc<Watcher>) -> Next {
-        let (number, gathering) = (watch.number, &mut self.gathering);
-        let Some(piece) = self.hub.peek(|machine| gathering.read(machine, watch)) else {
-            return Next::Nothing;
+    fn catch_up(&mut self, watch: &Rc<Watcher>) -> FeedOutput {
+        let (number, catch_up_batch) = (watch.number, &mut self.catch_up_batch);
+        let Some(piece) = self.hub.peek(|machine| catch_up_batch.read(machine, watch)) else {
+            return FeedOutput::Nothing;
         };
         match piece {
-            Piece::Compacted(at) => {
+            HistoryRead::Compacted(at) => {
                 self.cancel(number);
-                return Next::Compacted { watch: number, at };
+                return FeedOutput::Compacted { watch: number, at };
             }
             // The watches take turns, but a watch with an incomplete message continues.
-            Piece::More if !self.gathering.changes.is_empty() => return Next::Later,
-            Piece::More | Piece::Full => self.outlet.behind.borrow_mut().rotate_left(1),
-            Piece::End(now) => {
-                self.outlet.behind.borrow_mut().pop_front();
-                self.hub.has_caught_up(watch, now);
+            HistoryRead::More if !self.catch_up_batch.changes.is_empty() => {
+                return FeedOutput::Later;
+            }
+            HistoryRead::More | HistoryRead::Full => self.queue.behind.borrow_mut().rotate_left(1),
+            HistoryRead::End(now) => {
+                self.queue.behind.borrow_mut().pop_front();
+                self.hub.mark_synced(watch, now);
             }
         }
-        let Gathering { changes, .. } = std::mem::take(&mut self.gathering);
+        let CatchUpBatch { changes, .. } = std::mem::take(&mut self.catch_up_batch);
         match changes.is_empty() {
-            true => Next::Later,
-            false => Next::Events { watch: number, changes: changes.into() },
+            true => FeedOutput::Later,
+            false => FeedOutput::Events { watch: number, changes: changes.into() },
         }
     }
 
@@ -199,7 +202,7 @@ impl Feed {
     /// Returns the same revision for a single watch.
     pub fn has_caught_up(&self, watch: u64) -> Option<Revision> {
         let (watch, done) = (self.watches.get(&watch)?, self.hub.done());
-        let is_synced = watch.place.get() == Place::Synced && watch.queued.get() == 0;
+        let is_synced = watch.sync_state.get() == SyncState::Synced && watch.queued.get() == 0;
         (is_synced && watch.next.get().0.0 <= done.0 + 1).then_some(done)
     }
 
@@ -211,40 +214,42 @@ impl Feed {
 impl Drop for Feed {
     fn drop(&mut self) {
         // Removes all watches that are behind at once, instead of searching the queue for each.
-        let behind = self.outlet.behind.take();
+        let behind = self.queue.behind.take();
         self.watches.values().for_each(|watch| self.hub.remove(watch));
         drop(behind);
-        self.outlet.clear();
+        self.queue.clear();
         self.hub.feed_closed();
     }
 }
 
-impl Gathering {
+impl CatchUpBatch {
     /// Reads a piece of the history, from the position of the watch on.
-    fn read(&mut self, machine: &Machine, watch: &Watcher) -> Piece {
+    fn read(&mut self, machine: &StateMachine, watch: &Watcher) -> HistoryRead {
         let (revision, sub) = watch.next.get();
         let Ok(changes) = machine.changes_from(revision, sub) else {
-            return Piece::Compacted(machine.compacted_revision());
+            return HistoryRead::Compacted(machine.compacted_revision());
         };
         let mut current = revision;
         for (number, change) in changes.enumerate() {
             let at = (change.item.mod_revision, change.sub);
             let is_boundary = at.0 > current || at.1 == 0;
-            if is_boundary && (self.revisions >= REVISIONS || self.bytes >= BYTES) {
-                return Piece::Full;
+            if is_boundary
+                && (self.revisions >= MAX_BATCH_REVISIONS || self.bytes >= MAX_BATCH_BYTES)
+            {
+                return HistoryRead::Full;
             }
-            if number == PIECE {
-                return Piece::More;
+            if number == CHANGES_PER_STEP {
+                return HistoryRead::More;
             }
             current = at.0;
             watch.next.set((at.0, at.1 + 1));
-            if watch.wants.takes(&change) && watch.range.contains(&change.item.key) {
+            if watch.event_filter.accepts(&change) && watch.range.contains(&change.item.key) {
                 let last = self.changes.last().map(|last| last.item.mod_revision);
                 self.revisions += usize::from(last != Some(at.0));
                 self.bytes += bytes_of(&change);
                 self.changes.push(Rc::new(change));
             }
         }
-        Piece::End(machine.told_revision())
+        HistoryRead::End(machine.watchable_revision())
     }
 }

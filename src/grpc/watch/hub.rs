@@ -1,7 +1,7 @@
 //! Hub, which delivers the changes of the state machine to all watches of a node.
 //!
 //! It works in small steps, each in its own turn of the event loop. However many watches there are,
-//! they block the event loop for no longer than one step: [`PIECE`] changes examined, or batches
+//! they block the event loop for no longer than one step: [`STEP_BUDGET`] changes examined, or batches
 //! delivered. (Finding the groups of one change is part of one step, however many distinct ranges
 //! contain its key.)
 
@@ -14,19 +14,19 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::index::{Group, Index};
-use super::range::{KeyRange, Wants};
-use super::watcher::{Changes, Outlet, Place, Position, Watcher, bytes_of};
-use crate::kv::{Change, Machine};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::{Changes, FeedQueue, Position, SyncState, Watcher, bytes_of};
+use crate::kv::{Change, StateMachine};
 use crate::types::Revision;
 
 /// Maximum number of changes examined, and of batches delivered, in one step.
-const PIECE: usize = 256;
+const STEP_BUDGET: usize = 256;
 
 /// Source of the changes.
 pub trait Source {
     /// Calls `look` with the current state machine. Does nothing while the node repairs its log,
     /// because there is no state machine then.
-    fn look(&self, look: &mut dyn FnMut(&Machine));
+    fn look(&self, look: &mut dyn FnMut(&StateMachine));
 }
 
 /// Options of a hub.
@@ -50,7 +50,7 @@ impl Default for HubOptions {
 
 /// Reason why a watch cannot be created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoWatch {
+pub enum WatchRefusal {
     #[error("this node has reached its watch limit")]
     TooMany,
     #[error("this node is repairing its log")]
@@ -61,7 +61,7 @@ pub enum NoWatch {
 
 /// Metrics of a hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HubFigures {
+pub struct HubStats {
     pub watches: u64,
     /// Clients' streams, and watchers inside the node.
     pub feeds: u64,
@@ -77,9 +77,9 @@ pub struct Hub {
     options: HubOptions,
     state: RefCell<State>,
     /// Revision of the machine when its last change was reported.
-    moved: Cell<Revision>,
-    bell: Notify,
-    rest: Notify,
+    last_revision: Cell<Revision>,
+    wakeup: Notify,
+    idle: Notify,
     /// Permit to read the history.
     readers: Arc<Semaphore>,
     feeds: Cell<u64>,
@@ -99,30 +99,30 @@ struct State {
     /// Revision up to which everything was delivered.
     done: Revision,
     /// Changes of the revision that is being examined, by group.
-    gathered: BTreeMap<u64, Gathered>,
+    gathered: BTreeMap<u64, GroupChanges>,
     gathered_bytes: usize,
-    handing: Option<Handing>,
+    delivery: Option<Delivery>,
 }
 
-struct Gathered {
+struct GroupChanges {
     group: Rc<Group<Watcher>>,
     changes: Vec<Rc<Change>>,
 }
 
 /// Whole revision that is being delivered.
-struct Handing {
+struct Delivery {
     revision: Revision,
     bytes: usize,
     groups: VecDeque<(Rc<Group<Watcher>>, Changes)>,
     /// Number of the last watch in the first group that received it.
-    behind: Option<u64>,
+    last_watch: Option<u64>,
 }
 
 /// Result of examining the state machine.
-enum Looked {
+enum ScanResult {
     /// A revision that concerns some watch is complete.
     Revision,
-    Piece,
+    OutOfBudget,
     /// There are no more changes.
     End,
 }
@@ -133,9 +133,9 @@ impl Hub {
             source,
             options,
             state: RefCell::default(),
-            moved: Cell::default(),
-            bell: Notify::new(),
-            rest: Notify::new(),
+            last_revision: Cell::default(),
+            wakeup: Notify::new(),
+            idle: Notify::new(),
             readers: Arc::new(Semaphore::new(1)),
             feeds: Cell::default(),
             behind: Cell::default(),
@@ -150,15 +150,16 @@ impl Hub {
     /// Reports the revision of the state machine. Must be called after every turn of the event
     /// loop. Costs next to nothing if there are no watches or no changes.
     pub fn moved(&self, revision: Revision) {
-        if self.moved.replace(revision) != revision && !self.state.borrow().index.is_empty() {
-            self.bell.notify_one();
+        if self.last_revision.replace(revision) != revision && !self.state.borrow().index.is_empty()
+        {
+            self.wakeup.notify_one();
         }
     }
 
     /// Delivers changes whenever there are any. Never returns.
     pub async fn run(self: Rc<Hub>) {
         loop {
-            self.bell.notified().await;
+            self.wakeup.notified().await;
             while self.step() {
                 tokio::task::yield_now().await;
             }
@@ -167,18 +168,18 @@ impl Hub {
 
     /// Does a bounded amount of work. Returns true if there is more.
     pub fn step(&self) -> bool {
-        let mut budget = PIECE;
+        let mut budget = STEP_BUDGET;
         let mut state = self.state.borrow_mut();
         loop {
-            self.hand_over(&mut state, &mut budget);
+            self.deliver(&mut state, &mut budget);
             if budget == 0 {
                 return true;
             }
-            match self.look(&mut state, &mut budget) {
-                Looked::Revision => {}
-                Looked::Piece => return true,
-                Looked::End => {
-                    self.rest.notify_waiters();
+            match self.scan(&mut state, &mut budget) {
+                ScanResult::Revision => {}
+                ScanResult::OutOfBudget => return true,
+                ScanResult::End => {
+                    self.idle.notify_waiters();
                     return false;
                 }
             }
@@ -186,31 +187,36 @@ impl Hub {
     }
 
     /// Examines changes until a revision that concerns some watch is complete.
-    fn look(&self, state: &mut State, budget: &mut usize) -> Looked {
-        let mut looked = Looked::End;
-        self.source.look(&mut |machine| looked = self.look_at(machine, state, budget));
-        looked
+    fn scan(&self, state: &mut State, budget: &mut usize) -> ScanResult {
+        let mut result = ScanResult::End;
+        self.source.look(&mut |machine| result = self.scan_machine(machine, state, budget));
+        result
     }
 
-    fn look_at(&self, machine: &Machine, state: &mut State, budget: &mut usize) -> Looked {
-        let now = machine.told_revision();
+    fn scan_machine(
+        &self,
+        machine: &StateMachine,
+        state: &mut State,
+        budget: &mut usize,
+    ) -> ScanResult {
+        let now = machine.watchable_revision();
         let (revision, sub) = state.at;
         if state.index.is_empty() && state.gathered.is_empty() {
-            state.go_to(now);
-            return Looked::End;
+            state.advance_to(now);
+            return ScanResult::End;
         }
         let Ok(changes) = machine.changes_left(revision, sub) else {
-            self.overtaken(state, now);
-            return Looked::End;
+            self.handle_compacted(state, now);
+            return ScanResult::End;
         };
         for change in changes {
             let at = (change.item.mod_revision, change.sub);
             if at.0 > state.at.0 && !state.gathered.is_empty() {
                 state.complete();
-                return Looked::Revision;
+                return ScanResult::Revision;
             }
             if *budget == 0 {
-                return Looked::Piece;
+                return ScanResult::OutOfBudget;
             }
             *budget -= 1;
             state.at = (at.0, at.1 + 1);
@@ -219,93 +225,93 @@ impl Hub {
         }
         // A revision is applied as a whole, so the last one is complete.
         if state.gathered.is_empty() {
-            state.go_to(now);
-            return Looked::End;
+            state.advance_to(now);
+            return ScanResult::End;
         }
         state.complete();
-        Looked::Revision
+        ScanResult::Revision
     }
 
     /// Handles a hub whose next change is gone. Either this node installed a snapshot without that
     /// history, or the hub is slower than compaction by thousands of entries. Each watch then
     /// checks by itself how much of its history is left. This is a single step for all watches, but
     /// it happens very rarely.
-    fn overtaken(&self, state: &mut State, now: Revision) {
+    fn handle_compacted(&self, state: &mut State, now: Revision) {
         state.gathered.clear();
         state.gathered_bytes = 0;
         for watch in state.index.take() {
             self.fall_behind(&watch, state.at.0);
         }
-        state.go_to(now);
+        state.advance_to(now);
     }
 
-    fn hand_over(&self, state: &mut State, budget: &mut usize) {
-        let State { handing, index, done, .. } = state;
-        let Some(Handing { revision, bytes, groups, behind }) = handing else { return };
+    fn deliver(&self, state: &mut State, budget: &mut usize) {
+        let State { delivery, index, done, .. } = state;
+        let Some(Delivery { revision, bytes, groups, last_watch }) = delivery else { return };
         while let Some((group, changes)) = groups.front() {
             if *budget == 0 {
                 return;
             }
-            let members = group.members(*behind, *budget);
+            let members = group.members(*last_watch, *budget);
             *budget -= members.len();
             for (_, watch) in &members {
                 // A watch that was added meanwhile has received this revision or does not want it.
                 if watch.next.get() > (*revision, 0) {
                     continue;
                 }
-                if watch.outlet.push(watch, *revision, Rc::clone(changes), *bytes) {
+                if watch.queue.push(watch, *revision, Rc::clone(changes), *bytes) {
                     watch.next.set((Revision(revision.0 + 1), 0));
                 } else {
-                    index.remove(&watch.range, watch.wants, watch.number);
+                    index.remove(&watch.range, watch.event_filter, watch.number);
                     self.fall_behind(watch, *revision);
                 }
             }
             match members.last() {
-                Some((number, _)) => *behind = Some(*number),
+                Some((number, _)) => *last_watch = Some(*number),
                 None => {
                     groups.pop_front();
-                    *behind = None;
+                    *last_watch = None;
                 }
             }
         }
         *done = *revision;
-        *handing = None;
+        *delivery = None;
     }
 
     /// Makes the watch read its changes from the history, from this revision on. All earlier ones
     /// were sent or are in its queue.
     fn fall_behind(&self, watch: &Rc<Watcher>, from: Revision) {
         watch.next.set(watch.next.get().max((from, 0)));
-        watch.place.set(Place::Behind);
-        watch.outlet.behind.borrow_mut().push_back(Rc::clone(watch));
-        watch.outlet.bell.notify_one();
+        watch.sync_state.set(SyncState::Behind);
+        watch.queue.behind.borrow_mut().push_back(Rc::clone(watch));
+        watch.queue.wakeup.notify_one();
         self.behind.set(self.behind.get() + 1);
     }
 
     /// Adds a watch that begins at a revision. `now` is the current revision of the machine.
     pub(super) fn add(
         &self,
-        outlet: &Rc<Outlet>,
+        queue: &Rc<FeedQueue>,
         range: KeyRange,
-        wants: Wants,
+        event_filter: EventFilter,
         from: Revision,
         now: Revision,
-    ) -> Result<Rc<Watcher>, NoWatch> {
+    ) -> Result<Rc<Watcher>, WatchRefusal> {
         let mut state = self.state.borrow_mut();
         let range_bytes = state.range_bytes + range.bytes();
         if state.watches >= self.options.watches || range_bytes > self.options.range_bytes {
-            return Err(NoWatch::TooMany);
+            return Err(WatchRefusal::TooMany);
         }
         state.watches += 1;
         state.range_bytes = range_bytes;
         state.last_number += 1;
-        outlet.watches.set(outlet.watches.get() + 1);
+        queue.watches.set(queue.watches.get() + 1);
         let watch = Rc::new(Watcher {
             number: state.last_number,
             range,
-            wants,
-            outlet: Rc::clone(outlet),
-            place: Cell::new(Place::Behind),
+            event_filter,
+            queue: Rc::clone(queue),
+            sync_state: Cell::new(SyncState::Behind),
             next: Cell::new((from, 0)),
             queued: Cell::new(0),
         });
@@ -318,7 +324,7 @@ impl Hub {
 
     /// Makes a watch synced after it has read everything up to `now`, the current revision of the
     /// machine.
-    pub(super) fn has_caught_up(&self, watch: &Rc<Watcher>, now: Revision) {
+    pub(super) fn mark_synced(&self, watch: &Rc<Watcher>, now: Revision) {
         self.behind.set(self.behind.get() - 1);
         self.state.borrow_mut().sync(watch, now);
     }
@@ -326,17 +332,17 @@ impl Hub {
     /// Ends a watch.
     pub(super) fn remove(&self, watch: &Watcher) {
         let mut state = self.state.borrow_mut();
-        match watch.place.replace(Place::Gone) {
-            Place::Synced => state.index.remove(&watch.range, watch.wants, watch.number),
-            Place::Behind => {
-                watch.outlet.behind.borrow_mut().retain(|it| it.number != watch.number);
+        match watch.sync_state.replace(SyncState::Removed) {
+            SyncState::Synced => state.index.remove(&watch.range, watch.event_filter, watch.number),
+            SyncState::Behind => {
+                watch.queue.behind.borrow_mut().retain(|it| it.number != watch.number);
                 self.behind.set(self.behind.get() - 1);
             }
-            Place::Gone => return,
+            SyncState::Removed => return,
         }
         state.watches -= 1;
         state.range_bytes -= watch.range.bytes();
-        watch.outlet.watches.set(watch.outlet.watches.get() - 1);
+        watch.queue.watches.set(watch.queue.watches.get() - 1);
     }
 
     /// Returns the revision up to which every synced watch has received or queued everything.
@@ -345,19 +351,19 @@ impl Hub {
     }
 
     /// Waits until the hub has delivered everything.
-    pub async fn rests(&self) {
-        self.rest.notified().await;
+    pub async fn idle(&self) {
+        self.idle.notified().await;
     }
 
     /// Waits for the permit to read a piece of the history. The caller keeps it until all other
     /// tasks have had a turn. If thousands of watches catch up at once, each takes only a moment,
     /// but all together would take as long as a leader may be silent.
-    pub(super) async fn leave_to_read(&self) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.readers).acquire_owned().await.ok()
     }
 
     /// Calls `look` with the state machine. Returns `None` if there is none.
-    pub fn peek<T>(&self, look: impl FnOnce(&Machine) -> T) -> Option<T> {
+    pub fn peek<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Option<T> {
         let (mut look, mut seen) = (Some(look), None);
         self.source.look(&mut |machine| {
             if let Some(look) = look.take() {
@@ -376,12 +382,12 @@ impl Hub {
     }
 
     /// Counts events that were sent to a client.
-    pub(super) fn told(&self, events: usize) {
+    pub(super) fn count_events(&self, events: usize) {
         self.events.set(self.events.get() + events as u64);
     }
 
-    pub fn figures(&self) -> HubFigures {
-        HubFigures {
+    pub fn figures(&self) -> HubStats {
+        HubStats {
             watches: self.state.borrow().watches as u64,
             feeds: self.feeds.get(),
             behind: self.behind.get(),
@@ -392,20 +398,20 @@ impl Hub {
 
 impl State {
     /// Records that everything up to `now` is delivered or concerns no watch.
-    fn go_to(&mut self, now: Revision) {
+    fn advance_to(&mut self, now: Revision) {
         self.at = (Revision(now.0 + 1), 0);
         self.done = now;
     }
 
     /// Makes the watch synced: the hub delivers its changes from here on.
     fn sync(&mut self, watch: &Rc<Watcher>, now: Revision) {
-        if self.index.is_empty() && self.handing.is_none() && self.gathered.is_empty() {
-            self.go_to(now);
+        if self.index.is_empty() && self.delivery.is_none() && self.gathered.is_empty() {
+            self.advance_to(now);
         }
         let next = (Revision(now.0 + 1), 0);
         watch.next.set(watch.next.get().max(next));
-        watch.place.set(Place::Synced);
-        self.index.insert(&watch.range, watch.wants, watch.number, Rc::clone(watch));
+        watch.sync_state.set(SyncState::Synced);
+        self.index.insert(&watch.range, watch.event_filter, watch.number, Rc::clone(watch));
     }
 
     /// Adds a change to the groups that it concerns, and returns their number.
@@ -414,8 +420,8 @@ impl State {
         let mut concerned = 0;
         let State { index, gathered, .. } = self;
         index.find(&change.item.key, |group| {
-            if group.wants.takes(&change) {
-                let fresh = || Gathered { group: Rc::clone(group), changes: Vec::new() };
+            if group.event_filter.accepts(&change) {
+                let fresh = || GroupChanges { group: Rc::clone(group), changes: Vec::new() };
                 let its = gathered.entry(group.id).or_insert_with(fresh);
                 its.changes.push(Rc::clone(&change));
                 concerned += 1;
@@ -431,11 +437,11 @@ impl State {
     fn complete(&mut self) {
         let revision = self.at.0;
         let groups = std::mem::take(&mut self.gathered).into_values();
-        self.handing = Some(Handing {
+        self.delivery = Some(Delivery {
             revision,
             bytes: std::mem::take(&mut self.gathered_bytes),
-            groups: groups.map(|Gathered { group, changes }| (group, changes.into())).collect(),
-            behind: None,
+            groups: groups.map(|GroupChanges { group, changes }| (group, changes.into())).collect(),
+            last_watch: None,
         });
         self.at = (Revision(revision.0 + 1), 0);
     }

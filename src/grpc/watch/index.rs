@@ -12,23 +12,23 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::intervals::Intervals;
-use super::range::{KeyRange, Wants};
+use super::interval_tree::IntervalTree;
+use super::range::{EventFilter, KeyRange};
 
 /// Watches with the same range and the same filters.
 pub struct Group<W> {
     /// ID of the group, never reused.
     pub id: u64,
-    pub wants: Wants,
+    pub event_filter: EventFilter,
     members: RefCell<BTreeMap<u64, Rc<W>>>,
 }
 
 impl<W> Group<W> {
-    /// Returns up to `most` members with numbers after `behind`, in ascending order.
-    pub fn members(&self, behind: Option<u64>, most: usize) -> Vec<(u64, Rc<W>)> {
-        let lower = behind.map_or(Bound::Unbounded, Bound::Excluded);
+    /// Returns up to `limit` members with numbers after `after`, in ascending order.
+    pub fn members(&self, after: Option<u64>, limit: usize) -> Vec<(u64, Rc<W>)> {
+        let lower = after.map_or(Bound::Unbounded, Bound::Excluded);
         let members = self.members.borrow();
-        let some = members.range((lower, Bound::Unbounded)).take(most);
+        let some = members.range((lower, Bound::Unbounded)).take(limit);
         some.map(|(number, watch)| (*number, Rc::clone(watch))).collect()
     }
 }
@@ -40,14 +40,14 @@ type Groups<W> = Vec<Rc<Group<W>>>;
 pub struct Index<W> {
     /// Groups of single keys, by far the most frequent ranges.
     keys: BTreeMap<Bytes, Groups<W>>,
-    ranges: Intervals<Groups<W>>,
+    ranges: IntervalTree<Groups<W>>,
     last_group: u64,
     watches: usize,
 }
 
 impl<W> Default for Index<W> {
     fn default() -> Index<W> {
-        let (keys, ranges) = (BTreeMap::new(), Intervals::default());
+        let (keys, ranges) = (BTreeMap::new(), IntervalTree::default());
         Index { keys, ranges, last_group: 0, watches: 0 }
     }
 }
@@ -58,7 +58,13 @@ impl<W> Index<W> {
     }
 
     /// Adds a watch under a number that no other watch has.
-    pub fn insert(&mut self, range: &KeyRange, wants: Wants, number: u64, watch: Rc<W>) {
+    pub fn insert(
+        &mut self,
+        range: &KeyRange,
+        event_filter: EventFilter,
+        number: u64,
+        watch: Rc<W>,
+    ) {
         let groups = match range.only_key() {
             Some(key) => self.keys.entry(key.clone()).or_default(),
             None => {
@@ -69,12 +75,12 @@ impl<W> Index<W> {
                 groups
             }
         };
-        if !groups.iter().any(|group| group.wants == wants) {
+        if !groups.iter().any(|group| group.event_filter == event_filter) {
             self.last_group += 1;
             let members = RefCell::default();
-            groups.push(Rc::new(Group { id: self.last_group, wants, members }));
+            groups.push(Rc::new(Group { id: self.last_group, event_filter, members }));
         }
-        let group = groups.iter().find(|group| group.wants == wants);
+        let group = groups.iter().find(|group| group.event_filter == event_filter);
         if let Some(group) = group
             && group.members.borrow_mut().insert(number, watch).is_none()
         {
@@ -83,13 +89,13 @@ impl<W> Index<W> {
     }
 
     /// Removes a watch, if it exists.
-    pub fn remove(&mut self, range: &KeyRange, wants: Wants, number: u64) {
+    pub fn remove(&mut self, range: &KeyRange, event_filter: EventFilter, number: u64) {
         let groups = match range.only_key() {
             Some(key) => self.keys.get_mut(key),
             None => self.ranges.get_mut(range),
         };
         let Some(groups) = groups else { return };
-        for group in groups.iter().filter(|group| group.wants == wants) {
+        for group in groups.iter().filter(|group| group.event_filter == event_filter) {
             let removed = group.members.borrow_mut().remove(&number);
             self.watches -= usize::from(removed.is_some());
         }
@@ -129,8 +135,11 @@ mod tests {
 
     use super::*;
 
-    const EACH: [Wants; 3] =
-        [Wants::ALL, Wants { puts: true, deletes: false }, Wants { puts: false, deletes: true }];
+    const EACH: [EventFilter; 3] = [
+        EventFilter::ALL,
+        EventFilter { puts: true, deletes: false },
+        EventFilter { puts: false, deletes: true },
+    ];
 
     /// Short keys of few letters, so that ranges overlap.
     fn key() -> impl Strategy<Value = Vec<u8>> {
@@ -149,29 +158,29 @@ mod tests {
             asked in proptest::collection::vec(key(), 1..20),
         ) {
             let mut index = Index::default();
-            for (number, (range, wants, _)) in watches.iter().enumerate() {
-                index.insert(range, EACH[*wants], number as u64, Rc::new(number));
+            for (number, (range, event_filter, _)) in watches.iter().enumerate() {
+                index.insert(range, EACH[*event_filter], number as u64, Rc::new(number));
             }
-            for (number, (range, wants, stays)) in watches.iter().enumerate() {
+            for (number, (range, event_filter, stays)) in watches.iter().enumerate() {
                 if !stays {
-                    index.remove(range, EACH[*wants], number as u64);
+                    index.remove(range, EACH[*event_filter], number as u64);
                     // Neither the watch that was just removed nor one that never existed is there.
-                    index.remove(range, EACH[*wants], number as u64);
-                    index.remove(range, EACH[*wants], 1_000_000);
+                    index.remove(range, EACH[*event_filter], number as u64);
+                    index.remove(range, EACH[*event_filter], 1_000_000);
                 }
             }
             for key in asked {
                 let mut found = Vec::new();
                 index.find(&Bytes::from(key.clone()), |group| {
                     for (_, watch) in group.members(None, usize::MAX) {
-                        found.push((*watch, group.wants));
+                        found.push((*watch, group.event_filter));
                     }
                 });
                 found.sort_by_key(|(number, _)| *number);
                 let all = watches.iter().enumerate();
                 let expected: Vec<_> = all
                     .filter(|(_, (range, _, stays))| *stays && range.contains(&key))
-                    .map(|(number, (_, wants, _))| (number, EACH[*wants]))
+                    .map(|(number, (_, event_filter, _))| (number, EACH[*event_filter]))
                     .collect();
                 prop_assert_eq!(found, expected);
             }

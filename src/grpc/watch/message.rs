@@ -10,7 +10,7 @@ use crate::grpc::convert::{key_value, signed};
 use crate::grpc::header::header;
 use crate::grpc::pb::etcdserverpb as pb;
 use crate::grpc::pb::mvccpb;
-use crate::kv::{Change, Machine};
+use crate::kv::{Change, StateMachine};
 use crate::types::Revision;
 
 /// Size from which a message is sent in fragments, if the client supports them. Same as in etcd:
@@ -22,12 +22,12 @@ pub const NO_ID: i64 = -1;
 
 /// Creates a message without events at the current revision.
 pub fn empty(backend: &dyn Backend, id: i64) -> pb::WatchResponse {
-    let revision = backend.hub().peek(Machine::revision).unwrap_or_default();
-    of_revision(backend, id, revision)
+    let revision = backend.hub().peek(StateMachine::revision).unwrap_or_default();
+    at_revision(backend, id, revision)
 }
 
 /// Creates a message without events at a given revision, or zero.
-pub fn of_revision(backend: &dyn Backend, id: i64, revision: Revision) -> pb::WatchResponse {
+pub fn at_revision(backend: &dyn Backend, id: i64, revision: Revision) -> pb::WatchResponse {
     pb::WatchResponse {
         header: Some(header(backend, revision)),
         watch_id: id,
@@ -47,11 +47,12 @@ pub fn refused(backend: &dyn Backend, why: &str) -> pb::WatchResponse {
 
 /// Converts changes to events, including the replaced values if the client wants them.
 pub fn events(hub: &Hub, changes: &[Rc<Change>], prev_kv: bool) -> Vec<mvccpb::Event> {
-    let look = |machine: &Machine| changes.iter().map(|it| event(machine, it, prev_kv)).collect();
+    let look =
+        |machine: &StateMachine| changes.iter().map(|it| event(machine, it, prev_kv)).collect();
     hub.peek(look).unwrap_or_default()
 }
 
-fn event(machine: &Machine, change: &Change, prev_kv: bool) -> mvccpb::Event {
+fn event(machine: &StateMachine, change: &Change, prev_kv: bool) -> mvccpb::Event {
     use mvccpb::event::EventType;
     // A version that was replaced exactly at the compacted revision is unreadable, even if it was
     // not deleted yet.

@@ -10,7 +10,7 @@
 //! # The rule
 //!
 //! Events come from the history of the state machine
-//! ([`Machine::changes`](crate::kv::Machine::changes)). Every node has this history, so it serves
+//! ([`StateMachine::changes`](crate::kv::StateMachine::changes)). Every node has this history, so it serves
 //! watches from its own state machine, a follower a moment later than the leader. One [`Hub`] per
 //! node examines each new change once, finds the watches that it concerns (`index.rs`), and puts a
 //! handle to the change into the queues of their streams. It works in small steps between the turns
@@ -54,7 +54,7 @@
 mod feed;
 mod hub;
 mod index;
-mod intervals;
+mod interval_tree;
 mod message;
 mod range;
 mod stream;
@@ -67,7 +67,7 @@ use std::rc::Rc;
 
 use tonic::body::Body;
 
-pub use hub::{Hub, HubFigures, HubOptions, NoWatch, Source};
+pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal};
 pub use range::KeyRange;
 pub use subscription::{Compacted, Subscription};
 pub use watcher::Changes;

@@ -6,7 +6,7 @@ use crate::kv::{Change, after};
 
 /// End of a range. Every key is before `End`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Edge {
+pub enum UpperBound {
     Key(Bytes),
     End,
 }
@@ -15,7 +15,7 @@ pub enum Edge {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyRange {
     start: Bytes,
-    end: Edge,
+    end: UpperBound,
 }
 
 impl KeyRange {
@@ -24,11 +24,11 @@ impl KeyRange {
     pub fn of(key: &[u8], range_end: &[u8]) -> Option<KeyRange> {
         let start = Bytes::copy_from_slice(if key.is_empty() { &[0] } else { key });
         let end = match range_end {
-            [] => Edge::Key(after(&start)),
-            [0] => Edge::End,
-            end => Edge::Key(Bytes::copy_from_slice(end)),
+            [] => UpperBound::Key(after(&start)),
+            [0] => UpperBound::End,
+            end => UpperBound::Key(Bytes::copy_from_slice(end)),
         };
-        (Edge::Key(start.clone()) < end).then_some(KeyRange { start, end })
+        (UpperBound::Key(start.clone()) < end).then_some(KeyRange { start, end })
     }
 
     /// Returns the range of all keys that begin with `prefix`.
@@ -38,24 +38,24 @@ impl KeyRange {
         let end = match end.last_mut() {
             Some(last) => {
                 *last += 1;
-                Edge::Key(end.into())
+                UpperBound::Key(end.into())
             }
-            None => Edge::End,
+            None => UpperBound::End,
         };
         KeyRange { start: Bytes::copy_from_slice(prefix), end }
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {
         let is_before_the_end = match &self.end {
-            Edge::Key(end) => key < &end[..],
-            Edge::End => true,
+            UpperBound::Key(end) => key < &end[..],
+            UpperBound::End => true,
         };
         self.start <= key && is_before_the_end
     }
 
     /// Returns the key if the range can contain only one.
     pub fn only_key(&self) -> Option<&Bytes> {
-        let Edge::Key(end) = &self.end else { return None };
+        let UpperBound::Key(end) = &self.end else { return None };
         let (last, before) = end.split_last()?;
         (*last == 0 && self.start == before).then_some(&self.start)
     }
@@ -64,15 +64,15 @@ impl KeyRange {
         &self.start
     }
 
-    pub fn end(&self) -> &Edge {
+    pub fn end(&self) -> &UpperBound {
         &self.end
     }
 
     /// Returns the size of the range in memory.
     pub fn bytes(&self) -> usize {
         let end = match &self.end {
-            Edge::Key(end) => end.len(),
-            Edge::End => 0,
+            UpperBound::Key(end) => end.len(),
+            UpperBound::End => 0,
         };
         self.start.len() + end
     }
@@ -80,15 +80,15 @@ impl KeyRange {
 
 /// Kinds of changes that a watch wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wants {
+pub struct EventFilter {
     pub puts: bool,
     pub deletes: bool,
 }
 
-impl Wants {
-    pub const ALL: Wants = Wants { puts: true, deletes: true };
+impl EventFilter {
+    pub const ALL: EventFilter = EventFilter { puts: true, deletes: true };
 
-    pub fn takes(self, change: &Change) -> bool {
+    pub fn accepts(self, change: &Change) -> bool {
         if change.is_delete { self.deletes } else { self.puts }
     }
 }

@@ -1,7 +1,7 @@
 //! Stream of one client: its requests, and the order of the messages that it gets.
 //!
 //! A message is created when the client is ready to take it. Until then the stream holds a few
-//! earlier messages, the answers to a few requests ([`REQUESTS`]; it does not read more), and its
+//! earlier messages, the answers to a few requests ([`MAX_PENDING_RESPONSES`]; it does not read more), and its
 //! [`Feed`].
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,23 +12,23 @@ use tokio::sync::mpsc::Permit;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tonic::{Code, Status, Streaming};
 
-use super::feed::{Feed, Next};
-use super::hub::{Hub, NoWatch};
+use super::feed::{Feed, FeedOutput};
+use super::hub::{Hub, WatchRefusal};
 use super::message::{self, FRAGMENT_BYTES, NO_ID};
-use super::range::{KeyRange, Wants};
+use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
 use crate::grpc::backend::Backend;
-use crate::grpc::call::{Gone, Replies};
+use crate::grpc::call::{ClientGone, Replies};
 use crate::grpc::convert::signed;
 use crate::grpc::pb::etcdserverpb as pb;
 use crate::grpc::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::grpc::status;
-use crate::kv::{Machine, Refusal};
+use crate::kv::{Refusal, StateMachine};
 use crate::types::Revision;
 
 /// Number of waiting answers at which the stream stops reading requests.
-const REQUESTS: usize = 16;
+const MAX_PENDING_RESPONSES: usize = 16;
 
 /// Serves a stream until the client leaves.
 pub async fn serve(
@@ -43,27 +43,27 @@ pub async fn serve(
     let mut is_open = true;
     loop {
         let has_more = stream.has_more();
-        let waits_for_hub = stream.wanted.is_some();
+        let waits_for_hub = stream.progress_target.is_some();
         tokio::select! {
-            (permit, leave) = ready(&replies, &stream), if has_more => {
+            (permit, read_permit) = ready(&replies, &stream), if has_more => {
                 let Ok(permit) = permit else { return Ok(()) };
                 let message = stream.next();
-                let rests = message.is_none() || leave.is_some();
+                let should_yield = message.is_none() || read_permit.is_some();
                 if let Some(message) = message {
                     permit.send(Ok(message));
                 }
-                if rests {
+                if should_yield {
                     tokio::task::yield_now().await;
                 }
             }
             request = incoming.message(), if is_open && stream.has_room() => {
-                match request.map_err(worded)? {
-                    Some(request) => stream.take(request)?,
+                match request.map_err(with_etcd_message)? {
+                    Some(request) => stream.handle_request(request)?,
                     None => is_open = false,
                 }
             }
-            () = stream.feed.rings(), if !has_more => {}
-            () = stream.hub.rests(), if !has_more && waits_for_hub => {}
+            () = stream.feed.notified(), if !has_more => {}
+            () = stream.hub.idle(), if !has_more && waits_for_hub => {}
             _ = ticks.tick() => stream.tick(),
         }
     }
@@ -73,15 +73,15 @@ pub async fn serve(
 async fn ready<'a>(
     replies: &'a Replies<pb::WatchResponse>,
     stream: &WatchStream,
-) -> (Result<Room<'a>, Gone>, Option<OwnedSemaphorePermit>) {
-    let Ok(room) = replies.reserve().await else { return (Err(Gone), None) };
-    (Ok(room), stream.leave().await)
+) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
+    let Ok(room) = replies.reserve().await else { return (Err(ClientGone), None) };
+    (Ok(room), stream.read_permit().await)
 }
 
-type Room<'a> = Permit<'a, Result<pb::WatchResponse, Status>>;
+type SendPermit<'a> = Permit<'a, Result<pb::WatchResponse, Status>>;
 
 /// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
-fn worded(status: Status) -> Status {
+fn with_etcd_message(status: Status) -> Status {
     match status.code() {
         Code::Cancelled => Status::cancelled("etcdserver: watch canceled"),
         _ => status,
@@ -101,7 +101,7 @@ pub struct WatchStream {
     /// Finished messages: answers, and the rest of a message in fragments.
     outbox: VecDeque<pb::WatchResponse>,
     /// Revision that all watches must reach before a progress request is answered.
-    wanted: Option<Revision>,
+    progress_target: Option<Revision>,
     /// Watches whose progress notification is due.
     due: VecDeque<u64>,
 }
@@ -127,13 +127,13 @@ impl WatchStream {
             numbers: BTreeMap::new(),
             next_id: 0,
             outbox: VecDeque::new(),
-            wanted: None,
+            progress_target: None,
             due: VecDeque::new(),
         }
     }
 
     fn has_room(&self) -> bool {
-        self.outbox.len() < REQUESTS
+        self.outbox.len() < MAX_PENDING_RESPONSES
     }
 
     pub fn has_more(&self) -> bool {
@@ -143,12 +143,12 @@ impl WatchStream {
             || self.progress().is_some()
     }
 
-    pub fn take(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+    pub fn handle_request(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => self.create(request)?,
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) if !self.feed.is_empty() => {
-                self.wanted = self.hub.peek(Machine::revision);
+                self.progress_target = self.hub.peek(StateMachine::revision);
             }
             // Without a watch there is no progress to report. etcd does not answer either.
             Some(RequestUnion::ProgressRequest(_)) | None => {}
@@ -164,7 +164,7 @@ impl WatchStream {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream");
         }
         // etcd reports -1 for a store that was never compacted.
-        let compacted = self.hub.peek(Machine::last_compaction).flatten();
+        let compacted = self.hub.peek(StateMachine::last_compaction).flatten();
         let compacted = compacted.map_or(-1, |revision| signed(revision.0));
         if request.start_revision < 0 && request.start_revision < compacted {
             let id = self.id(request.watch_id);
@@ -178,18 +178,22 @@ impl WatchStream {
             from => Some(Revision(u64::try_from(from).unwrap_or(0))),
         };
         let leaves_out = |kind: FilterType| request.filters.contains(&(kind as i32));
-        let wants = Wants {
+        let event_filter = EventFilter {
             puts: !leaves_out(FilterType::Noput),
             deletes: !leaves_out(FilterType::Nodelete),
         };
-        let (number, now) = match self.feed.watch(range, wants, from) {
+        let (number, now) = match self.feed.watch(range, event_filter, from) {
             Ok(watching) => watching,
-            Err(NoWatch::TooMany) => return self.refuse(&format!("kvraft: {}", NoWatch::TooMany)),
-            Err(NoWatch::Repairing) => return Err(status::no_leader()),
-            Err(NoWatch::NoHistory) => return Err(status::of_refusal(Refusal::UnknownVersion)),
+            Err(WatchRefusal::TooMany) => {
+                return self.refuse(&format!("kvraft: {}", WatchRefusal::TooMany));
+            }
+            Err(WatchRefusal::Repairing) => return Err(status::no_leader()),
+            Err(WatchRefusal::NoHistory) => {
+                return Err(status::from_refusal(Refusal::UnknownVersion));
+            }
         };
         let id = self.id(request.watch_id);
-        let created = message::of_revision(&*self.backend, id, now);
+        let created = message::at_revision(&*self.backend, id, now);
         self.outbox.push_back(pb::WatchResponse { created: true, ..created });
         self.numbers.insert(id, number);
         let pb::WatchCreateRequest { prev_kv, fragment, .. } = request;
@@ -219,27 +223,27 @@ impl WatchStream {
         let Some(number) = self.numbers.remove(&id) else { return };
         self.watches.remove(&number);
         self.feed.cancel(number);
-        self.forget_progress_of_nobody();
+        self.drop_progress_request_if_empty();
         let canceled = message::empty(&*self.backend, id);
         self.outbox.push_back(pb::WatchResponse { canceled: true, ..canceled });
     }
 
-    fn forget_progress_of_nobody(&mut self) {
+    fn drop_progress_request_if_empty(&mut self) {
         if self.feed.is_empty() {
-            self.wanted = None;
+            self.progress_target = None;
         }
     }
 
     fn compacted(&self, id: i64, at: i64) -> pb::WatchResponse {
-        let message = message::of_revision(&*self.backend, id, Revision(0));
+        let message = message::at_revision(&*self.backend, id, Revision(0));
         pb::WatchResponse { canceled: true, compact_revision: at, ..message }
     }
 
-    /// Waits until the feed may be read. See [`Feed::leave`].
-    async fn leave(&self) -> Option<OwnedSemaphorePermit> {
+    /// Waits until the feed may be read. See [`Feed::read_permit`].
+    async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
         let is_feeds_turn =
             self.outbox.is_empty() && self.due.is_empty() && self.progress().is_none();
-        if is_feeds_turn { self.feed.leave().await } else { None }
+        if is_feeds_turn { self.feed.read_permit().await } else { None }
     }
 
     /// Returns the next message, or `None` if it is not ready.
@@ -248,21 +252,21 @@ impl WatchStream {
             return Some(message);
         }
         if let Some(number) = self.due.pop_front() {
-            return self.how_far(number);
+            return self.progress_notification(number);
         }
         if let Some(revision) = self.progress() {
-            self.wanted = None;
-            return Some(message::of_revision(&*self.backend, NO_ID, revision));
+            self.progress_target = None;
+            return Some(message::at_revision(&*self.backend, NO_ID, revision));
         }
         match self.feed.next() {
-            Next::Events { watch, changes } => self.events(watch, &changes),
-            Next::Compacted { watch, at } => {
+            FeedOutput::Events { watch, changes } => self.events(watch, &changes),
+            FeedOutput::Compacted { watch, at } => {
                 let Watch { id, .. } = self.watches.remove(&watch)?;
                 self.numbers.remove(&id);
-                self.forget_progress_of_nobody();
+                self.drop_progress_request_if_empty();
                 Some(self.compacted(id, signed(at.0)))
             }
-            Next::Later | Next::Nothing => None,
+            FeedOutput::Later | FeedOutput::Nothing => None,
         }
     }
 
@@ -270,7 +274,7 @@ impl WatchStream {
         let watch = self.watches.get_mut(&number)?;
         watch.is_silent = watch.is_silent.map(|_| false);
         let events = message::events(&self.hub, changes, watch.prev_kv);
-        self.hub.told(events.len());
+        self.hub.count_events(events.len());
         let message = message::empty(&*self.backend, watch.id);
         let message = pb::WatchResponse { events, ..message };
         if !watch.fragment {
@@ -283,7 +287,7 @@ impl WatchStream {
     /// Returns the revision that answers a progress request, once all watches have reached it. It
     /// is not older than the request.
     fn progress(&self) -> Option<Revision> {
-        let wanted = self.wanted?;
+        let wanted = self.progress_target?;
         self.feed.caught_up().filter(|revision| *revision >= wanted)
     }
 
@@ -299,10 +303,10 @@ impl WatchStream {
         }
     }
 
-    fn how_far(&self, number: u64) -> Option<pb::WatchResponse> {
+    fn progress_notification(&self, number: u64) -> Option<pb::WatchResponse> {
         let watch = self.watches.get(&number)?;
         // A watch that is behind will send events anyway.
         let revision = self.feed.has_caught_up(number)?;
-        Some(message::of_revision(&*self.backend, watch.id, revision))
+        Some(message::at_revision(&*self.backend, watch.id, revision))
     }
 }

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use super::feed::{Feed, Next};
-use super::hub::{Hub, NoWatch};
-use super::range::{KeyRange, Wants};
+use super::feed::{Feed, FeedOutput};
+use super::hub::{Hub, WatchRefusal};
+use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
 use crate::types::Revision;
 
@@ -27,9 +27,9 @@ impl Hub {
         self: &Rc<Hub>,
         range: KeyRange,
         from: Option<Revision>,
-    ) -> Result<Subscription, NoWatch> {
+    ) -> Result<Subscription, WatchRefusal> {
         let mut feed = Feed::new(self);
-        feed.watch(range, Wants::ALL, from)?;
+        feed.watch(range, EventFilter::ALL, from)?;
         Ok(Subscription { feed })
     }
 }
@@ -41,17 +41,17 @@ impl Subscription {
     /// Some changes are compacted. The subscription delivers nothing after that.
     pub async fn next(&mut self) -> Result<Changes, Compacted> {
         loop {
-            let leave = self.feed.leave().await;
+            let permit = self.feed.read_permit().await;
             let next = self.feed.next();
-            if leave.is_some() {
+            if permit.is_some() {
                 tokio::task::yield_now().await;
             }
-            drop(leave);
+            drop(permit);
             match next {
-                Next::Events { changes, .. } => return Ok(changes),
-                Next::Compacted { at, .. } => return Err(Compacted(at)),
-                Next::Later => tokio::task::yield_now().await,
-                Next::Nothing => self.feed.rings().await,
+                FeedOutput::Events { changes, .. } => return Ok(changes),
+                FeedOutput::Compacted { at, .. } => return Err(Compacted(at)),
+                FeedOutput::Later => tokio::task::yield_now().await,
+                FeedOutput::Nothing => self.feed.notified().await,
             }
         }
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use tokio::sync::Notify;
 
-use super::range::{KeyRange, Wants};
+use super::range::{EventFilter, KeyRange};
 use crate::kv::Change;
 use crate::types::Revision;
 
@@ -25,13 +25,13 @@ pub fn bytes_of(change: &Change) -> usize {
 
 /// Source of a watch's changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SyncState {
     /// The hub, as the changes happen.
     Synced,
     /// The history, until the watch has caught up.
     Behind,
     /// None, because the watch has ended.
-    Gone,
+    Removed,
 }
 
 /// A single watch.
@@ -39,9 +39,9 @@ pub struct Watcher {
     /// Unique number. Unlike a client's ID, the node never uses it again.
     pub number: u64,
     pub range: KeyRange,
-    pub wants: Wants,
-    pub outlet: Rc<Outlet>,
-    pub place: Cell<Place>,
+    pub event_filter: EventFilter,
+    pub queue: Rc<FeedQueue>,
+    pub sync_state: Cell<SyncState>,
     /// Position of the first change that was neither sent nor queued.
     pub next: Cell<Position>,
     /// Number of this watch's batches in the queue.
@@ -58,7 +58,7 @@ pub struct Batch {
 
 /// Queue of changes for one client, or for one service inside the node.
 #[derive(Default)]
-pub struct Outlet {
+pub struct FeedQueue {
     queue: RefCell<VecDeque<Batch>>,
     bytes: Cell<usize>,
     newest: Cell<Revision>,
@@ -66,19 +66,19 @@ pub struct Outlet {
     /// Watches that have to catch up, in the order of their turns.
     pub behind: RefCell<VecDeque<Rc<Watcher>>>,
     /// Notified when new changes wait.
-    pub bell: Notify,
+    pub wakeup: Notify,
 }
 
 /// Maximum number of batches in a queue: a fixed number, plus a number for each of its watches.
 /// If many watches have the same key, each of them thus has room for its changes.
-const BATCHES: usize = 128;
-const BATCHES_FOR_EACH: usize = 4;
+const BASE_BATCHES: usize = 128;
+const BATCHES_PER_WATCH: usize = 4;
 
 /// Maximum bytes of changes in a queue, unless a single revision has more. A value counts once,
 /// however many watches it concerns.
-const BYTES: usize = 2 << 20;
+const MAX_BYTES: usize = 2 << 20;
 
-impl Outlet {
+impl FeedQueue {
     pub fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
@@ -95,16 +95,16 @@ impl Outlet {
         let mut queue = self.queue.borrow_mut();
         let is_counted = !queue.is_empty() && self.newest.get() == revision;
         let bytes = if is_counted { 0 } else { bytes };
-        let most = BATCHES + BATCHES_FOR_EACH * self.watches.get();
-        let is_too_much = self.bytes.get() + bytes > BYTES && !queue.is_empty();
-        if queue.len() >= most || is_too_much {
+        let capacity = BASE_BATCHES + BATCHES_PER_WATCH * self.watches.get();
+        let is_too_much = self.bytes.get() + bytes > MAX_BYTES && !queue.is_empty();
+        if queue.len() >= capacity || is_too_much {
             return false;
         }
         self.newest.set(revision);
         self.bytes.set(self.bytes.get() + bytes);
         watch.queued.set(watch.queued.get() + 1);
         queue.push_back(Batch { watch: Rc::clone(watch), changes, bytes });
-        self.bell.notify_one();
+        self.wakeup.notify_one();
         true
     }
 

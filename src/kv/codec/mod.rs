@@ -19,9 +19,9 @@
 //! It copies each key and value into a buffer of its own, because a slice would keep the whole
 //! network batch around it in memory for as long as the key lives.
 
+mod cluster_info;
 mod outcome;
 mod query;
-mod roster;
 mod transaction;
 
 use bytes::Bytes;
@@ -32,12 +32,13 @@ use capnp::struct_list;
 use capnp::traits::HasStructSize;
 
 use super::limits::MAX_REQUEST_BYTES;
-use super::version::{KEYS_HAVE_A_PAST, LATEST_VERSION, MEMBERS_ARE_KNOWN};
+use super::version::{CLUSTER_INFO_VERSION, HISTORY_VERSION, LATEST_VERSION};
 use super::{Command, Expected, KeyValue, LeaseCheckpoint, Operation, SessionId, SessionStamp};
 use crate::schema::kv_capnp as schema;
 use crate::types::{LeaseId, LogIndex, NodeId, Revision};
-use roster::{
-    announcement_words, decode_announcement, decode_order, encode_announcement, encode_order,
+use cluster_info::{
+    announcement_words, decode_alarm_update, decode_announcement, encode_alarm_update,
+    encode_announcement,
 };
 use transaction::{decode_transaction, encode_transaction, transaction_words};
 
@@ -120,7 +121,7 @@ impl Command {
 
     /// Decodes a command that is inspected and then dropped. Instead of copying the key and value
     /// of a put, it shares them with `bytes`.
-    pub fn glimpse(bytes: &Bytes) -> Result<Command, DecodeError> {
+    pub fn decode_shared(bytes: &Bytes) -> Result<Command, DecodeError> {
         Command::decode_with(bytes, LATEST_VERSION, |part| bytes.slice_ref(part))
     }
 
@@ -159,7 +160,7 @@ impl Command {
 
 fn decode_session(
     session: schema::command::session::Reader<'_>,
-) -> Result<Option<SessionStamp>, Failure> {
+) -> Result<Option<SessionStamp>, DecodeFailure> {
     let id = (u128::from(session.get_id_high()) << 64) | u128::from(session.get_id_low());
     let stamp = SessionStamp {
         id: SessionId(id),
@@ -171,7 +172,7 @@ fn decode_session(
         return Ok(Some(stamp));
     }
     if stamp.sequence != 0 || stamp.acknowledged != 0 || stamp.opened_at != LogIndex(0) {
-        return Err(Failure::Why("it has session fields but no session id".into()));
+        return Err(DecodeFailure::Malformed("it has session fields but no session id".into()));
     }
     Ok(None)
 }
@@ -214,7 +215,7 @@ fn encode_operation(operation: &Operation, mut root: schema::command::Builder<'_
                 item.set_remaining(checkpoint.remaining);
             }
         }
-        Operation::Alarm(order) => encode_order(*order, root.init_alarm()),
+        Operation::Alarm(update) => encode_alarm_update(*update, root.init_alarm()),
         Operation::Announce(announcement) => {
             encode_announcement(announcement, root.init_announce());
         }
@@ -228,10 +229,10 @@ fn decode_operation(
     root: schema::command::Reader<'_>,
     version: u16,
     take: impl Fn(data::Reader<'_>) -> Bytes,
-) -> Result<Operation, Failure> {
+) -> Result<Operation, DecodeFailure> {
     use schema::command::Which;
     use schema::compare_and_swap::expected;
-    let with_a_past = version >= KEYS_HAVE_A_PAST;
+    let has_history = version >= HISTORY_VERSION;
     Ok(match root.which()? {
         Which::Put(put) => {
             let put = put?;
@@ -251,7 +252,7 @@ fn decode_operation(
             }
         }
         Which::RaiseVersion(to) => Operation::RaiseVersion { to },
-        _ if !with_a_past => return Err(Failure::UnknownKind),
+        _ if !has_history => return Err(DecodeFailure::UnknownKind),
         Which::Transaction(it) => Operation::Transaction(decode_transaction(it?)?),
         Which::Compact(it) => Operation::Compact { revision: Revision(it?.get_revision()) },
         Which::LeaseGrant(grant) => {
@@ -266,8 +267,8 @@ fn decode_operation(
             };
             Operation::LeaseCheckpoint(list?.iter().map(read).collect())
         }
-        _ if version < MEMBERS_ARE_KNOWN => return Err(Failure::UnknownKind),
-        Which::Alarm(order) => Operation::Alarm(decode_order(order?)?),
+        _ if version < CLUSTER_INFO_VERSION => return Err(DecodeFailure::UnknownKind),
+        Which::Alarm(update) => Operation::Alarm(decode_alarm_update(update?)?),
         Which::Announce(it) => Operation::Announce(decode_announcement(it?)?),
         Which::Enlist(it) => Operation::Enlist { node: NodeId(it?.get_node()) },
     })
@@ -298,7 +299,7 @@ fn encode_item(item: &KeyValue, mut into: schema::key_value::Builder<'_>) {
     into.set_lease(item.lease.0);
 }
 
-fn decode_item(item: schema::key_value::Reader<'_>) -> Result<KeyValue, Failure> {
+fn decode_item(item: schema::key_value::Reader<'_>) -> Result<KeyValue, DecodeFailure> {
     Ok(KeyValue {
         key: copy(item.get_key()?),
         value: copy(item.get_value()?),
@@ -322,7 +323,7 @@ fn encode_items(items: &[KeyValue], mut list: struct_list::Builder<'_, schema::k
 
 fn decode_items(
     list: struct_list::Reader<'_, schema::key_value::Owned>,
-) -> Result<Vec<KeyValue>, Failure> {
+) -> Result<Vec<KeyValue>, DecodeFailure> {
     // The traversal budget has already refused a list that is longer than the message.
     let mut items = Vec::with_capacity(list.len() as usize);
     for item in list {
@@ -335,7 +336,7 @@ const WORD: usize = 8;
 
 /// Maximum depth of pointers that a decoder follows. It exceeds the deepest valid transaction,
 /// which has three pointers per level, and is small enough for any stack.
-const NESTING: i32 = 64;
+const MAX_NESTING: i32 = 64;
 
 /// Returns the words of a string, without its pointer.
 fn words(bytes: &[u8]) -> usize {
@@ -362,27 +363,27 @@ fn encode(bytes: usize, build: impl FnOnce(&mut Builder<HeapAllocator>)) -> Byte
 }
 
 /// Error in a decoder, before the kind of message is added to it.
-enum Failure {
-    Why(String),
+enum DecodeFailure {
+    Malformed(String),
     UnknownKind,
-    Told(DecodeError),
+    Decode(DecodeError),
 }
 
-impl From<capnp::Error> for Failure {
-    fn from(error: capnp::Error) -> Failure {
-        Failure::Why(error.to_string())
+impl From<capnp::Error> for DecodeFailure {
+    fn from(error: capnp::Error) -> DecodeFailure {
+        DecodeFailure::Malformed(error.to_string())
     }
 }
 
-impl From<capnp::NotInSchema> for Failure {
-    fn from(_: capnp::NotInSchema) -> Failure {
-        Failure::UnknownKind
+impl From<capnp::NotInSchema> for DecodeFailure {
+    fn from(_: capnp::NotInSchema) -> DecodeFailure {
+        DecodeFailure::UnknownKind
     }
 }
 
-impl From<DecodeError> for Failure {
-    fn from(error: DecodeError) -> Failure {
-        Failure::Told(error)
+impl From<DecodeError> for DecodeFailure {
+    fn from(error: DecodeError) -> DecodeFailure {
+        DecodeFailure::Decode(error)
     }
 }
 
@@ -391,24 +392,27 @@ fn decode<T>(
     what: &'static str,
     bytes: &[u8],
     limit: usize,
-    read: impl FnOnce(Reader<NoAllocSliceSegments<'_>>) -> Result<T, Failure>,
+    read: impl FnOnce(Reader<NoAllocSliceSegments<'_>>) -> Result<T, DecodeFailure>,
 ) -> Result<T, DecodeError> {
     if bytes.len() > limit {
         return Err(DecodeError::TooLarge { what, bytes: bytes.len(), limit });
     }
     let value = || {
         let mut options = ReaderOptions::new();
-        options.traversal_limit_in_words(Some(bytes.len() / WORD)).nesting_limit(NESTING);
+        options.traversal_limit_in_words(Some(bytes.len() / WORD)).nesting_limit(MAX_NESTING);
         let mut rest = bytes;
         let message = serialize::read_message_from_flat_slice_no_alloc(&mut rest, options)?;
         if !rest.is_empty() {
-            return Err(Failure::Why(format!("{} bytes follow the message", rest.len())));
+            return Err(DecodeFailure::Malformed(format!(
+                "{} bytes follow the message",
+                rest.len()
+            )));
         }
         read(message)
     };
     value().map_err(|failure| match failure {
-        Failure::Why(why) => DecodeError::Malformed { what, why },
-        Failure::UnknownKind => DecodeError::UnknownKind { what },
-        Failure::Told(error) => error,
+        DecodeFailure::Malformed(why) => DecodeError::Malformed { what, why },
+        DecodeFailure::UnknownKind => DecodeError::UnknownKind { what },
+        DecodeFailure::Decode(error) => error,
     })
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::roster::{decode_alarm, encode_alarm};
+use super::cluster_info::{decode_alarm, encode_alarm};
 use super::{
-    DecodeError, EMPTY_ITEM_WORDS, Failure, decode, decode_item, decode_items, encode, encode_item,
-    encode_items, item_words, items_words, list_words, message_bytes, struct_words,
+    DecodeError, DecodeFailure, EMPTY_ITEM_WORDS, decode, decode_item, decode_items, encode,
+    encode_item, encode_items, item_words, items_words, list_words, message_bytes, struct_words,
 };
 use crate::kv::limits::MAX_ANSWER_BYTES;
-use crate::kv::{Effect, KeyValue, Outcome, Refusal, ResponseOp, TransactionResult};
+use crate::kv::{KeyValue, OperationResult, Outcome, Refusal, ResponseOp, TransactionResult};
 use crate::schema::kv_capnp as schema;
 use crate::types::Revision;
 
@@ -23,22 +23,24 @@ impl Outcome {
             let mut root = message.init_root::<schema::outcome::Builder<'_>>();
             root.set_revision(self.revision.0);
             match &self.effect {
-                Effect::Put { existed } => root.set_put(*existed),
-                Effect::Deleted { existed } => root.set_deleted(*existed),
-                Effect::Swapped => root.set_swapped(()),
-                Effect::Unchanged { found } => {
+                OperationResult::Put { existed } => root.set_put(*existed),
+                OperationResult::Deleted { existed } => root.set_deleted(*existed),
+                OperationResult::Swapped => root.set_swapped(()),
+                OperationResult::Unchanged { found } => {
                     encode_found(found.as_ref(), root.init_unchanged());
                 }
-                Effect::Raised { version } => root.set_raised(*version),
-                Effect::Transaction(result) => encode_result(result, root.init_transaction()),
-                Effect::Compacted => root.set_compacted(()),
-                Effect::LeaseGranted => root.set_lease_granted(()),
-                Effect::LeaseRevoked { deleted } => root.set_lease_revoked(*deleted),
-                Effect::LeasesCheckpointed => root.set_leases_checkpointed(()),
-                Effect::Alarm { alarm } => encode_alarm(*alarm, root.init_alarm()),
-                Effect::Announced => root.set_announced(()),
-                Effect::Enlisted => root.set_enlisted(()),
-                Effect::Refused(refusal) => root.set_refused(encode_refusal(*refusal)),
+                OperationResult::Raised { version } => root.set_raised(*version),
+                OperationResult::Transaction(result) => {
+                    encode_result(result, root.init_transaction())
+                }
+                OperationResult::Compacted => root.set_compacted(()),
+                OperationResult::LeaseGranted => root.set_lease_granted(()),
+                OperationResult::LeaseRevoked { deleted } => root.set_lease_revoked(*deleted),
+                OperationResult::LeasesCheckpointed => root.set_leases_checkpointed(()),
+                OperationResult::Alarm { alarm } => encode_alarm(*alarm, root.init_alarm()),
+                OperationResult::Announced => root.set_announced(()),
+                OperationResult::Enlisted => root.set_enlisted(()),
+                OperationResult::Refused(refusal) => root.set_refused(encode_refusal(*refusal)),
             }
         })
     }
@@ -47,11 +49,13 @@ impl Outcome {
         let root = 1 + struct_words::<schema::outcome::Builder<'_>>();
         message_bytes(
             root + match &self.effect {
-                Effect::Unchanged { found } => found.as_ref().map_or(EMPTY_ITEM_WORDS, item_words),
-                Effect::Transaction(result) => {
+                OperationResult::Unchanged { found } => {
+                    found.as_ref().map_or(EMPTY_ITEM_WORDS, item_words)
+                }
+                OperationResult::Transaction(result) => {
                     struct_words::<schema::transaction_result::Builder<'_>>() + result_words(result)
                 }
-                Effect::Alarm { .. } => struct_words::<schema::alarm::Builder<'_>>(),
+                OperationResult::Alarm { .. } => struct_words::<schema::alarm::Builder<'_>>(),
                 _ => 0,
             },
         )
@@ -63,22 +67,24 @@ impl Outcome {
         decode("outcome", bytes, MAX_ANSWER_BYTES, |message| {
             let root = message.get_root::<schema::outcome::Reader<'_>>()?;
             let effect = match root.which()? {
-                Which::Put(existed) => Effect::Put { existed },
-                Which::Deleted(existed) => Effect::Deleted { existed },
-                Which::Swapped(()) => Effect::Swapped,
-                Which::Unchanged(item) => Effect::Unchanged { found: decode_found(item?)? },
-                Which::Raised(version) => Effect::Raised { version },
-                Which::Transaction(result) => {
-                    Effect::Transaction(Arc::new(decode_result(result?)?))
+                Which::Put(existed) => OperationResult::Put { existed },
+                Which::Deleted(existed) => OperationResult::Deleted { existed },
+                Which::Swapped(()) => OperationResult::Swapped,
+                Which::Unchanged(item) => {
+                    OperationResult::Unchanged { found: decode_found(item?)? }
                 }
-                Which::Compacted(()) => Effect::Compacted,
-                Which::LeaseGranted(()) => Effect::LeaseGranted,
-                Which::LeaseRevoked(deleted) => Effect::LeaseRevoked { deleted },
-                Which::LeasesCheckpointed(()) => Effect::LeasesCheckpointed,
-                Which::Alarm(alarm) => Effect::Alarm { alarm: decode_alarm(alarm?)? },
-                Which::Announced(()) => Effect::Announced,
-                Which::Enlisted(()) => Effect::Enlisted,
-                Which::Refused(refusal) => Effect::Refused(decode_refusal(refusal?)),
+                Which::Raised(version) => OperationResult::Raised { version },
+                Which::Transaction(result) => {
+                    OperationResult::Transaction(Arc::new(decode_result(result?)?))
+                }
+                Which::Compacted(()) => OperationResult::Compacted,
+                Which::LeaseGranted(()) => OperationResult::LeaseGranted,
+                Which::LeaseRevoked(deleted) => OperationResult::LeaseRevoked { deleted },
+                Which::LeasesCheckpointed(()) => OperationResult::LeasesCheckpointed,
+                Which::Alarm(alarm) => OperationResult::Alarm { alarm: decode_alarm(alarm?)? },
+                Which::Announced(()) => OperationResult::Announced,
+                Which::Enlisted(()) => OperationResult::Enlisted,
+                Which::Refused(refusal) => OperationResult::Refused(decode_refusal(refusal?)),
             };
             Ok(Outcome { revision: Revision(root.get_revision()), effect })
         })
@@ -92,7 +98,7 @@ fn encode_found(found: Option<&KeyValue>, into: schema::key_value::Builder<'_>) 
     }
 }
 
-fn decode_found(from: schema::key_value::Reader<'_>) -> Result<Option<KeyValue>, Failure> {
+fn decode_found(from: schema::key_value::Reader<'_>) -> Result<Option<KeyValue>, DecodeFailure> {
     let item = decode_item(from)?;
     Ok((!item.key.is_empty()).then_some(item))
 }
@@ -144,12 +150,12 @@ pub(super) fn encode_result(
 
 pub(super) fn decode_result(
     from: schema::transaction_result::Reader<'_>,
-) -> Result<TransactionResult, Failure> {
+) -> Result<TransactionResult, DecodeFailure> {
     let responses = from.get_responses()?.iter().map(decode_response).collect::<Result<_, _>>()?;
     Ok(TransactionResult { succeeded: from.get_succeeded(), responses })
 }
 
-fn decode_response(from: schema::response_op::Reader<'_>) -> Result<ResponseOp, Failure> {
+fn decode_response(from: schema::response_op::Reader<'_>) -> Result<ResponseOp, DecodeFailure> {
     use schema::response_op::Which;
     Ok(match from.which()? {
         Which::Range(range) => {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::outcome::{decode_refusal, decode_result, encode_refusal, encode_result, result_words};
 use super::transaction::{decode_transaction, encode_transaction, transaction_words};
 use super::{
-    DecodeError, Failure, copy, decode, decode_items, encode, encode_items, items_words,
+    DecodeError, DecodeFailure, copy, decode, decode_items, encode, encode_items, items_words,
     list_words, message_bytes, struct_words, words,
 };
 use crate::kv::limits::{MAX_ANSWER_BYTES, MAX_QUERY_BYTES};
@@ -112,7 +112,7 @@ pub(super) fn encode_range(range: &RangeRequest, mut into: schema::range::Builde
     });
 }
 
-pub(super) fn decode_range(from: schema::range::Reader<'_>) -> Result<RangeRequest, Failure> {
+pub(super) fn decode_range(from: schema::range::Reader<'_>) -> Result<RangeRequest, DecodeFailure> {
     use schema::range::{SortOrder as Order, SortTarget as Target};
     Ok(RangeRequest {
         start: copy(from.get_start()?),
@@ -217,11 +217,15 @@ fn encode_lease(lease: &LeaseStatus, mut into: schema::lease_status::Builder<'_>
     }
 }
 
-fn decode_lease(from: schema::lease_status::Reader<'_>) -> Result<LeaseStatus, Failure> {
+fn decode_lease(from: schema::lease_status::Reader<'_>) -> Result<LeaseStatus, DecodeFailure> {
     Ok(LeaseStatus {
         id: LeaseId(from.get_id()),
         granted: from.get_granted(),
         remaining: from.get_remaining(),
-        keys: from.get_keys()?.iter().map(|key| Ok(copy(key?))).collect::<Result<_, Failure>>()?,
+        keys: from
+            .get_keys()?
+            .iter()
+            .map(|key| Ok(copy(key?)))
+            .collect::<Result<_, DecodeFailure>>()?,
     })
 }

@@ -1,7 +1,7 @@
 //! Encoding of transactions.
 
 use super::query::{decode_range, encode_range, range_words};
-use super::{Failure, copy, list_words, struct_words, words};
+use super::{DecodeFailure, copy, list_words, struct_words, words};
 use crate::kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, PutRequest, RequestOp, Transaction,
 };
@@ -108,7 +108,7 @@ fn encode_operations(
 
 pub(super) fn decode_transaction(
     from: schema::transaction::Reader<'_>,
-) -> Result<Transaction, Failure> {
+) -> Result<Transaction, DecodeFailure> {
     Ok(Transaction {
         compare: from.get_compare()?.iter().map(decode_compare).collect::<Result<_, _>>()?,
         success: decode_operations(from.get_success()?)?,
@@ -116,7 +116,7 @@ pub(super) fn decode_transaction(
     })
 }
 
-fn decode_compare(from: schema::compare::Reader<'_>) -> Result<Compare, Failure> {
+fn decode_compare(from: schema::compare::Reader<'_>) -> Result<Compare, DecodeFailure> {
     use schema::compare::{Result as Coded, Which};
     Ok(Compare {
         start: copy(from.get_start()?),
@@ -139,11 +139,11 @@ fn decode_compare(from: schema::compare::Reader<'_>) -> Result<Compare, Failure>
 
 fn decode_operations(
     list: struct_list::Reader<'_, schema::request_op::Owned>,
-) -> Result<Vec<RequestOp>, Failure> {
+) -> Result<Vec<RequestOp>, DecodeFailure> {
     list.iter().map(decode_request_op).collect()
 }
 
-fn decode_request_op(from: schema::request_op::Reader<'_>) -> Result<RequestOp, Failure> {
+fn decode_request_op(from: schema::request_op::Reader<'_>) -> Result<RequestOp, DecodeFailure> {
     use schema::request_op::Which;
     Ok(match from.which()? {
         Which::Range(range) => RequestOp::Range(decode_range(range?)?),

@@ -7,25 +7,25 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
-use super::Wrong;
+use super::PartError;
+use crate::kv::cluster_info::Member;
 use crate::kv::limits::{
     MAX_NAME_BYTES, MAX_REQUEST_BYTES, MAX_TRANSACTION_DEPTH, MAX_URL_BYTES, MAX_URLS,
 };
-use crate::kv::roster::Member;
 use crate::kv::snapshot::records::{
     ALARM, ANNOUNCED, CHECKPOINTED, COMPACTED, DELETE_RESPONSE, DELETED, DELETION, ENLISTED, FOUND,
-    GRANTED, KNOWN, NOT_FOUND, PASSING, PUT, PUT_RESPONSE, RANGE_RESPONSE, REFUSED, REVOKED,
-    SWAPPED, TRANSACTION, TRANSACTION_RESPONSE,
+    GRANTED, KNOWN, NOT_FOUND, PUT, PUT_RESPONSE, RANGE_RESPONSE, REFUSED, REVOKED, SWAPPED,
+    TRANSACTION, TRANSACTION_RESPONSE, TRANSIENT,
 };
-use crate::kv::snapshot::{FORM_WITH_ROSTER, FORM_WITHOUT_HISTORY};
-use crate::kv::store::KeptChange;
+use crate::kv::snapshot::{FORMAT_WITH_CLUSTER_INFO, FORMAT_WITHOUT_HISTORY};
+use crate::kv::store::StoredChange;
 use crate::kv::{
-    Alarm, AlarmKind, Effect, KeyValue, Outcome, Refusal, ResponseOp, TransactionResult,
+    Alarm, AlarmKind, KeyValue, OperationResult, Outcome, Refusal, ResponseOp, TransactionResult,
 };
 use crate::types::{LeaseId, NodeId, Revision};
 
-pub fn item(rest: &mut &[u8], form: u16) -> Result<KeyValue, Wrong> {
-    let has_lease = form > FORM_WITHOUT_HISTORY;
+pub fn item(rest: &mut &[u8], format: u16) -> Result<KeyValue, PartError> {
+    let has_lease = format > FORMAT_WITHOUT_HISTORY;
     Ok(KeyValue {
         create_revision: Revision(rest.try_get_u64_le()?),
         mod_revision: Revision(rest.try_get_u64_le()?),
@@ -36,7 +36,7 @@ pub fn item(rest: &mut &[u8], form: u16) -> Result<KeyValue, Wrong> {
     })
 }
 
-fn string(rest: &mut &[u8]) -> Result<Bytes, Wrong> {
+fn string(rest: &mut &[u8]) -> Result<Bytes, PartError> {
     let length = rest.try_get_u32_le()? as usize;
     if length > MAX_REQUEST_BYTES {
         return Err("a string exceeds the request size limit".into());
@@ -47,53 +47,55 @@ fn string(rest: &mut &[u8]) -> Result<Bytes, Wrong> {
 }
 
 /// Decodes a change: its revision, its number within the revision, and its content.
-pub fn change(rest: &mut &[u8], form: u16) -> Result<((Revision, u32), KeptChange), Wrong> {
+pub fn change(rest: &mut &[u8], format: u16) -> Result<((Revision, u32), StoredChange), PartError> {
     let kind = rest.try_get_u8()?;
     let at = (Revision(rest.try_get_u64_le()?), rest.try_get_u32_le()?);
     let change = match kind {
-        DELETION => KeptChange::Deleted(string(rest)?),
-        KNOWN => KeptChange::Known(string(rest)?),
-        PASSING => KeptChange::Passing(item(rest, form)?),
+        DELETION => StoredChange::Deleted(string(rest)?),
+        KNOWN => StoredChange::Known(string(rest)?),
+        TRANSIENT => StoredChange::Passing(item(rest, format)?),
         _ => return Err("it holds a change of an unknown kind".into()),
     };
     Ok((at, change))
 }
 
-pub fn outcome(rest: &mut &[u8], form: u16) -> Result<Outcome, Wrong> {
+pub fn outcome(rest: &mut &[u8], format: u16) -> Result<Outcome, PartError> {
     let revision = Revision(rest.try_get_u64_le()?);
     let effect = match rest.try_get_u8()? {
-        PUT => Effect::Put { existed: boolean(rest)? },
-        DELETED => Effect::Deleted { existed: boolean(rest)? },
-        SWAPPED => Effect::Swapped,
-        NOT_FOUND => Effect::Unchanged { found: None },
-        FOUND => Effect::Unchanged { found: Some(item(rest, form)?) },
-        kind if form > FORM_WITHOUT_HISTORY => later_effect(kind, rest, form)?,
+        PUT => OperationResult::Put { existed: boolean(rest)? },
+        DELETED => OperationResult::Deleted { existed: boolean(rest)? },
+        SWAPPED => OperationResult::Swapped,
+        NOT_FOUND => OperationResult::Unchanged { found: None },
+        FOUND => OperationResult::Unchanged { found: Some(item(rest, format)?) },
+        kind if format > FORMAT_WITHOUT_HISTORY => extended_result(kind, rest, format)?,
         _ => return Err("it holds a result of an unknown kind".into()),
     };
     Ok(Outcome { revision, effect })
 }
 
 /// Decodes an effect that only exists in machines whose keys have a history.
-fn later_effect(kind: u8, rest: &mut &[u8], form: u16) -> Result<Effect, Wrong> {
+fn extended_result(kind: u8, rest: &mut &[u8], format: u16) -> Result<OperationResult, PartError> {
     Ok(match kind {
-        TRANSACTION => Effect::Transaction(Arc::new(transaction(rest, form, 0)?)),
+        TRANSACTION => OperationResult::Transaction(Arc::new(transaction(rest, format, 0)?)),
         REFUSED => {
             let refusal = Refusal::NUMBERED.get(usize::from(rest.try_get_u8()?));
-            Effect::Refused(*refusal.ok_or("it holds an unknown refusal")?)
+            OperationResult::Refused(*refusal.ok_or("it holds an unknown refusal")?)
         }
-        COMPACTED => Effect::Compacted,
-        GRANTED => Effect::LeaseGranted,
-        REVOKED => Effect::LeaseRevoked { deleted: rest.try_get_u64_le()? },
-        CHECKPOINTED => Effect::LeasesCheckpointed,
-        ALARM if form >= FORM_WITH_ROSTER => Effect::Alarm { alarm: alarm(rest)? },
-        ANNOUNCED if form >= FORM_WITH_ROSTER => Effect::Announced,
-        ENLISTED if form >= FORM_WITH_ROSTER => Effect::Enlisted,
+        COMPACTED => OperationResult::Compacted,
+        GRANTED => OperationResult::LeaseGranted,
+        REVOKED => OperationResult::LeaseRevoked { deleted: rest.try_get_u64_le()? },
+        CHECKPOINTED => OperationResult::LeasesCheckpointed,
+        ALARM if format >= FORMAT_WITH_CLUSTER_INFO => {
+            OperationResult::Alarm { alarm: alarm(rest)? }
+        }
+        ANNOUNCED if format >= FORMAT_WITH_CLUSTER_INFO => OperationResult::Announced,
+        ENLISTED if format >= FORMAT_WITH_CLUSTER_INFO => OperationResult::Enlisted,
         _ => return Err("it holds a result of an unknown kind".into()),
     })
 }
 
 /// Decodes an alarm, or none.
-pub fn alarm(rest: &mut &[u8]) -> Result<Option<Alarm>, Wrong> {
+pub fn alarm(rest: &mut &[u8]) -> Result<Option<Alarm>, PartError> {
     let member = NodeId(rest.try_get_u64_le()?);
     let kind = match rest.try_get_u8()? {
         0 if member.0 == 0 => return Ok(None),
@@ -104,7 +106,7 @@ pub fn alarm(rest: &mut &[u8]) -> Result<Option<Alarm>, Wrong> {
     Ok(Some(Alarm { member, kind }))
 }
 
-pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), Wrong> {
+pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), PartError> {
     let (id, is_enlisted) = (NodeId(rest.try_get_u64_le()?), boolean(rest)?);
     let name = text(rest, MAX_NAME_BYTES)?;
     let count = rest.try_get_u32_le()? as usize;
@@ -115,7 +117,7 @@ pub fn member(rest: &mut &[u8]) -> Result<(NodeId, Member), Wrong> {
     Ok((id, Member { name, client_urls, is_enlisted }))
 }
 
-fn text(rest: &mut &[u8], limit: usize) -> Result<String, Wrong> {
+fn text(rest: &mut &[u8], limit: usize) -> Result<String, PartError> {
     let bytes = string(rest)?;
     let text = std::str::from_utf8(&bytes).map_err(|_| "a string is not valid UTF-8")?;
     if text.len() > limit {
@@ -124,7 +126,11 @@ fn text(rest: &mut &[u8], limit: usize) -> Result<String, Wrong> {
     Ok(text.to_owned())
 }
 
-fn transaction(rest: &mut &[u8], form: u16, depth: usize) -> Result<TransactionResult, Wrong> {
+fn transaction(
+    rest: &mut &[u8],
+    format: u16,
+    depth: usize,
+) -> Result<TransactionResult, PartError> {
     if depth >= MAX_TRANSACTION_DEPTH {
         return Err("a transaction is nested too deeply".into());
     }
@@ -135,10 +141,10 @@ fn transaction(rest: &mut &[u8], form: u16, depth: usize) -> Result<TransactionR
             RANGE_RESPONSE => ResponseOp::Range {
                 more: boolean(rest)?,
                 count: rest.try_get_u64_le()?,
-                items: items(rest, form)?,
+                items: items(rest, format)?,
             },
             PUT_RESPONSE => {
-                let mut prev = items(rest, form)?;
+                let mut prev = items(rest, format)?;
                 if prev.len() > 1 {
                     return Err("a put has several previous keys".into());
                 }
@@ -146,21 +152,21 @@ fn transaction(rest: &mut &[u8], form: u16, depth: usize) -> Result<TransactionR
             }
             DELETE_RESPONSE => ResponseOp::DeleteRange {
                 deleted: rest.try_get_u64_le()?,
-                prev: items(rest, form)?,
+                prev: items(rest, format)?,
             },
-            TRANSACTION_RESPONSE => ResponseOp::Transaction(transaction(rest, form, depth + 1)?),
+            TRANSACTION_RESPONSE => ResponseOp::Transaction(transaction(rest, format, depth + 1)?),
             _ => return Err("it holds a response of an unknown kind".into()),
         });
     }
     Ok(TransactionResult { succeeded, responses })
 }
 
-fn items(rest: &mut &[u8], form: u16) -> Result<Vec<KeyValue>, Wrong> {
+fn items(rest: &mut &[u8], format: u16) -> Result<Vec<KeyValue>, PartError> {
     let count = rest.try_get_u32_le()?;
-    (0..count).map(|_| item(rest, form)).collect()
+    (0..count).map(|_| item(rest, format)).collect()
 }
 
-pub fn boolean(rest: &mut &[u8]) -> Result<bool, Wrong> {
+pub fn boolean(rest: &mut &[u8]) -> Result<bool, PartError> {
     match rest.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),

@@ -69,12 +69,12 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::store::{History, Position};
-use super::version::{KEYS_HAVE_A_PAST, MEMBERS_ARE_KNOWN};
-use super::{KeyValue, Machine, SessionId};
+use super::store::{Position, RevisionLog};
+use super::version::{CLUSTER_INFO_VERSION, HISTORY_VERSION};
+use super::{KeyValue, SessionId, StateMachine};
 use crate::types::{LeaseId, LogIndex, Revision};
 use records::{
-    LEASE_BYTES, MEMBER, RAISED, SESSION, SESSION_BYTES, SHORTEST_RESULT_BYTES, change_bytes,
+    LEASE_BYTES, MEMBER, MIN_RESULT_BYTES, RAISED, SESSION, SESSION_BYTES, change_bytes,
     item_bytes, put_alarm, put_change, put_item, put_member, put_result,
 };
 
@@ -85,21 +85,21 @@ pub const PART_BYTES: usize = 512 << 10;
 pub const MAX_PART_BYTES: usize = 1 << 20;
 
 /// The newest form described above.
-pub const FORM: u16 = FORM_WITH_ROSTER;
+pub const FORMAT: u16 = FORMAT_WITH_CLUSTER_INFO;
 
 /// Form of a machine whose keys have no history.
-pub(super) const FORM_WITHOUT_HISTORY: u16 = 1;
+pub(super) const FORMAT_WITHOUT_HISTORY: u16 = 1;
 
 /// Form of a machine whose keys have a history. Records that need history always use this form,
 /// even in later ones, because the state hash covers these bytes of a session's result.
-pub(super) const FORM_WITH_HISTORY: u16 = 2;
+pub(super) const FORMAT_WITH_HISTORY: u16 = 2;
 
 /// Form of a machine that knows its members.
-pub(super) const FORM_WITH_ROSTER: u16 = 3;
+pub(super) const FORMAT_WITH_CLUSTER_INFO: u16 = 3;
 
 /// Maximum number of keys visited for one part of old versions. Most keys may have none, and making
 /// a part must not take long.
-pub(super) const KEYS_FOR_PAST: usize = 16 << 10;
+pub(super) const KEYS_PER_HISTORY_PART: usize = 16 << 10;
 
 /// Bytes before a part's body.
 pub(super) const PART_HEADER: usize = 8 + 8 + 1;
@@ -110,9 +110,9 @@ pub(super) const SESSIONS: u8 = 3;
 pub(super) const END: u8 = 4;
 pub(super) const PIECE: u8 = 5;
 pub(super) const LEASES: u8 = 6;
-pub(super) const PAST: u8 = 7;
+pub(super) const OLD_VERSIONS: u8 = 7;
 pub(super) const CHANGES: u8 = 8;
-pub(super) const ROSTER: u8 = 9;
+pub(super) const CLUSTER_INFO: u8 = 9;
 
 /// Reason why parts cannot be restored to a machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -123,7 +123,7 @@ pub enum SnapshotError {
     OutOfOrder { wanted: u64, found: u64 },
     #[error(
         "a newer program wrote the snapshot in format {found}; this one supports formats up to \
-         {FORM}"
+         {FORMAT}"
     )]
     UnknownForm { found: u16 },
     #[error(
@@ -140,38 +140,38 @@ pub enum SnapshotError {
 /// State at one applied index, as an iterator of parts. The last part is marked as such.
 #[derive(Clone, Debug)]
 pub struct MachineSnapshot {
-    machine: Machine,
+    machine: StateMachine,
     part_bytes: usize,
     position: u64,
-    next: Next,
+    next: SnapshotCursor,
     /// Remaining pieces of a part that was too long.
     pieces: VecDeque<Bytes>,
 }
 
 /// Position at which the next part begins.
 #[derive(Clone, Debug)]
-enum Next {
+enum SnapshotCursor {
     Head,
-    Roster,
+    ClusterInfo,
     /// Leases after this one.
     Leases(LeaseId),
     /// Keys after this one.
     Keys(Option<Bytes>),
     /// Past versions after this one.
-    Past(Option<(Bytes, Revision)>),
+    OldVersions(Option<(Bytes, Revision)>),
     /// Changes after this one.
     Changes(Option<Position>),
     /// Rest of this session, after the result of this number, and all later sessions; `None` for
     /// all.
     Sessions(Option<(SessionId, Option<u64>)>),
     End,
-    Nothing,
+    Done,
 }
 
 impl MachineSnapshot {
-    pub(super) fn of(mut machine: Machine) -> MachineSnapshot {
+    pub(super) fn of(mut machine: StateMachine) -> MachineSnapshot {
         machine.finish_deletions(usize::MAX);
-        let (position, next, pieces) = (0, Next::Head, VecDeque::new());
+        let (position, next, pieces) = (0, SnapshotCursor::Head, VecDeque::new());
         MachineSnapshot { machine, part_bytes: PART_BYTES, position, next, pieces }
     }
 
@@ -187,14 +187,14 @@ impl MachineSnapshot {
 
     /// Returns the state, once no more parts are needed. Dropping the last clone of a large state
     /// takes long.
-    pub fn into_machine(self) -> Machine {
+    pub fn into_machine(self) -> StateMachine {
         self.machine
     }
 
     fn part(&mut self, kind: u8, body: &mut Vec<u8>) -> Bytes {
         if body.len() > MAX_PART_BYTES {
             body[PART_HEADER - 1] = kind;
-            return self.cut(&body[PART_HEADER - 1..]);
+            return self.split(&body[PART_HEADER - 1..]);
         }
         body[8..16].copy_from_slice(&self.position.to_le_bytes());
         body[16] = kind;
@@ -205,12 +205,12 @@ impl MachineSnapshot {
     }
 
     /// Cuts a body that is too long for one part. Returns the first piece.
-    fn cut(&mut self, whole: &[u8]) -> Bytes {
+    fn split(&mut self, whole: &[u8]) -> Bytes {
         const PIECE_BYTES: usize = MAX_PART_BYTES - PART_HEADER - 1;
         let count = whole.len().div_ceil(PIECE_BYTES);
-        for (place, bytes) in whole.chunks(PIECE_BYTES).enumerate() {
+        for (index, bytes) in whole.chunks(PIECE_BYTES).enumerate() {
             let mut body = empty_part();
-            body.put_u8(u8::from(place + 1 == count));
+            body.put_u8(u8::from(index + 1 == count));
             body.put_slice(bytes);
             let piece = self.part(PIECE, &mut body);
             self.pieces.push_back(piece);
@@ -218,58 +218,58 @@ impl MachineSnapshot {
         self.pieces.pop_front().unwrap_or_default()
     }
 
-    fn form(&self) -> u16 {
+    fn format(&self) -> u16 {
         match self.machine.version {
-            ..KEYS_HAVE_A_PAST => FORM_WITHOUT_HISTORY,
-            KEYS_HAVE_A_PAST..MEMBERS_ARE_KNOWN => FORM_WITH_HISTORY,
-            MEMBERS_ARE_KNOWN.. => FORM_WITH_ROSTER,
+            ..HISTORY_VERSION => FORMAT_WITHOUT_HISTORY,
+            HISTORY_VERSION..CLUSTER_INFO_VERSION => FORMAT_WITH_HISTORY,
+            CLUSTER_INFO_VERSION.. => FORMAT_WITH_CLUSTER_INFO,
         }
     }
 
     fn head(&mut self) -> Bytes {
         let machine = &self.machine;
         let mut body = empty_part();
-        body.put_u16_le(self.form());
+        body.put_u16_le(self.format());
         body.put_u16_le(machine.version);
         body.put_u64_le(machine.applied.0);
         body.put_u64_le(machine.store.revision().0);
         body.put_u64_le(machine.sessions.floor().0);
         body.put_u64_le(machine.keys());
         body.put_u64_le(machine.sessions());
-        self.next = Next::Keys(None);
-        if self.form() > FORM_WITHOUT_HISTORY {
-            let (changes, past) = machine.store.history().map_or((0, 0), History::counts);
+        self.next = SnapshotCursor::Keys(None);
+        if self.format() > FORMAT_WITHOUT_HISTORY {
+            let (changes, past) = machine.store.history().map_or((0, 0), RevisionLog::counts);
             body.put_u8(u8::from(machine.last_compaction().is_some()));
             body.put_u64_le(machine.compacted_revision().0);
             body.put_u64_le(machine.leases());
             body.put_u64_le(past);
             body.put_u64_le(changes);
-            self.next = Next::Leases(LeaseId(0));
+            self.next = SnapshotCursor::Leases(LeaseId(0));
         }
-        if self.form() >= FORM_WITH_ROSTER {
-            let (alarms, members) = machine.roster.counts();
-            body.put_u64_le(machine.roster.last_member().0);
+        if self.format() >= FORMAT_WITH_CLUSTER_INFO {
+            let (alarms, members) = machine.cluster_info.counts();
+            body.put_u64_le(machine.cluster_info.last_member().0);
             body.put_u64_le(alarms);
             body.put_u64_le(members);
-            self.next = Next::Roster;
+            self.next = SnapshotCursor::ClusterInfo;
         }
         self.part(HEAD, &mut body)
     }
 
     /// Writes all alarms and members in one part, because they are few and small. `None` if there
     /// are none.
-    fn roster(&mut self) -> Option<Bytes> {
+    fn cluster_info(&mut self) -> Option<Bytes> {
         let mut body = empty_part();
-        for alarm in self.machine.roster.alarms() {
+        for alarm in self.machine.cluster_info.alarms() {
             body.put_u8(RAISED);
             put_alarm(&mut body, Some(alarm));
         }
-        for (id, member) in self.machine.roster.members() {
+        for (id, member) in self.machine.cluster_info.members() {
             body.put_u8(MEMBER);
             put_member(&mut body, id, member);
         }
-        self.next = Next::Leases(LeaseId(0));
-        (body.len() > PART_HEADER).then(|| self.part(ROSTER, &mut body))
+        self.next = SnapshotCursor::Leases(LeaseId(0));
+        (body.len() > PART_HEADER).then(|| self.part(CLUSTER_INFO, &mut body))
     }
 
     /// Writes the leases after `after`, as many as fit; `None` if there are none.
@@ -284,7 +284,7 @@ impl MachineSnapshot {
             body.put_u64_le(lease.remaining);
             last = Some(*id);
         }
-        self.next = last.map_or(Next::Keys(None), Next::Leases);
+        self.next = last.map_or(SnapshotCursor::Keys(None), SnapshotCursor::Leases);
         last.map(|_| self.part(LEASES, &mut body))
     }
 
@@ -294,35 +294,36 @@ impl MachineSnapshot {
         let keys = self.machine.store.after(after.as_deref());
         let last = self.fill(&mut body, keys).map(|item| item.key.clone());
         self.next = match last {
-            Some(_) => Next::Keys(last),
-            None if self.form() > FORM_WITHOUT_HISTORY => Next::Past(None),
-            None => Next::Sessions(None),
+            Some(_) => SnapshotCursor::Keys(last),
+            None if self.format() > FORMAT_WITHOUT_HISTORY => SnapshotCursor::OldVersions(None),
+            None => SnapshotCursor::Sessions(None),
         };
         (body.len() > PART_HEADER).then(|| self.part(KEYS, &mut body))
     }
 
     /// Writes the past versions after `after`, as many as fit; `None` if there are none.
-    fn past(&mut self, after: Option<(Bytes, Revision)>) -> Option<Bytes> {
-        let (mut body, mut last, mut keys, form) = (empty_part(), None, 0, self.form());
+    fn old_versions(&mut self, after: Option<(Bytes, Revision)>) -> Option<Bytes> {
+        let (mut body, mut last, mut keys, format) = (empty_part(), None, 0, self.format());
         for (key, item) in self.machine.store.past_after(after) {
             let Some(item) = item else {
                 keys += 1;
-                if keys == KEYS_FOR_PAST {
+                if keys == KEYS_PER_HISTORY_PART {
                     last = Some((key, Revision(u64::MAX)));
                     break;
                 }
                 continue;
             };
-            if last.is_some() && body.len() + item_bytes(&item.kv, form) > self.part_bytes {
+            if last.is_some() && body.len() + item_bytes(&item.kv, format) > self.part_bytes {
                 break;
             }
-            put_item(&mut body, &item.kv, form);
+            put_item(&mut body, &item.kv, format);
             last = Some((key, item.kv.mod_revision));
         }
         let last = last.map(|(key, revision)| (Bytes::copy_from_slice(key), revision));
-        let is_all = last.is_none();
-        self.next = last.map_or(Next::Changes(None), |last| Next::Past(Some(last)));
-        (!is_all).then(|| self.part(PAST, &mut body))
+        let is_done = last.is_none();
+        self.next = last
+            .map_or(SnapshotCursor::Changes(None), |last| SnapshotCursor::OldVersions(Some(last)));
+        (!is_done).then(|| self.part(OLD_VERSIONS, &mut body))
     }
 
     /// Writes as many of the items as fit. Returns the last one written.
@@ -331,12 +332,12 @@ impl MachineSnapshot {
         body: &mut Vec<u8>,
         items: impl Iterator<Item = &'a KeyValue>,
     ) -> Option<&'a KeyValue> {
-        let (mut last, form) = (None, self.form());
+        let (mut last, format) = (None, self.format());
         for item in items {
-            if last.is_some() && body.len() + item_bytes(item, form) > self.part_bytes {
+            if last.is_some() && body.len() + item_bytes(item, format) > self.part_bytes {
                 break;
             }
-            put_item(body, item, form);
+            put_item(body, item, format);
             last = Some(item);
         }
         last
@@ -353,52 +354,53 @@ impl MachineSnapshot {
             put_change(&mut body, *at, item, store.is_known(item));
             last = Some(*at);
         }
-        self.next = last.map_or(Next::Sessions(None), |last| Next::Changes(Some(last)));
+        self.next =
+            last.map_or(SnapshotCursor::Sessions(None), |last| SnapshotCursor::Changes(Some(last)));
         last.map(|_| self.part(CHANGES, &mut body))
     }
 
     /// Writes the sessions and results after `after`, as many as fit; `None` if there are none.
     fn sessions(&mut self, after: Option<(SessionId, Option<u64>)>) -> Option<Bytes> {
         let (mut body, mut last, limit) = (empty_part(), after, self.part_bytes);
-        let form = self.form();
+        let format = self.format();
         let full = |body: &[u8], more: usize| body.len() > PART_HEADER && body.len() + more > limit;
-        'filling: for (mark, results) in self.machine.sessions.from(after.map(|(id, _)| id)) {
-            let seen = after.filter(|(id, _)| *id == mark.id);
+        'filling: for (metadata, results) in self.machine.sessions.from(after.map(|(id, _)| id)) {
+            let seen = after.filter(|(id, _)| *id == metadata.id);
             if seen.is_none() {
                 if full(&body, SESSION_BYTES) {
                     break;
                 }
                 body.put_u8(SESSION);
-                body.put_u128_le(mark.id.0);
-                body.put_u64_le(mark.last_used.0);
-                body.put_u64_le(mark.acknowledged);
-                body.put_u64_le(mark.full);
-                last = Some((mark.id, None));
+                body.put_u128_le(metadata.id.0);
+                body.put_u64_le(metadata.last_used.0);
+                body.put_u64_le(metadata.acknowledged);
+                body.put_u64_le(metadata.full);
+                last = Some((metadata.id, None));
             }
             let written = seen.and_then(|(_, number)| number);
             let rest = results.filter(|(number, _)| written.is_none_or(|to| *number > to));
             for (number, outcome) in rest {
                 let mut record = Vec::new();
-                put_result(&mut record, *number, outcome, form);
-                if full(&body, record.len().max(SHORTEST_RESULT_BYTES)) {
+                put_result(&mut record, *number, outcome, format);
+                if full(&body, record.len().max(MIN_RESULT_BYTES)) {
                     break 'filling;
                 }
                 body.extend_from_slice(&record);
-                last = Some((mark.id, Some(*number)));
+                last = Some((metadata.id, Some(*number)));
             }
         }
         if body.len() == PART_HEADER {
-            self.next = Next::End;
+            self.next = SnapshotCursor::End;
             return None;
         }
-        self.next = Next::Sessions(last);
+        self.next = SnapshotCursor::Sessions(last);
         Some(self.part(SESSIONS, &mut body))
     }
 
     fn end(&mut self) -> Bytes {
         let mut body = empty_part();
         body.put_u128_le(self.machine.state_hash());
-        self.next = Next::Nothing;
+        self.next = SnapshotCursor::Done;
         self.part(END, &mut body)
     }
 }
@@ -411,16 +413,16 @@ impl Iterator for MachineSnapshot {
             return Some(piece);
         }
         loop {
-            let part = match std::mem::replace(&mut self.next, Next::Nothing) {
-                Next::Head => Some(self.head()),
-                Next::Roster => self.roster(),
-                Next::Leases(after) => self.leases(after),
-                Next::Keys(after) => self.keys(after),
-                Next::Past(after) => self.past(after),
-                Next::Changes(after) => self.changes(after),
-                Next::Sessions(after) => self.sessions(after),
-                Next::End => Some(self.end()),
-                Next::Nothing => return None,
+            let part = match std::mem::replace(&mut self.next, SnapshotCursor::Done) {
+                SnapshotCursor::Head => Some(self.head()),
+                SnapshotCursor::ClusterInfo => self.cluster_info(),
+                SnapshotCursor::Leases(after) => self.leases(after),
+                SnapshotCursor::Keys(after) => self.keys(after),
+                SnapshotCursor::OldVersions(after) => self.old_versions(after),
+                SnapshotCursor::Changes(after) => self.changes(after),
+                SnapshotCursor::Sessions(after) => self.sessions(after),
+                SnapshotCursor::End => Some(self.end()),
+                SnapshotCursor::Done => return None,
             };
             if part.is_some() {
                 return part;

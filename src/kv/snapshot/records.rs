@@ -5,10 +5,10 @@
 
 use bytes::BufMut;
 
-use super::{FORM_WITH_HISTORY, FORM_WITHOUT_HISTORY};
-use crate::kv::roster::Member;
-use crate::kv::store::{Item, Position};
-use crate::kv::{Alarm, Effect, KeyValue, Outcome, ResponseOp, TransactionResult};
+use super::{FORMAT_WITH_HISTORY, FORMAT_WITHOUT_HISTORY};
+use crate::kv::cluster_info::Member;
+use crate::kv::store::{KeyVersion, Position};
+use crate::kv::{Alarm, KeyValue, OperationResult, Outcome, ResponseOp, TransactionResult};
 use crate::types::NodeId;
 
 /// Kinds of records among sessions.
@@ -44,7 +44,7 @@ pub const TRANSACTION_RESPONSE: u8 = 4;
 /// Kinds of changes.
 pub const DELETION: u8 = 1;
 pub const KNOWN: u8 = 2;
-pub const PASSING: u8 = 3;
+pub const TRANSIENT: u8 = 3;
 
 /// Bytes of a session without its results.
 pub const SESSION_BYTES: usize = 1 + 16 + 3 * 8;
@@ -54,24 +54,24 @@ pub const LEASE_BYTES: usize = 3 * 8;
 
 /// Minimum bytes that a result counts for. Programs that know only the first form count this way,
 /// and all programs must cut parts at the same places.
-pub const SHORTEST_RESULT_BYTES: usize = 1 + 8 + 8 + 1 + 1;
+pub const MIN_RESULT_BYTES: usize = 1 + 8 + 8 + 1 + 1;
 
 /// Returns the bytes of a key.
-pub fn item_bytes(item: &KeyValue, form: u16) -> usize {
-    let numbers = if form > FORM_WITHOUT_HISTORY { 4 } else { 3 };
+pub fn item_bytes(item: &KeyValue, format: u16) -> usize {
+    let numbers = if format > FORMAT_WITHOUT_HISTORY { 4 } else { 3 };
     numbers * 8 + 2 * 4 + item.key.len() + item.value.len()
 }
 
 /// Returns the maximum bytes of a change.
-pub fn change_bytes(item: &Item) -> usize {
-    1 + 8 + 4 + item_bytes(&item.kv, FORM_WITH_HISTORY)
+pub fn change_bytes(item: &KeyVersion) -> usize {
+    1 + 8 + 4 + item_bytes(&item.kv, FORMAT_WITH_HISTORY)
 }
 
-pub fn put_item(body: &mut Vec<u8>, item: &KeyValue, form: u16) {
+pub fn put_item(body: &mut Vec<u8>, item: &KeyValue, format: u16) {
     body.put_u64_le(item.create_revision.0);
     body.put_u64_le(item.mod_revision.0);
     body.put_u64_le(item.version);
-    if form > FORM_WITHOUT_HISTORY {
+    if format > FORMAT_WITHOUT_HISTORY {
         body.put_u64_le(item.lease.0);
     }
     put_string(body, &item.key);
@@ -86,54 +86,56 @@ fn put_string(body: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Writes a change. `is_known` is true if the version that it made is the current one or in the
 /// past.
-pub fn put_change(body: &mut Vec<u8>, at: Position, item: &Item, is_known: bool) {
+pub fn put_change(body: &mut Vec<u8>, at: Position, item: &KeyVersion, is_known: bool) {
     let kind = match (item.is_tombstone(), is_known) {
         (true, _) => DELETION,
         (false, true) => KNOWN,
-        (false, false) => PASSING,
+        (false, false) => TRANSIENT,
     };
     body.put_u8(kind);
     body.put_u64_le(at.0.0);
     body.put_u32_le(at.1);
     match kind {
-        PASSING => put_item(body, &item.kv, FORM_WITH_HISTORY),
+        TRANSIENT => put_item(body, &item.kv, FORMAT_WITH_HISTORY),
         _ => put_string(body, &item.kv.key),
     }
 }
 
-pub fn put_result(body: &mut Vec<u8>, number: u64, outcome: &Outcome, form: u16) {
+pub fn put_result(body: &mut Vec<u8>, number: u64, outcome: &Outcome, format: u16) {
     body.put_u8(RESULT);
     body.put_u64_le(number);
     body.put_u64_le(outcome.revision.0);
     match &outcome.effect {
-        Effect::Put { existed } => body.put_slice(&[PUT, u8::from(*existed)]),
-        Effect::Deleted { existed } => body.put_slice(&[DELETED, u8::from(*existed)]),
-        Effect::Swapped => body.put_u8(SWAPPED),
-        Effect::Unchanged { found: None } => body.put_u8(NOT_FOUND),
-        Effect::Unchanged { found: Some(found) } => {
+        OperationResult::Put { existed } => body.put_slice(&[PUT, u8::from(*existed)]),
+        OperationResult::Deleted { existed } => body.put_slice(&[DELETED, u8::from(*existed)]),
+        OperationResult::Swapped => body.put_u8(SWAPPED),
+        OperationResult::Unchanged { found: None } => body.put_u8(NOT_FOUND),
+        OperationResult::Unchanged { found: Some(found) } => {
             body.put_u8(FOUND);
-            put_item(body, found, form);
+            put_item(body, found, format);
         }
-        Effect::Transaction(result) => {
+        OperationResult::Transaction(result) => {
             body.put_u8(TRANSACTION);
             put_transaction(body, result);
         }
-        Effect::Refused(refusal) => body.put_slice(&[REFUSED, refusal.number()]),
-        Effect::Compacted => body.put_u8(COMPACTED),
-        Effect::LeaseGranted => body.put_u8(GRANTED),
-        Effect::LeaseRevoked { deleted } => {
+        OperationResult::Refused(refusal) => body.put_slice(&[REFUSED, refusal.number()]),
+        OperationResult::Compacted => body.put_u8(COMPACTED),
+        OperationResult::LeaseGranted => body.put_u8(GRANTED),
+        OperationResult::LeaseRevoked { deleted } => {
             body.put_u8(REVOKED);
             body.put_u64_le(*deleted);
         }
-        Effect::LeasesCheckpointed => body.put_u8(CHECKPOINTED),
-        Effect::Alarm { alarm } => {
+        OperationResult::LeasesCheckpointed => body.put_u8(CHECKPOINTED),
+        OperationResult::Alarm { alarm } => {
             body.put_u8(ALARM);
             put_alarm(body, *alarm);
         }
-        Effect::Announced => body.put_u8(ANNOUNCED),
-        Effect::Enlisted => body.put_u8(ENLISTED),
-        // A session keeps only results of operations: see `Machine::apply`.
-        Effect::Raised { .. } => unreachable!("sessions never store the result of a version raise"),
+        OperationResult::Announced => body.put_u8(ANNOUNCED),
+        OperationResult::Enlisted => body.put_u8(ENLISTED),
+        // A session keeps only results of operations: see `StateMachine::apply`.
+        OperationResult::Raised { .. } => {
+            unreachable!("sessions never store the result of a version raise")
+        }
     }
 }
 
@@ -153,7 +155,7 @@ pub fn put_member(body: &mut Vec<u8>, id: NodeId, member: &Member) {
 }
 
 /// Encodes the result of a transaction.
-pub fn of_result(result: &TransactionResult) -> Vec<u8> {
+pub fn encode_result(result: &TransactionResult) -> Vec<u8> {
     let mut body = Vec::new();
     put_transaction(&mut body, result);
     body
@@ -189,5 +191,5 @@ fn put_transaction(body: &mut Vec<u8>, result: &TransactionResult) {
 
 fn put_items(body: &mut Vec<u8>, items: &[KeyValue]) {
     body.put_u32_le(items.len() as u32);
-    items.iter().for_each(|item| put_item(body, item, FORM_WITH_HISTORY));
+    items.iter().for_each(|item| put_item(body, item, FORMAT_WITH_HISTORY));
 }

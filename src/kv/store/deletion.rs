@@ -8,7 +8,7 @@
 //! # The rule
 //! The range is cut out of the keys, which takes as long for many keys as for one
 //! ([`tree`](super::tree)). From then on no reader finds them, and their number is known. The
-//! bookkeeping follows: for [`AT_ONCE`] keys with the deletion itself, for some with each later
+//! bookkeeping follows: for [`EAGER_DELETIONS`] keys with the deletion itself, for some with each later
 //! entry, and for more whenever the replica is idle ([`Store::finish_deletions`]).
 //!
 //! The progress of a replica depends on its idle time. So it is not part of the state, and must not
@@ -35,43 +35,53 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::history::History;
-use super::keys::{Part, Standing};
-use super::past::Past;
+use super::key_index::{DeletionBatch, LiveKey};
+use super::old_versions::OldVersions;
+use super::revision_log::RevisionLog;
 use super::tree::Tree;
-use super::{Changes, InlineKey, Item, Lease, Store};
+use super::{ChangeCounter, InlineKey, KeyVersion, Lease, Store};
 use crate::types::LeaseId;
 
 /// Number of deleted keys whose bookkeeping is done with the deletion itself. Most deletions are
 /// finished at once this way.
-pub const AT_ONCE: usize = 1024;
+pub const EAGER_DELETIONS: usize = 1024;
 
 /// Number of deleted keys whose bookkeeping is done with each later entry.
-const WITH_EACH_ENTRY: usize = 64;
+const DELETIONS_PER_ENTRY: usize = 64;
 
 /// Number of keys up to which deleting them one by one is less work than cutting trees.
-const FEW: usize = 16;
+const BULK_THRESHOLD: usize = 16;
 
 impl Store {
     /// Deletes a range. Returns the number of deleted keys.
-    pub(super) fn unset_range(&mut self, changes: &mut Changes, start: &Bytes, end: &Bytes) -> u64 {
+    pub(super) fn delete_range(
+        &mut self,
+        changes: &mut ChangeCounter,
+        start: &Bytes,
+        end: &Bytes,
+    ) -> u64 {
         let upper = if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(&end[..]) };
         let keys = self.keys.range((Bound::Included(start), upper));
         let count = keys.len();
         if self.deletes_at_once(count) {
             let keys: Vec<Bytes> = keys.map(|(_, it)| it.item.kv.key.clone()).collect();
             for key in &keys {
-                self.unset(changes, key);
+                self.delete(changes, key);
             }
         } else {
             let taken = self.keys.take_range(start, end);
-            self.put_off(changes, taken);
+            self.defer_deletion(changes, taken);
         }
         count as u64
     }
 
     /// Deletes the keys of a lease that has been removed.
-    pub(super) fn unset_leased(&mut self, changes: &mut Changes, id: LeaseId, lease: &Lease) {
+    pub(super) fn delete_leased(
+        &mut self,
+        changes: &mut ChangeCounter,
+        id: LeaseId,
+        lease: &Lease,
+    ) {
         let keys: Cow<Tree<()>> = match self.is_finished() {
             true => Cow::Borrowed(&lease.keys),
             false => {
@@ -81,16 +91,17 @@ impl Store {
         };
         if self.deletes_at_once(keys.len()) {
             for (key, ()) in keys.iter() {
-                self.unset(changes, &Bytes::copy_from_slice(key.as_bytes()));
+                self.delete(changes, &Bytes::copy_from_slice(key.as_bytes()));
             }
         } else {
             let taken = self.keys.take_all(&keys);
-            self.put_off(changes, taken);
+            self.defer_deletion(changes, taken);
         }
     }
 
     fn deletes_at_once(&self, count: usize) -> bool {
-        count <= FEW.min(self.at_once) || !self.history.as_ref().is_some_and(History::is_bounded)
+        count <= BULK_THRESHOLD.min(self.eager_deletions)
+            || !self.history.as_ref().is_some_and(RevisionLog::is_bounded)
     }
 
     /// True if a key is attached to a lease, regardless of the lease's own list.
@@ -98,15 +109,15 @@ impl Store {
         self.keys.get(key).is_some_and(|item| item.kv.lease == id)
     }
 
-    fn put_off(&mut self, changes: &mut Changes, taken: Tree<Standing>) {
+    fn defer_deletion(&mut self, changes: &mut ChangeCounter, taken: Tree<LiveKey>) {
         let (Some(more), Some(history)) = (taken.len().checked_sub(1), &mut self.history) else {
             return;
         };
-        self.revision.0 += u64::from(changes.made == 0);
-        let first = (self.revision, changes.made);
-        changes.made += more as u32 + 1;
-        history.put_off(first, changes.made);
-        self.keys.put_off(self.revision, taken);
+        self.revision.0 += u64::from(changes.count == 0);
+        let first = (self.revision, changes.count);
+        changes.count += more as u32 + 1;
+        history.put_off(first, changes.count);
+        self.keys.defer_deletion(self.revision, taken);
     }
 
     /// True if the bookkeeping of all deletions is done.
@@ -126,32 +137,32 @@ impl Store {
 
     /// Limits the number of deleted keys whose bookkeeping is done at once.
     #[cfg(test)]
-    pub fn set_at_once(&mut self, keys: usize) {
-        self.at_once = keys;
+    pub fn set_eager_deletions(&mut self, keys: usize) {
+        self.eager_deletions = keys;
     }
 
     /// Does the share of an entry in the bookkeeping of earlier deletions.
-    pub(super) fn go_on_with_deletions(&mut self) {
-        self.finish_deletions(WITH_EACH_ENTRY.min(self.at_once));
+    pub(super) fn advance_deletions(&mut self) {
+        self.finish_deletions(DELETIONS_PER_ENTRY.min(self.eager_deletions));
     }
 
     /// Does the bookkeeping of up to `count` deleted keys.
     pub fn finish_deletions(&mut self, mut count: usize) {
         while count > 0
-            && let Some(part) = self.keys.next_deleted(count)
+            && let Some(batch) = self.keys.next_deleted(count)
         {
-            count = count.saturating_sub(part.keys.len());
-            self.finish(&part);
+            count = count.saturating_sub(batch.keys.len());
+            self.finish(&batch);
         }
     }
 
-    fn finish(&mut self, part: &Part) {
+    fn finish(&mut self, batch: &DeletionBatch) {
         let Store { keys, history: Some(history), digest, bytes, leases, .. } = self else {
             return;
         };
-        let are_alone = !keys.is_any_among(&part.keys);
-        let grave = |(name, life): &(InlineKey, Standing)| {
-            let Standing { item, .. } = life;
+        let is_isolated = !keys.overlaps(&batch.keys);
+        let to_tombstone = |(name, live): &(InlineKey, LiveKey)| {
+            let LiveKey { item, .. } = live;
             digest.remove(item.hash);
             *bytes -= item.bytes();
             let lease = item.kv.lease;
@@ -159,19 +170,19 @@ impl Store {
             if lease.0 != 0 && keys.get(&item.kv.key).is_none_or(|now| now.kv.lease != lease) {
                 leases.move_key(&item.kv.key, lease, LeaseId(0));
             }
-            let deletion = Item::tombstone(item.kv.key.clone(), part.revision);
+            let deletion = KeyVersion::tombstone(item.kv.key.clone(), batch.revision);
             history.finish_deletion(item, deletion.clone());
-            if are_alone {
-                return Some((name.clone(), life.clone().buried(deletion)));
+            if is_isolated {
+                return Some((name.clone(), live.clone().with_tombstone(deletion)));
             }
-            if !keys.bury_one(name, life, deletion.clone()) {
+            if !keys.merge_tombstone(name, live, deletion.clone()) {
                 history.forget([deletion]);
             }
             None
         };
-        let graves: Tree<Past> = part.keys.iter().filter_map(grave).collect();
-        keys.bury_all(graves);
-        if part.is_last {
+        let tombstones: Tree<OldVersions> = batch.keys.iter().filter_map(to_tombstone).collect();
+        keys.add_tombstones(tombstones);
+        if batch.is_last {
             history.end_deletion();
         }
     }

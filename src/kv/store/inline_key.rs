@@ -11,27 +11,27 @@ use std::fmt::{self, Debug, Formatter};
 use bytes::Bytes;
 
 /// As many bytes as fit beside the tag and the length into the size of a handle and one word.
-const INLINE: usize = 38;
+const INLINE_CAPACITY: usize = 38;
 
 /// Bytes that are stored inline if they are few.
 #[derive(Clone)]
-pub struct InlineKey(Form);
+pub struct InlineKey(Repr);
 
 #[derive(Clone)]
-enum Form {
-    Here { length: u8, bytes: [u8; INLINE] },
-    Elsewhere(Bytes),
+enum Repr {
+    Inline { length: u8, bytes: [u8; INLINE_CAPACITY] },
+    Heap(Bytes),
 }
 
 impl From<&Bytes> for InlineKey {
     fn from(key: &Bytes) -> InlineKey {
-        let mut bytes = [0; INLINE];
+        let mut bytes = [0; INLINE_CAPACITY];
         match bytes.get_mut(..key.len()) {
-            Some(place) => {
-                place.copy_from_slice(key);
-                InlineKey(Form::Here { length: key.len() as u8, bytes })
+            Some(prefix) => {
+                prefix.copy_from_slice(key);
+                InlineKey(Repr::Inline { length: key.len() as u8, bytes })
             }
-            None => InlineKey(Form::Elsewhere(key.clone())),
+            None => InlineKey(Repr::Heap(key.clone())),
         }
     }
 }
@@ -39,8 +39,8 @@ impl From<&Bytes> for InlineKey {
 impl InlineKey {
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
-            Form::Here { length, bytes } => &bytes[..usize::from(*length)],
-            Form::Elsewhere(bytes) => bytes,
+            Repr::Inline { length, bytes } => &bytes[..usize::from(*length)],
+            Repr::Heap(bytes) => bytes,
         }
     }
 }

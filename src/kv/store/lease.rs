@@ -5,7 +5,7 @@
 //! ([`LeaseRevoke`](crate::kv::Operation::LeaseRevoke)), and another one records its remaining time
 //! ([`LeaseCheckpoint`](crate::kv::Operation::LeaseCheckpoint)), so that a new leader does not
 //! start from the beginning. The leader counts the time and proposes both: see
-//! [`replica::leases`](crate::replica::leases).
+//! [`replica::lessor`](crate::replica::lessor).
 //!
 //! Each key names its lease. The lease also keeps a list of its keys, so that revoking it does not
 //! have to search all keys.

@@ -14,15 +14,15 @@
 //! ```
 
 mod deletion;
-mod history;
 mod inline_key;
-mod item;
-mod keys;
+mod key_index;
+mod key_version;
 mod lease;
-mod past;
+mod old_versions;
 mod query;
 mod range;
 mod restore;
+mod revision_log;
 mod transaction;
 mod tree;
 
@@ -31,22 +31,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use history::{History, Position, SWEEP_WITH_EACH_ENTRY};
 use inline_key::InlineKey;
-pub use item::Item;
-use keys::{Keys, Set};
+use key_index::{KeyIndex, SetResult};
+pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
-pub use restore::KeptChange;
+pub use restore::StoredChange;
+pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY};
 
 use super::hash::{self, Digest};
-use super::{Effect, Expected, KeyValue, Operation, Outcome, Refusal};
+use super::{Expected, KeyValue, Operation, OperationResult, Outcome, Refusal};
 use crate::types::{LeaseId, Revision};
 
 /// Current and past versions of all keys. A clone costs O(1) and shares everything until one side
 /// changes.
 #[derive(Clone, Debug)]
 pub struct Store {
-    keys: Keys,
+    keys: KeyIndex,
     /// Revision of the last change; 1 before any.
     revision: Revision,
     /// Bytes of all current keys and values.
@@ -54,30 +54,30 @@ pub struct Store {
     /// Sum of the hashes of all current keys.
     digest: Digest,
     /// Exists from version 3 on.
-    history: Option<History>,
+    history: Option<RevisionLog>,
     leases: Leases,
     /// Number of deleted keys whose bookkeeping is done at once; see [`deletion`]. Not part of the
     /// state.
-    at_once: usize,
+    eager_deletions: usize,
 }
 
 /// Changes of one command. The first consumes a revision, and all of them have that revision.
 #[derive(Default)]
-struct Changes {
-    made: u32,
+struct ChangeCounter {
+    count: u32,
 }
 
 impl Default for Store {
     /// Returns the empty store, at revision 1.
     fn default() -> Store {
         Store {
-            keys: Keys::default(),
+            keys: KeyIndex::default(),
             revision: Revision(1),
             bytes: 0,
             digest: Digest::default(),
             history: None,
             leases: Leases::default(),
-            at_once: deletion::AT_ONCE,
+            eager_deletions: deletion::EAGER_DELETIONS,
         }
     }
 }
@@ -96,7 +96,7 @@ impl Store {
         self.bytes
     }
 
-    pub fn history(&self) -> Option<&History> {
+    pub fn history(&self) -> Option<&RevisionLog> {
         self.history.as_ref()
     }
 
@@ -140,7 +140,7 @@ impl Store {
     pub fn keep_history(&mut self) {
         let nothing_yet = self.revision == Revision(1);
         let since = (!nothing_yet).then_some(self.revision);
-        self.history.get_or_insert_with(|| History::since(since));
+        self.history.get_or_insert_with(|| RevisionLog::since(since));
     }
 
     /// Makes compaction also drop the versions that were replaced at its revision.
@@ -160,71 +160,73 @@ impl Store {
     /// Does a bounded part of the work that deletions and compaction left.
     pub fn sweep(&mut self) {
         if !self.is_finished() {
-            self.go_on_with_deletions();
+            self.advance_deletions();
         }
         let Some(history) = &self.history else { return };
-        let mut broom = history.broom();
+        let mut budget = history.sweep_budget();
         while let Some(history) = &mut self.history
-            && !history.sweep(&mut self.keys, &mut broom)
+            && !history.sweep(&mut self.keys, &mut budget)
         {
             // The next changes belong to a deletion that is not finished.
-            self.finish_deletions(SWEEP_WITH_EACH_ENTRY);
+            self.finish_deletions(SWEEP_PER_ENTRY);
         }
     }
 
     /// Returns the keys after `key`, or all, in order.
     pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = &KeyValue> + '_ {
         let lower = key.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.range((lower, Bound::Unbounded)).map(|(_, standing)| &standing.item.kv)
+        self.keys.range((lower, Bound::Unbounded)).map(|(_, live)| &live.item.kv)
     }
 
     /// Performs a valid operation.
     pub fn operate(&mut self, operation: Operation) -> Outcome {
-        let effect = self.perform(operation).unwrap_or_else(Effect::Refused);
-        self.finish_deletions(self.at_once);
+        let effect = self.perform(operation).unwrap_or_else(OperationResult::Refused);
+        self.finish_deletions(self.eager_deletions);
         Outcome { revision: self.revision, effect }
     }
 
-    fn perform(&mut self, operation: Operation) -> Result<Effect, Refusal> {
-        let mut changes = Changes::default();
+    fn perform(&mut self, operation: Operation) -> Result<OperationResult, Refusal> {
+        let mut changes = ChangeCounter::default();
         let none = LeaseId(0);
         Ok(match operation {
             Operation::Put { key, value } => {
-                Effect::Put { existed: self.set(&mut changes, key, value, none) }
+                OperationResult::Put { existed: self.set(&mut changes, key, value, none) }
             }
             Operation::Delete { key } => {
-                Effect::Deleted { existed: self.unset(&mut changes, &key) }
+                OperationResult::Deleted { existed: self.delete(&mut changes, &key) }
             }
             Operation::CompareAndSwap { key, expected, value } => {
                 let found = self.keys.get(&key).map(|item| &item.kv);
                 if found.map_or(expected == Expected::Absent, |kv| kv.matches(&expected)) {
                     self.set(&mut changes, key, value, none);
-                    Effect::Swapped
+                    OperationResult::Swapped
                 } else {
-                    Effect::Unchanged { found: found.cloned() }
+                    OperationResult::Unchanged { found: found.cloned() }
                 }
             }
             // The machine itself handles these.
-            Operation::RaiseVersion { to } => Effect::Raised { version: to },
+            Operation::RaiseVersion { to } => OperationResult::Raised { version: to },
             Operation::Alarm(_) | Operation::Announce(_) | Operation::Enlist { .. } => {
                 return Err(Refusal::UnknownVersion);
             }
             Operation::Transaction(transaction) => {
-                Effect::Transaction(Arc::new(self.transact(transaction)?))
+                OperationResult::Transaction(Arc::new(self.transact(transaction)?))
             }
             Operation::Compact { revision } => {
                 let history = self.history.as_mut().ok_or(Refusal::UnknownVersion)?;
                 history.compact(revision, self.revision)?;
-                Effect::Compacted
+                OperationResult::Compacted
             }
             Operation::LeaseGrant { id, ttl } => {
                 self.leases.grant(id, ttl)?;
-                Effect::LeaseGranted
+                OperationResult::LeaseGranted
             }
-            Operation::LeaseRevoke { id } => Effect::LeaseRevoked { deleted: self.revoke(id)? },
+            Operation::LeaseRevoke { id } => {
+                OperationResult::LeaseRevoked { deleted: self.revoke(id)? }
+            }
             Operation::LeaseCheckpoint(checkpoints) => {
                 checkpoints.into_iter().for_each(|it| self.leases.checkpoint(it));
-                Effect::LeasesCheckpointed
+                OperationResult::LeasesCheckpointed
             }
         })
     }
@@ -232,32 +234,38 @@ impl Store {
     /// Ends a lease and deletes its keys, in order and at one revision. Returns their number.
     fn revoke(&mut self, id: LeaseId) -> Result<u64, Refusal> {
         let lease = self.leases.remove(id)?;
-        let mut changes = Changes::default();
-        self.unset_leased(&mut changes, id, &lease);
-        Ok(u64::from(changes.made))
+        let mut changes = ChangeCounter::default();
+        self.delete_leased(&mut changes, id, &lease);
+        Ok(u64::from(changes.count))
     }
 
     /// Returns the revision of the next change, and its number in that revision.
-    fn next_change(&mut self, changes: &mut Changes) -> Position {
-        self.revision.0 += u64::from(changes.made == 0);
-        let at = (self.revision, changes.made);
-        changes.made += 1;
+    fn next_change(&mut self, changes: &mut ChangeCounter) -> Position {
+        self.revision.0 += u64::from(changes.count == 0);
+        let at = (self.revision, changes.count);
+        changes.count += 1;
         at
     }
 
     /// Sets a key. Returns true if it existed.
-    fn set(&mut self, changes: &mut Changes, key: Bytes, value: Bytes, lease: LeaseId) -> bool {
+    fn set(
+        &mut self,
+        changes: &mut ChangeCounter,
+        key: Bytes,
+        value: Bytes,
+        lease: LeaseId,
+    ) -> bool {
         let (mod_revision, sub) = self.next_change(changes);
         let set = self.keys.set(key, self.history.is_some(), |key, before| {
             let before = before.map(|before| &before.kv);
             let create_revision = before.map_or(mod_revision, |before| before.create_revision);
             let version = before.map_or(0, |before| before.version) + 1;
-            Item::new(KeyValue { key, value, create_revision, mod_revision, version, lease })
+            KeyVersion::new(KeyValue { key, value, create_revision, mod_revision, version, lease })
         });
-        let Set { before, now, .. } = &set;
+        let SetResult { before, current: now, .. } = &set;
         self.digest.add(now.hash);
         self.bytes += now.bytes();
-        self.leaves(before.as_deref(), lease, &now.kv.key);
+        self.retire_version(before.as_deref(), lease, &now.kv.key);
         let existed = before.is_some();
         if let Some(history) = &mut self.history {
             history.note_set(set, sub);
@@ -266,20 +274,20 @@ impl Store {
     }
 
     /// Removes a key. Returns true if it existed.
-    fn unset(&mut self, changes: &mut Changes, key: &Bytes) -> bool {
-        let Some((name, standing)) = self.keys.take(key) else { return false };
+    fn delete(&mut self, changes: &mut ChangeCounter, key: &Bytes) -> bool {
+        let Some((name, live)) = self.keys.take(key) else { return false };
         let (revision, sub) = self.next_change(changes);
-        self.leaves(Some(&standing.item), LeaseId(0), key);
+        self.retire_version(Some(&live.item), LeaseId(0), key);
         if let Some(history) = &mut self.history {
-            let deletion = Item::tombstone(standing.item.kv.key.clone(), revision);
-            history.note_deletion(&standing.item, deletion.clone(), sub);
-            self.keys.bury((name, standing), deletion);
+            let deletion = KeyVersion::tombstone(live.item.kv.key.clone(), revision);
+            history.note_deletion(&live.item, deletion.clone(), sub);
+            self.keys.add_tombstone((name, live), deletion);
         }
         true
     }
 
     /// Accounts for a version that is no longer current, and attaches its key to `lease` instead.
-    fn leaves(&mut self, before: Option<&Item>, lease: LeaseId, key: &Bytes) {
+    fn retire_version(&mut self, before: Option<&KeyVersion>, lease: LeaseId, key: &Bytes) {
         if let Some(before) = before {
             self.digest.remove(before.hash);
             self.bytes -= before.bytes();

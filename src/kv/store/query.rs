@@ -1,8 +1,8 @@
 //! Answers to queries, and the changes for watches.
 
-use super::{History, InlineKey, Position, Store};
+use super::{InlineKey, Position, RevisionLog, Store};
 use crate::kv::limits::{ITEM_OVERHEAD_BYTES, MAX_ANSWER_PAYLOAD_BYTES};
-use crate::kv::{Answer, Change, KeyValue, Patience, Query, Refusal};
+use crate::kv::{Answer, CancelCheck, Change, KeyValue, Query, Refusal};
 use crate::types::{LeaseId, Revision};
 
 use std::ops::Bound;
@@ -10,21 +10,23 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 impl Store {
-    /// Answers a valid query, and a range with at most `room` bytes of items.
-    pub fn query(&self, query: &Query, room: usize, patience: Patience) -> Answer {
+    /// Answers a valid query, and a range with at most `max_bytes` bytes of items.
+    pub fn query(&self, query: &Query, max_bytes: usize, keep_going: CancelCheck) -> Answer {
         let answered = match query {
             Query::Get { key } => Ok(self.get(key)),
-            Query::Range(request) => self.range(request, room, patience).map(|found| Answer {
-                items: found.items,
-                more: found.more,
-                count: found.count,
-                ..Answer::default()
-            }),
-            Query::Lease { id, keys, after } => self.lease(*id, *keys, after, patience),
+            Query::Range(request) => {
+                self.range(request, max_bytes, keep_going).map(|found| Answer {
+                    items: found.items,
+                    more: found.more,
+                    count: found.count,
+                    ..Answer::default()
+                })
+            }
+            Query::Lease { id, keys, after } => self.lease(*id, *keys, after, keep_going),
             Query::Leases { after } => Ok(self.leases_after(*after)),
             Query::Revision => Ok(Answer::default()),
             Query::Transaction(transaction) => self
-                .look(transaction, patience)
+                .transact_read_only(transaction, keep_going)
                 .map(|result| Answer { transaction: Some(result), ..Answer::default() }),
         };
         let answer = answered
@@ -43,7 +45,7 @@ impl Store {
         id: LeaseId,
         with_keys: bool,
         after: &Bytes,
-        patience: Patience,
+        keep_going: CancelCheck,
     ) -> Result<Answer, Refusal> {
         let lease = self.leases.get(id).ok_or(Refusal::LeaseNotFound)?;
         let mut status = lease.status(id);
@@ -63,7 +65,7 @@ impl Store {
         }
         let count = match self.is_finished() {
             true => lease.keys.len(),
-            false => lease.keys.iter().take_while(|_| patience()).filter(is_attached).count(),
+            false => lease.keys.iter().take_while(|_| keep_going()).filter(is_attached).count(),
         };
         let (count, leases) = (count as u64, vec![status]);
         Ok(Answer { count, more, leases, ..Answer::default() })
@@ -87,7 +89,7 @@ impl Store {
         let history = self.history.as_ref().ok_or(Refusal::UnknownVersion)?;
         match from.0 < history.compacted() {
             true => Err(Refusal::Compacted),
-            false => Ok(shown(history, from)),
+            false => Ok(visible_changes(history, from)),
         }
     }
 
@@ -101,14 +103,14 @@ impl Store {
         let is_left = history.first_change().is_some_and(|first| first <= from);
         match from.0 < history.compacted() && !is_left {
             true => Err(Refusal::Compacted),
-            false => Ok(shown(history, from)),
+            false => Ok(visible_changes(history, from)),
         }
     }
 
     /// Returns the last revision up to which watches can read all changes. It is the current
     /// revision, unless a deletion is unfinished.
-    pub fn told_revision(&self) -> Revision {
-        let unfinished = self.history.as_ref().and_then(History::unfinished);
+    pub fn watchable_revision(&self) -> Revision {
+        let unfinished = self.history.as_ref().and_then(RevisionLog::unfinished);
         unfinished.map_or(self.revision, |revision| Revision(revision.0 - 1))
     }
 
@@ -125,11 +127,9 @@ impl Store {
     }
 }
 
-fn shown(history: &History, from: Position) -> impl Iterator<Item = Change> + '_ {
-    let is_told = |at: &Position| history.unfinished().is_none_or(|revision| at.0 < revision);
-    history.log_from(from).take_while(move |(at, _)| is_told(at)).map(|((_, sub), item)| Change {
-        sub: *sub,
-        is_delete: item.is_tombstone(),
-        item: item.show(true),
+fn visible_changes(history: &RevisionLog, from: Position) -> impl Iterator<Item = Change> + '_ {
+    let is_visible = |at: &Position| history.unfinished().is_none_or(|revision| at.0 < revision);
+    history.log_from(from).take_while(move |(at, _)| is_visible(at)).map(|((_, sub), item)| {
+        Change { sub: *sub, is_delete: item.is_tombstone(), item: item.show(true) }
     })
 }

@@ -18,15 +18,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Store;
-use super::item::Item;
-use super::keys::{Range, StandingKeys, Versions};
+use super::key_index::{LiveKeys, Range, Versions};
+use super::key_version::KeyVersion;
 use crate::kv::limits::ITEM_OVERHEAD_BYTES;
-use crate::kv::{KeyValue, Patience, RangeRequest, Refusal, SortOrder, SortTarget, is_one_key};
+use crate::kv::{CancelCheck, KeyValue, RangeRequest, Refusal, SortOrder, SortTarget, is_one_key};
 use crate::types::Revision;
 
 /// Result of reading a range.
 #[derive(Default)]
-pub struct Found {
+pub struct RangeResult {
     pub items: Vec<KeyValue>,
     /// True if the limit or the size left items out.
     pub more: bool,
@@ -43,25 +43,25 @@ pub struct Found {
 }
 
 impl Store {
-    /// Reads a range, but returns no more than `room` bytes of it; the first item always fits.
+    /// Reads a range, but returns no more than `max_bytes` bytes of it; the first item always fits.
     pub fn range(
         &self,
         request: &RangeRequest,
-        room: usize,
-        patience: Patience,
-    ) -> Result<Found, Refusal> {
-        let moment = self.moment(request.revision)?;
-        let mut rest = self.items(&request.start, &request.end, moment, patience);
-        let mut page = Page::new(request, room);
+        max_bytes: usize,
+        keep_going: CancelCheck,
+    ) -> Result<RangeResult, Refusal> {
+        let as_of = self.read_revision(request.revision)?;
+        let mut rest = self.items(&request.start, &request.end, as_of, keep_going);
+        let mut page = Page::new(request, max_bytes);
         // No key is empty, so none comes before a zero byte.
-        let whole = request.start[..] <= b"\0"[..] && request.end.is_empty() && moment.is_none();
+        let whole = request.start[..] <= b"\0"[..] && request.end.is_empty() && as_of.is_none();
         let mut count = 0;
         if request.count_only && !whole {
             // The answer holds no items, and all keys are counted below.
-        } else if request.is_in_order_of_keys() || request.count_only {
+        } else if request.is_in_key_order() || request.count_only {
             for item in rest.by_ref() {
                 count += 1;
-                if request.wants(item) && !page.take(item) {
+                if request.matches_filters(item) && !page.take(item) {
                     break;
                 }
             }
@@ -69,10 +69,10 @@ impl Store {
             let mut wanted = Vec::new();
             for item in rest.by_ref() {
                 count += 1;
-                wanted.extend(request.wants(item).then_some(item));
+                wanted.extend(request.matches_filters(item).then_some(item));
             }
             // An incomplete list needs no order: the answer is no longer needed.
-            if !rest.is_given_up {
+            if !rest.is_cancelled {
                 wanted.sort_by(|one, two| request.compare(one, two));
             }
             wanted.into_iter().all(|item| page.take(item));
@@ -81,30 +81,30 @@ impl Store {
             true => self.keys.len() as u64,
             false => count + self.count_rest(&mut rest, request),
         };
-        Ok(Found { count, visited: rest.visited, walked: rest.walked, ..page.found })
+        Ok(RangeResult { count, visited: rest.visited, walked: rest.walked, ..page.found })
     }
 
     /// Counts the keys that `rest` has not reached. They count as visited whether or not they are,
     /// because a transaction's limit must apply alike on every replica.
     fn count_rest(&self, rest: &mut Items, request: &RangeRequest) -> u64 {
         let revision = match &rest.walk {
-            Walk::Now(keys) => {
+            Walk::Current(keys) => {
                 rest.visited += keys.len() as u64;
                 return keys.len() as u64;
             }
             Walk::One(_) => return rest.count() as u64,
-            Walk::Then { revision, .. } => *revision,
+            Walk::Historical { revision, .. } => *revision,
         };
         let from = match rest.last {
             Some(item) => Bound::Excluded(&item.kv.key[..]),
             None => Bound::Included(&request.start[..]),
         };
         let range = (from, upper(&request.end));
-        match self.count_at(revision, range, rest.patience) {
+        match self.count_at(revision, range, rest.keep_going) {
             Some(count) => {
                 // Counts as walked over, because another replica may have to walk.
-                let looked_at = self.keys.count_all(range) as u64;
-                (rest.visited, rest.walked) = (rest.visited + looked_at, rest.walked + looked_at);
+                let visited = self.keys.count_all(range) as u64;
+                (rest.visited, rest.walked) = (rest.visited + visited, rest.walked + visited);
                 count
             }
             None => rest.count() as u64,
@@ -112,13 +112,18 @@ impl Store {
     }
 
     /// Returns the number of keys in a range at a past revision, if few changes were made since.
-    fn count_at(&self, revision: Revision, range: Range<'_>, patience: Patience) -> Option<u64> {
+    fn count_at(
+        &self,
+        revision: Revision,
+        range: Range<'_>,
+        keep_going: CancelCheck,
+    ) -> Option<u64> {
         let changes = self.history.as_ref()?.changes_after(revision)?;
         let now = self.keys.range(range).len();
         if changes.len() > now / 4 {
             return None;
         }
-        let changed = changes.map(|(_, item)| &item.kv.key[..]).take_while(|_| patience());
+        let changed = changes.map(|(_, item)| &item.kv.key[..]).take_while(|_| keep_going());
         let changed: BTreeSet<&[u8]> =
             changed.filter(|key| RangeBounds::<[u8]>::contains(&range, *key)).collect();
         let count = changed.into_iter().fold(now, |count, key| {
@@ -129,7 +134,7 @@ impl Store {
     }
 
     /// Returns the past revision to read at; `None` means the current one.
-    fn moment(&self, revision: Revision) -> Result<Option<Revision>, Refusal> {
+    fn read_revision(&self, revision: Revision) -> Result<Option<Revision>, Refusal> {
         if revision.0 == 0 || revision == self.revision {
             return Ok(None);
         }
@@ -142,36 +147,36 @@ impl Store {
 
     /// Checks that `revision` can be read.
     pub fn check_revision(&self, revision: Revision) -> Result<(), Refusal> {
-        self.moment(revision).map(|_| ())
+        self.read_revision(revision).map(|_| ())
     }
 
     /// Returns the keys from `start` on, as of `revision`.
     pub fn items_at(&self, revision: Revision, start: &Bytes) -> Result<Items<'_>, Refusal> {
-        Ok(self.items(start, &Bytes::new(), self.moment(revision)?, &|| true))
+        Ok(self.items(start, &Bytes::new(), self.read_revision(revision)?, &|| true))
     }
 
-    /// Returns the keys of a range in order, as they are or as they were at `moment`.
+    /// Returns the keys of a range in order, as they are or as they were at `as_of`.
     pub fn items<'a>(
         &'a self,
         start: &Bytes,
         end: &Bytes,
-        moment: Option<Revision>,
-        patience: Patience<'a>,
+        as_of: Option<Revision>,
+        keep_going: CancelCheck<'a>,
     ) -> Items<'a> {
         let range = (Bound::Included(&start[..]), upper(end));
-        let walk = match moment {
+        let walk = match as_of {
             _ if !end.is_empty() && start >= end => Walk::One(None),
             None if is_one_key(start, end) => Walk::One(self.keys.get(start)),
-            None => Walk::Now(self.keys.range(range)),
+            None => Walk::Current(self.keys.range(range)),
             Some(revision) => {
-                Walk::Then { revision, keys: Box::new(self.keys.all(range, revision)) }
+                Walk::Historical { revision, keys: Box::new(self.keys.all(range, revision)) }
             }
         };
-        Items { walk, patience, visited: 0, walked: 0, last: None, is_given_up: false }
+        Items { walk, keep_going, visited: 0, walked: 0, last: None, is_cancelled: false }
     }
 
     /// Returns the version of `key` at `revision`, if that is still known.
-    pub fn key_at(&self, key: &Bytes, revision: Revision) -> Option<&Arc<Item>> {
+    pub fn key_at(&self, key: &Bytes, revision: Revision) -> Option<&Arc<KeyVersion>> {
         self.history.as_ref().filter(|history| revision >= history.compacted())?;
         self.keys.at(key, revision)
     }
@@ -184,23 +189,23 @@ fn upper(end: &Bytes) -> Bound<&[u8]> {
 /// Iterator over the keys of a range, at the current or a past revision.
 pub struct Items<'a> {
     walk: Walk<'a>,
-    patience: Patience<'a>,
+    keep_going: CancelCheck<'a>,
     /// Number of keys visited, whether or not they existed at the revision.
     pub visited: u64,
     /// Number of keys visited, without those that were only counted.
     pub walked: u64,
     /// Last item returned.
-    last: Option<&'a Arc<Item>>,
+    last: Option<&'a Arc<KeyVersion>>,
     /// True if the callback ended the walk, so that items may be missing.
-    is_given_up: bool,
+    is_cancelled: bool,
 }
 
 enum Walk<'a> {
-    One(Option<&'a Arc<Item>>),
-    Now(StandingKeys<'a>),
+    One(Option<&'a Arc<KeyVersion>>),
+    Current(LiveKeys<'a>),
     /// For a key with a history, the search takes O(log n) in the number of its versions; other
     /// keys need none.
-    Then {
+    Historical {
         revision: Revision,
         keys: Box<dyn Iterator<Item = Option<Versions<'a>>> + 'a>,
     },
@@ -211,24 +216,24 @@ impl Items<'_> {
     pub fn left(&self) -> usize {
         match &self.walk {
             Walk::One(item) => usize::from(item.is_some()),
-            Walk::Now(keys) => keys.len(),
-            Walk::Then { .. } => 0,
+            Walk::Current(keys) => keys.len(),
+            Walk::Historical { .. } => 0,
         }
     }
 }
 
 impl<'a> Iterator for Items<'a> {
-    type Item = &'a Arc<Item>;
+    type Item = &'a Arc<KeyVersion>;
 
-    fn next(&mut self) -> Option<&'a Arc<Item>> {
+    fn next(&mut self) -> Option<&'a Arc<KeyVersion>> {
         loop {
             let item = match &mut self.walk {
                 Walk::One(item) => Some(item.take()?),
-                Walk::Now(keys) => keys.next().map(|(_, standing)| Some(&standing.item))?,
-                Walk::Then { revision, keys } => keys.next()?.and_then(|it| it.at(*revision)),
+                Walk::Current(keys) => keys.next().map(|(_, live)| Some(&live.item))?,
+                Walk::Historical { revision, keys } => keys.next()?.and_then(|it| it.at(*revision)),
             };
-            if !(self.patience)() {
-                self.is_given_up = true;
+            if !(self.keep_going)() {
+                self.is_cancelled = true;
                 return None;
             }
             self.visited += 1;
@@ -245,24 +250,24 @@ impl<'a> Iterator for Items<'a> {
 struct Page {
     skip: u64,
     limit: u64,
-    room: usize,
+    max_bytes: usize,
     with_values: bool,
-    found: Found,
+    found: RangeResult,
 }
 
 impl Page {
-    fn new(request: &RangeRequest, room: usize) -> Page {
+    fn new(request: &RangeRequest, max_bytes: usize) -> Page {
         let limit = match (request.count_only, request.limit) {
             (true, _) => 0,
             (false, 0) => u64::MAX,
             (false, limit) => limit,
         };
-        let (with_values, found) = (!request.keys_only, Found::default());
-        Page { skip: request.skip, limit, room, with_values, found }
+        let (with_values, found) = (!request.keys_only, RangeResult::default());
+        Page { skip: request.skip, limit, max_bytes, with_values, found }
     }
 
     /// Adds the next item. Returns false if neither it nor any later item belongs to the answer.
-    fn take(&mut self, item: &Item) -> bool {
+    fn take(&mut self, item: &KeyVersion) -> bool {
         if self.limit == 0 {
             return false;
         }
@@ -274,7 +279,7 @@ impl Page {
         let found = &mut self.found;
         let payload = found.payload + item.kv.key.len() + value + ITEM_OVERHEAD_BYTES;
         let limited = found.items.len() as u64 >= self.limit;
-        found.cut = payload > self.room && !found.items.is_empty() && !limited;
+        found.cut = payload > self.max_bytes && !found.items.is_empty() && !limited;
         found.more = found.cut || limited;
         if !found.more {
             found.payload = payload;
@@ -285,18 +290,18 @@ impl Page {
 }
 
 impl RangeRequest {
-    fn is_in_order_of_keys(&self) -> bool {
+    fn is_in_key_order(&self) -> bool {
         self.sort_target == SortTarget::Key && self.sort_order != SortOrder::Descend
     }
 
-    fn wants(&self, item: &Item) -> bool {
+    fn matches_filters(&self, item: &KeyVersion) -> bool {
         let within =
             |it: Revision, min: Revision, max: Revision| it >= min && (max.0 == 0 || it <= max);
         within(item.kv.mod_revision, self.min_mod_revision, self.max_mod_revision)
             && within(item.kv.create_revision, self.min_create_revision, self.max_create_revision)
     }
 
-    fn compare(&self, one: &Item, two: &Item) -> Ordering {
+    fn compare(&self, one: &KeyVersion, two: &KeyVersion) -> Ordering {
         let (one, two) = (&one.kv, &two.kv);
         let order = match self.sort_target {
             SortTarget::Key => one.key.cmp(&two.key),

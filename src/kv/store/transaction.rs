@@ -16,20 +16,20 @@
 
 use std::cell::Cell;
 
-use super::item::Item;
-use super::{Changes, History, Store};
+use super::key_version::KeyVersion;
+use super::{ChangeCounter, RevisionLog, Store};
 use crate::kv::limits::{
     ITEM_OVERHEAD_BYTES, MAX_RESULT_PAYLOAD_BYTES, MAX_TRANSACTION_VISITS, MAX_WALKED_KEYS,
     RESPONSE_OVERHEAD_BYTES,
 };
 use crate::kv::{
-    Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, Patience, PutRequest,
+    CancelCheck, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyValue, PutRequest,
     RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult,
 };
 use crate::types::LeaseId;
 
 /// Transaction whose branches have been chosen.
-struct Decided {
+struct TransactionPlan {
     succeeded: bool,
     steps: Vec<Step>,
 }
@@ -38,33 +38,33 @@ enum Step {
     Range(RangeRequest),
     Put(PutRequest),
     DeleteRange(DeleteRangeRequest),
-    Transaction(Decided),
+    Transaction(TransactionPlan),
 }
 
 /// State of a running transaction.
-struct Run<'a> {
-    changes: Changes,
+struct Execution<'a> {
+    changes: ChangeCounter,
     /// Bytes of the results so far.
     payload: usize,
-    visits: Visits<'a>,
+    visits: VisitBudget<'a>,
 }
 
 /// Number of keys that a transaction may still visit. It is reduced after each walk, so a walk that
 /// exceeds it is the last one.
-struct Visits<'a> {
+struct VisitBudget<'a> {
     left: u64,
     /// True if only keys that are walked over count.
-    are_walked: bool,
-    patience: Patience<'a>,
+    only_walked: bool,
+    keep_going: CancelCheck<'a>,
 }
 
-impl Visits<'_> {
+impl VisitBudget<'_> {
     /// Returns the callback for one walk. It stops a walk that exceeds the number left, because the
     /// transaction will be refused anyway.
     fn for_one_walk(&self) -> impl Fn() -> bool + '_ {
-        let left = Cell::new(if self.are_walked { self.left.saturating_add(1) } else { u64::MAX });
+        let left = Cell::new(if self.only_walked { self.left.saturating_add(1) } else { u64::MAX });
         move || {
-            let may_go_on = left.get() > 0 && (self.patience)();
+            let may_go_on = left.get() > 0 && (self.keep_going)();
             left.set(left.get().saturating_sub(1));
             may_go_on
         }
@@ -72,7 +72,7 @@ impl Visits<'_> {
 
     /// Accounts for `visited` keys, of which `walked` were walked over.
     fn spend(&mut self, visited: u64, walked: u64) -> Result<(), Refusal> {
-        let spent = if self.are_walked { walked } else { visited };
+        let spent = if self.only_walked { walked } else { visited };
         self.left = self.left.checked_sub(spent).ok_or(Refusal::TooMuchToVisit)?;
         Ok(())
     }
@@ -81,9 +81,9 @@ impl Visits<'_> {
 impl Store {
     /// Runs a valid transaction completely or not at all.
     pub fn transact(&mut self, transaction: Transaction) -> Result<TransactionResult, Refusal> {
-        let is_bounded = self.history.as_ref().is_some_and(History::is_bounded);
+        let is_bounded = self.history.as_ref().is_some_and(RevisionLog::is_bounded);
         let visits = match is_bounded {
-            true => Visits { left: MAX_WALKED_KEYS, are_walked: true, patience: &|| true },
+            true => VisitBudget { left: MAX_WALKED_KEYS, only_walked: true, keep_going: &|| true },
             false => self.visits(&|| true),
         };
         self.transact_within(transaction, visits)
@@ -91,23 +91,23 @@ impl Store {
 
     /// Returns the limit for read-only transactions, and for all transactions until entries are
     /// bounded.
-    fn visits<'a>(&self, patience: Patience<'a>) -> Visits<'a> {
+    fn visits<'a>(&self, keep_going: CancelCheck<'a>) -> VisitBudget<'a> {
         let past = self.history.as_ref().map_or(0, |history| history.counts().1);
         let left = MAX_TRANSACTION_VISITS + self.keys.len() as u64 + past;
-        Visits { left, are_walked: false, patience }
+        VisitBudget { left, only_walked: false, keep_going }
     }
 
     fn transact_within(
         &mut self,
         transaction: Transaction,
-        mut visits: Visits,
+        mut visits: VisitBudget,
     ) -> Result<TransactionResult, Refusal> {
-        let decided = self.decide(transaction, &mut visits)?;
-        self.check_puts(&decided)?;
-        self.check_ranges(&decided)?;
-        let before = decided.may_be_refused().then(|| self.clone());
-        let mut run = Run { changes: Changes::default(), payload: 0, visits };
-        let result = self.run(decided, &mut run);
+        let plan = self.decide(transaction, &mut visits)?;
+        self.check_puts(&plan)?;
+        self.check_ranges(&plan)?;
+        let before = plan.may_be_refused().then(|| self.clone());
+        let mut run = Execution { changes: ChangeCounter::default(), payload: 0, visits };
+        let result = self.run(plan, &mut run);
         if let (Err(_), Some(before)) = (&result, before) {
             *self = before;
         }
@@ -115,19 +115,23 @@ impl Store {
     }
 
     /// Runs a valid transaction that only reads.
-    pub fn look(
+    pub fn transact_read_only(
         &self,
         transaction: &Transaction,
-        patience: Patience,
+        keep_going: CancelCheck,
     ) -> Result<TransactionResult, Refusal> {
         if !transaction.only_reads() {
             return Err(Refusal::Malformed);
         }
         // The clone costs O(1) and is dropped unchanged.
-        self.clone().transact_within(transaction.clone(), self.visits(patience))
+        self.clone().transact_within(transaction.clone(), self.visits(keep_going))
     }
 
-    fn decide(&self, transaction: Transaction, visits: &mut Visits) -> Result<Decided, Refusal> {
+    fn decide(
+        &self,
+        transaction: Transaction,
+        visits: &mut VisitBudget,
+    ) -> Result<TransactionPlan, Refusal> {
         let Transaction { compare, success, failure } = transaction;
         let mut succeeded = true;
         for compare in &compare {
@@ -146,16 +150,18 @@ impl Store {
                 RequestOp::Transaction(inner) => Step::Transaction(self.decide(inner, visits)?),
             });
         }
-        Ok(Decided { succeeded, steps })
+        Ok(TransactionPlan { succeeded, steps })
     }
 
-    fn holds(&self, compare: &Compare, visits: &mut Visits) -> Result<bool, Refusal> {
+    fn holds(&self, compare: &Compare, visits: &mut VisitBudget) -> Result<bool, Refusal> {
         let (holds, visited, walked) = {
-            let patience = visits.for_one_walk();
-            let mut items = self.items(&compare.start, &compare.end, None, &patience);
+            let keep_going = visits.for_one_walk();
+            let mut items = self.items(&compare.start, &compare.end, None, &keep_going);
             let holds = match items.next() {
-                None => compare.holds_of_nothing(),
-                Some(first) => compare.holds_of(first) && items.all(|item| compare.holds_of(item)),
+                None => compare.holds_for_missing_key(),
+                Some(first) => {
+                    compare.holds_for(first) && items.all(|item| compare.holds_for(item))
+                }
             };
             (holds, items.visited, items.walked)
         };
@@ -165,16 +171,16 @@ impl Store {
 
     /// Checks all puts before any range, as etcd does: the order decides which refusal the client
     /// gets.
-    fn check_puts(&self, decided: &Decided) -> Result<(), Refusal> {
-        decided.steps.iter().try_for_each(|step| match step {
+    fn check_puts(&self, plan: &TransactionPlan) -> Result<(), Refusal> {
+        plan.steps.iter().try_for_each(|step| match step {
             Step::Put(put) => self.check_put(put),
             Step::Range(_) | Step::DeleteRange(_) => Ok(()),
             Step::Transaction(inner) => self.check_puts(inner),
         })
     }
 
-    fn check_ranges(&self, decided: &Decided) -> Result<(), Refusal> {
-        decided.steps.iter().try_for_each(|step| match step {
+    fn check_ranges(&self, plan: &TransactionPlan) -> Result<(), Refusal> {
+        plan.steps.iter().try_for_each(|step| match step {
             Step::Range(range) => self.check_revision(range.revision),
             Step::Put(_) | Step::DeleteRange(_) => Ok(()),
             Step::Transaction(inner) => self.check_ranges(inner),
@@ -191,10 +197,14 @@ impl Store {
         Ok(())
     }
 
-    fn run(&mut self, decided: Decided, run: &mut Run) -> Result<TransactionResult, Refusal> {
-        let mut responses = Vec::with_capacity(decided.steps.len());
-        for step in decided.steps {
-            run.pay(RESPONSE_OVERHEAD_BYTES)?;
+    fn run(
+        &mut self,
+        plan: TransactionPlan,
+        run: &mut Execution,
+    ) -> Result<TransactionResult, Refusal> {
+        let mut responses = Vec::with_capacity(plan.steps.len());
+        for step in plan.steps {
+            run.add_payload(RESPONSE_OVERHEAD_BYTES)?;
             responses.push(match step {
                 Step::Range(range) => self.run_range(&range, run)?,
                 Step::Put(put) => self.run_put(put, run)?,
@@ -202,29 +212,29 @@ impl Store {
                 Step::Transaction(inner) => ResponseOp::Transaction(self.run(inner, run)?),
             });
         }
-        Ok(TransactionResult { succeeded: decided.succeeded, responses })
+        Ok(TransactionResult { succeeded: plan.succeeded, responses })
     }
 
-    fn run_range(&self, range: &RangeRequest, run: &mut Run) -> Result<ResponseOp, Refusal> {
+    fn run_range(&self, range: &RangeRequest, run: &mut Execution) -> Result<ResponseOp, Refusal> {
         let found = {
-            let patience = run.visits.for_one_walk();
-            self.range(range, MAX_RESULT_PAYLOAD_BYTES, &patience)?
+            let keep_going = run.visits.for_one_walk();
+            self.range(range, MAX_RESULT_PAYLOAD_BYTES, &keep_going)?
         };
         run.visits.spend(found.visited, found.walked)?;
         if found.cut {
             return Err(Refusal::ResultTooLarge);
         }
-        run.pay(found.payload)?;
+        run.add_payload(found.payload)?;
         let (items, more, count) = (found.items, found.more, found.count);
         Ok(ResponseOp::Range { items, more, count })
     }
 
-    fn run_put(&mut self, put: PutRequest, run: &mut Run) -> Result<ResponseOp, Refusal> {
+    fn run_put(&mut self, put: PutRequest, run: &mut Execution) -> Result<ResponseOp, Refusal> {
         let before = self.keys.get(&put.key).map(|item| &item.kv);
         let kept = before.filter(|_| put.ignore_value).map(|kv| kv.value.clone());
         let lease = before.filter(|_| put.ignore_lease).map_or(put.lease, |kv| kv.lease);
         let prev = before.filter(|_| put.prev_kv).cloned();
-        run.pay(prev.as_ref().map_or(0, payload))?;
+        run.add_payload(prev.as_ref().map_or(0, payload))?;
         self.set(&mut run.changes, put.key, kept.unwrap_or(put.value), lease);
         Ok(ResponseOp::Put { prev })
     }
@@ -232,22 +242,22 @@ impl Store {
     fn run_delete(
         &mut self,
         delete: &DeleteRangeRequest,
-        run: &mut Run,
+        run: &mut Execution,
     ) -> Result<ResponseOp, Refusal> {
-        let items = self.items(&delete.start, &delete.end, None, run.visits.patience);
+        let items = self.items(&delete.start, &delete.end, None, run.visits.keep_going);
         run.visits.spend(items.left() as u64, 0)?;
         let mut prev = Vec::new();
         for item in items.take_while(|_| delete.prev_kv) {
-            run.pay(payload(&item.kv))?;
+            run.add_payload(payload(&item.kv))?;
             prev.push(item.show(true));
         }
-        let deleted = self.unset_range(&mut run.changes, &delete.start, &delete.end);
+        let deleted = self.delete_range(&mut run.changes, &delete.start, &delete.end);
         Ok(ResponseOp::DeleteRange { deleted, prev })
     }
 }
 
-impl Run<'_> {
-    fn pay(&mut self, bytes: usize) -> Result<(), Refusal> {
+impl Execution<'_> {
+    fn add_payload(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.payload += bytes;
         if self.payload > MAX_RESULT_PAYLOAD_BYTES { Err(Refusal::ResultTooLarge) } else { Ok(()) }
     }
@@ -257,7 +267,7 @@ fn payload(kv: &KeyValue) -> usize {
     kv.key.len() + kv.value.len() + ITEM_OVERHEAD_BYTES
 }
 
-impl Decided {
+impl TransactionPlan {
     /// True if the transaction may be refused while it runs. A single put, or any number of puts
     /// that return no stored data, cannot: no request is long enough for their results to exceed
     /// the limit, and they visit no key but their own.
@@ -270,7 +280,7 @@ impl Decided {
 }
 
 impl Compare {
-    fn holds_of(&self, item: &Item) -> bool {
+    fn holds_for(&self, item: &KeyVersion) -> bool {
         let kv = &item.kv;
         self.result.accepts(match &self.target {
             CompareTarget::Version(version) => kv.version.cmp(version),
@@ -281,7 +291,7 @@ impl Compare {
         })
     }
 
-    fn holds_of_nothing(&self) -> bool {
+    fn holds_for_missing_key(&self) -> bool {
         self.result.accepts(match &self.target {
             CompareTarget::Version(number) => 0.cmp(number),
             CompareTarget::CreateRevision(revision) | CompareTarget::ModRevision(revision) => {
@@ -340,11 +350,11 @@ mod tests {
         {
             for (left, refusal) in [(LEFT, Some(Refusal::TooMuchToVisit)), (1000, None)] {
                 let looks = Cell::new(0);
-                let patience = || {
+                let keep_going = || {
                     looks.set(looks.get() + 1);
                     true
                 };
-                let visits = Visits { left, are_walked: true, patience: &patience };
+                let visits = VisitBudget { left, only_walked: true, keep_going: &keep_going };
                 let done = store.transact_within(transaction.clone(), visits);
                 assert_eq!(done.err(), refusal, "{transaction:?}");
                 assert!(looks.get() <= left + 1, "{} keys: {transaction:?}", looks.get());

@@ -12,7 +12,7 @@
 //! Clones share their nodes, and a change copies the nodes that it touches: a clone costs O(1).
 //!
 //! # The invariants
-//! All leaves have the same depth. Each node except the root has at least [`LEAST`] entries or
+//! All leaves have the same depth. Each node except the root has at least [`MIN_FANOUT`] entries or
 //! children. A child's `from` is greater than all keys of the child before it, and not greater than
 //! any of its own. The `from` of the first child has no meaning: all keys below the second child's
 //! `from` belong to the first child.
@@ -24,18 +24,18 @@ use std::sync::Arc;
 
 use super::inline_key::InlineKey;
 use node::{
-    Branch, Child, Inserted, Leaf, Node, child_of, find, insert, push_back, push_front, remove,
+    Branch, Child, Inserted, Leaf, Node, child_index, find, insert, push_back, push_front, remove,
     split,
 };
 
 mod node;
 
 /// Maximum number of entries in a leaf, and of children in a branch.
-const MOST: usize = 16;
+const MAX_FANOUT: usize = 16;
 
 /// Minimum number of the same. It is less than half of the maximum; otherwise keys that come and go
 /// would split and merge the same nodes again and again.
-const LEAST: usize = MOST / 4;
+const MIN_FANOUT: usize = MAX_FANOUT / 4;
 
 /// Persistent ordered map: see the [module](self).
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ impl<V> Tree<V> {
         let mut node = self.root.as_deref()?;
         loop {
             match node {
-                Node::Branch(children) => node = &children[child_of(children, key)].node,
+                Node::Branch(children) => node = &children[child_index(children, key)].node,
                 Node::Leaf(entries) => return entries.get(find(entries, key).ok()?),
             }
         }
@@ -104,7 +104,7 @@ impl<V> Tree<V> {
     pub fn nth(&self, before: usize) -> Option<&(InlineKey, V)> {
         let mut iter = Iter { path: Vec::new(), leaf: [].iter(), left: 1 };
         if before < self.len {
-            iter.go_to(self.root.as_deref(), before);
+            iter.seek(self.root.as_deref(), before);
         }
         iter.next()
     }
@@ -116,12 +116,12 @@ impl<V> Tree<V> {
         loop {
             match node {
                 Node::Branch(children) => {
-                    let at = child_of(children, key);
+                    let at = child_index(children, key);
                     before += children[..at].iter().map(|child| child.len).sum::<usize>();
                     node = &children[at].node;
                 }
                 Node::Leaf(entries) => {
-                    return before + find(entries, key).unwrap_or_else(|behind| behind);
+                    return before + find(entries, key).unwrap_or_else(|next| next);
                 }
             }
         }
@@ -143,7 +143,7 @@ impl<V> Tree<V> {
         let mut iter = Iter { path: Vec::new(), leaf: [].iter(), left: 0 };
         if before < end {
             iter.left = end - before;
-            iter.go_to(self.root.as_deref(), before);
+            iter.seek(self.root.as_deref(), before);
         }
         iter
     }
@@ -160,7 +160,7 @@ impl<V: Clone> Tree<V> {
         loop {
             match node {
                 Node::Branch(children) => {
-                    let at = child_of(children, key);
+                    let at = child_index(children, key);
                     node = Arc::make_mut(&mut children[at].node);
                 }
                 Node::Leaf(entries) => {
@@ -293,7 +293,7 @@ impl<V: Clone> FromIterator<(InlineKey, V)> for Tree<V> {
     fn from_iter<I: IntoIterator<Item = (InlineKey, V)>>(entries: I) -> Tree<V> {
         let (mut entries, mut tree) = (entries.into_iter(), Tree::default());
         loop {
-            let leaf: Leaf<V> = entries.by_ref().take(MOST).collect();
+            let leaf: Leaf<V> = entries.by_ref().take(MAX_FANOUT).collect();
             if leaf.is_empty() {
                 return tree;
             }
@@ -313,7 +313,7 @@ pub struct Iter<'a, V> {
 
 impl<'a, V> Iter<'a, V> {
     /// Moves to the entry that has `before` entries before it in the node.
-    fn go_to(&mut self, node: Option<&'a Node<V>>, mut before: usize) {
+    fn seek(&mut self, node: Option<&'a Node<V>>, mut before: usize) {
         let mut next = node;
         while let Some(node) = next {
             match node {
@@ -347,7 +347,7 @@ impl<'a, V> Iterator for Iter<'a, V> {
                 return Some(entry);
             }
             match self.path.last_mut()?.next() {
-                Some(child) => self.go_to(Some(&child.node), 0),
+                Some(child) => self.seek(Some(&child.node), 0),
                 None => drop(self.path.pop()),
             }
         }

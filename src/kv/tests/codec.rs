@@ -1,4 +1,4 @@
-use super::past::{any_alarm_order, any_announcement, any_range, any_transaction};
+use super::history::{any_alarm_update, any_announcement, any_range, any_transaction};
 use super::*;
 use crate::types::{NodeId, Random};
 
@@ -31,7 +31,7 @@ fn any_command() -> impl Strategy<Value = Command> {
             0..4
         )
         .prop_map(Operation::LeaseCheckpoint),
-        any_alarm_order().prop_map(Operation::Alarm),
+        any_alarm_update().prop_map(Operation::Alarm),
         any_announcement().prop_map(Operation::Announce),
         any::<u64>().prop_map(|id| Operation::Enlist { node: NodeId(id) }),
     ];
@@ -100,21 +100,21 @@ fn any_result() -> impl Strategy<Value = TransactionResult> {
 
 fn any_outcome() -> impl Strategy<Value = Outcome> {
     let effect = prop_oneof![
-        any::<bool>().prop_map(|existed| Effect::Put { existed }),
-        any::<bool>().prop_map(|existed| Effect::Deleted { existed }),
-        Just(Effect::Swapped),
-        prop::option::of(any_item()).prop_map(|found| Effect::Unchanged { found }),
-        any::<u16>().prop_map(|version| Effect::Raised { version }),
-        any_result().prop_map(|result| Effect::Transaction(std::sync::Arc::new(result))),
-        Just(Effect::Compacted),
-        Just(Effect::LeaseGranted),
-        any::<u64>().prop_map(|deleted| Effect::LeaseRevoked { deleted }),
-        Just(Effect::LeasesCheckpointed),
-        prop::option::of(any_alarm_order().prop_map(|it| it.alarm))
-            .prop_map(|alarm| Effect::Alarm { alarm }),
-        Just(Effect::Announced),
-        Just(Effect::Enlisted),
-        any_refusal().prop_map(Effect::Refused),
+        any::<bool>().prop_map(|existed| OperationResult::Put { existed }),
+        any::<bool>().prop_map(|existed| OperationResult::Deleted { existed }),
+        Just(OperationResult::Swapped),
+        prop::option::of(any_item()).prop_map(|found| OperationResult::Unchanged { found }),
+        any::<u16>().prop_map(|version| OperationResult::Raised { version }),
+        any_result().prop_map(|result| OperationResult::Transaction(std::sync::Arc::new(result))),
+        Just(OperationResult::Compacted),
+        Just(OperationResult::LeaseGranted),
+        any::<u64>().prop_map(|deleted| OperationResult::LeaseRevoked { deleted }),
+        Just(OperationResult::LeasesCheckpointed),
+        prop::option::of(any_alarm_update().prop_map(|it| it.alarm))
+            .prop_map(|alarm| OperationResult::Alarm { alarm }),
+        Just(OperationResult::Announced),
+        Just(OperationResult::Enlisted),
+        any_refusal().prop_map(OperationResult::Refused),
     ];
     (any::<u64>(), effect).prop_map(|(at, effect)| Outcome { revision: Revision(at), effect })
 }
@@ -172,7 +172,7 @@ proptest! {
     #[test]
     fn damage_never_panics(command in any_command(), answer in any_answer(), seed in any::<u64>()) {
         let mut random = Random::from_seed(seed);
-        let mut replicas = [Machine::new(), Machine::new()];
+        let mut replicas = [StateMachine::new(), StateMachine::new()];
         for whole in [command.encode(), answer.encode()] {
             for length in 0..whole.len() {
                 let decoded = decode_as_everything(&whole[..length]);
@@ -230,17 +230,17 @@ fn the_command_format_is_stable() {
 #[test]
 fn a_newer_version_is_distinguished_from_damage() {
     const DATA: usize = 16; // after the segment table and the root's pointer
-    let mut version = alone(put("a", "1")).encode().to_vec();
+    let mut version = unstamped(put("a", "1")).encode().to_vec();
     version[DATA] = 9;
     assert_eq!(Command::decode(&version), Err(DecodeError::UnknownVersion { found: 9 }));
-    let mut kind = alone(put("a", "1")).encode().to_vec();
+    let mut kind = unstamped(put("a", "1")).encode().to_vec();
     kind[DATA + 2] = 99;
     assert_eq!(Command::decode(&kind), Err(DecodeError::UnknownKind { what: "command" }));
 }
 
 #[test]
 fn trailing_bytes_are_refused() {
-    let mut bytes = alone(put("a", "1")).encode().to_vec();
+    let mut bytes = unstamped(put("a", "1")).encode().to_vec();
     bytes.extend([0; 8]);
     let error = Command::decode(&bytes).unwrap_err().to_string();
     assert_eq!(error, "malformed command: 8 bytes follow the message");
@@ -251,19 +251,22 @@ fn oversized_messages_are_refused_before_decoding() {
     let limit = limits::MAX_REQUEST_BYTES;
     let error = Command::decode(&vec![0; limit + 8]).unwrap_err();
     assert_eq!(error, DecodeError::TooLarge { what: "command", bytes: limit + 8, limit });
-    let overhead = alone(put("k", "")).encoded_bytes();
-    let value = |bytes: usize| alone(put("k", &"x".repeat(bytes)));
+    let overhead = unstamped(put("k", "")).encoded_bytes();
+    let value = |bytes: usize| unstamped(put("k", &"x".repeat(bytes)));
     assert_eq!(value(limit - overhead).validate(), Ok(()));
     let bytes = limit + 8;
-    assert_eq!(value(limit - overhead + 1).validate(), Err(Invalid::TooLarge { bytes, limit }));
-    assert_eq!(Query::Get { key: Bytes::new() }.validate(), Err(Invalid::EmptyKey));
+    assert_eq!(
+        value(limit - overhead + 1).validate(),
+        Err(ValidationError::TooLarge { bytes, limit })
+    );
+    assert_eq!(Query::Get { key: Bytes::new() }.validate(), Err(ValidationError::EmptyKey));
 }
 
 /// The query for a single key is a range that contains the key twice.
 #[test]
 fn every_key_that_can_be_put_can_be_read() {
     let key = Bytes::from(vec![b'k'; limits::MAX_REQUEST_BYTES - 100]);
-    let command = alone(Operation::Put { key: key.clone(), value: Bytes::new() });
+    let command = unstamped(Operation::Put { key: key.clone(), value: Bytes::new() });
     assert_eq!(command.validate(), Ok(()));
     let range = RangeRequest { end: after(&key), start: key, ..RangeRequest::default() };
     let query = Query::Range(range);

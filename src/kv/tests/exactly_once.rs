@@ -24,17 +24,17 @@ impl Client {
 
 /// Effects of all copies of one command, given by client and sequence number.
 #[derive(Default)]
-struct Fate {
+struct WriteRecord {
     applied: u32,
     certainly_refused: bool,
 }
 
 fn run(seed: u64, limits: SessionLimits) -> BTreeMap<&'static str, u32> {
     let mut random = Random::from_seed(seed);
-    let mut machine = Machine::with_limits(limits);
+    let mut machine = StateMachine::with_limits(limits);
     let mut clients: Vec<Client> = Vec::new();
     let mut network: Vec<(usize, u64, Bytes)> = Vec::new();
-    let mut fates: BTreeMap<(u128, u64), Fate> = BTreeMap::new();
+    let mut records: BTreeMap<(u128, u64), WriteRecord> = BTreeMap::new();
     let mut seen = BTreeMap::new();
     for _ in 0..400 {
         if clients.len() < 2 || random.chance(0.05) {
@@ -60,28 +60,28 @@ fn run(seed: u64, limits: SessionLimits) -> BTreeMap<&'static str, u32> {
             network[random.below(network.len() as u64) as usize].clone();
         let before = machine.revision();
         let outcome = machine.apply(machine.applied_index().next(), &command);
-        let fate = fates.entry((clients[from].id, sequence)).or_default();
-        fate.applied += u32::from(machine.revision() > before);
+        let record = records.entry((clients[from].id, sequence)).or_default();
+        record.applied += u32::from(machine.revision() > before);
         match refused(&outcome) {
-            Some(Refusal::SessionFull) => fate.certainly_refused = true,
+            Some(Refusal::SessionFull) => record.certainly_refused = true,
             Some(Refusal::SessionExpired) => clients[from].expired = true,
             _ => {}
         }
         let what = match &outcome.effect {
-            Effect::Refused(Refusal::SessionExpired) => "expired",
-            Effect::Refused(Refusal::SessionFull) => "full",
-            Effect::Refused(Refusal::StaleSequence) => "stale",
-            Effect::Put { .. } if machine.revision() > before => "applied",
-            Effect::Put { .. } => "repeated",
+            OperationResult::Refused(Refusal::SessionExpired) => "expired",
+            OperationResult::Refused(Refusal::SessionFull) => "full",
+            OperationResult::Refused(Refusal::StaleSequence) => "stale",
+            OperationResult::Put { .. } if machine.revision() > before => "applied",
+            OperationResult::Put { .. } => "repeated",
             other => panic!("{other:?}"),
         };
         *seen.entry(what).or_default() += 1;
         if random.chance(0.7) {
             clients[from].answered.insert(sequence);
         }
-        assert!(fate.applied <= 1, "seed {seed}: applied twice");
+        assert!(record.applied <= 1, "seed {seed}: applied twice");
         assert!(
-            fate.applied == 0 || !fate.certainly_refused,
+            record.applied == 0 || !record.certainly_refused,
             "seed {seed}: a write was both refused and applied"
         );
     }
@@ -111,11 +111,11 @@ fn whatever_the_network_does_a_write_happens_at_most_once() {
 
 #[test]
 fn a_retry_gets_the_old_answer_even_after_the_key_has_changed() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("a", "1")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("a", "1")));
     let command = stamped(1, 1, 0, swap("a", Expected::Value(bytes("0")), "2"));
     let first = apply(&mut machine, &command);
-    apply(&mut machine, &alone(put("a", "0")));
+    apply(&mut machine, &unstamped(put("a", "0")));
     assert_eq!(apply(&mut machine, &command), first);
     assert_eq!(machine.query(&Query::Get { key: bytes("a") }).items[0].value, "0");
 }
@@ -129,7 +129,7 @@ fn concurrent_new_sessions_are_accepted_when_the_table_is_full() {
         total_bytes: 8000,
         ..limits::SESSION_LIMITS
     };
-    let mut machine = Machine::with_limits(limits);
+    let mut machine = StateMachine::with_limits(limits);
     for id in 1..=4 {
         apply(&mut machine, &stamped(id, 1, 0, put("a", "1")));
     }
@@ -148,7 +148,7 @@ fn concurrent_new_sessions_are_accepted_when_the_table_is_full() {
 
 #[test]
 fn unacknowledged_results_are_bounded() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let results = limits::SESSION_LIMITS.results as u64;
     for sequence in 1..=results {
         let outcome = apply(&mut machine, &stamped(1, sequence, 0, put("a", "1")));

@@ -1,6 +1,6 @@
 //! Leases, and edge cases of compaction.
 
-use super::past::machine_with_a_past;
+use super::history::machine_with_history;
 use super::*;
 use crate::kv::limits::MAX_LEASE_TTL;
 
@@ -15,40 +15,40 @@ fn leased(key: &str, id: u64) -> Operation {
     Operation::Transaction(Transaction { success, ..Transaction::default() })
 }
 
-fn keys_of(machine: &Machine, id: u64) -> Vec<Bytes> {
+fn keys_of(machine: &StateMachine, id: u64) -> Vec<Bytes> {
     let query = Query::Lease { id: LeaseId(id), keys: true, after: Bytes::new() };
     machine.query(&query).leases.remove(0).keys
 }
 
 fn compact(at: u64) -> Command {
-    alone(Operation::Compact { revision: Revision(at) })
+    unstamped(Operation::Compact { revision: Revision(at) })
 }
 
 #[test]
 fn revoking_a_lease_deletes_its_keys_at_one_revision() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for operation in [grant(1, 5), grant(2, 5), leased("b", 1), leased("a", 1), leased("c", 1)] {
-        assert_eq!(refused(&apply(&mut machine, &alone(operation))), None);
+        assert_eq!(refused(&apply(&mut machine, &unstamped(operation))), None);
     }
     // A key leaves its lease when it is deleted, or put without that lease.
-    apply(&mut machine, &alone(leased("c", 2)));
+    apply(&mut machine, &unstamped(leased("c", 2)));
     assert_eq!(keys_of(&machine, 1), ["a", "b"]);
-    apply(&mut machine, &alone(put("c", "1")));
-    apply(&mut machine, &alone(leased("d", 2)));
-    apply(&mut machine, &alone(delete("d")));
+    apply(&mut machine, &unstamped(put("c", "1")));
+    apply(&mut machine, &unstamped(leased("d", 2)));
+    apply(&mut machine, &unstamped(delete("d")));
     assert!(keys_of(&machine, 2).is_empty());
 
     let before = machine.revision().0;
-    let revoke = |id| alone(Operation::LeaseRevoke { id: LeaseId(id) });
+    let revoke = |id| unstamped(Operation::LeaseRevoke { id: LeaseId(id) });
     let outcome = apply(&mut machine, &revoke(1));
-    assert_eq!(outcome.effect, Effect::LeaseRevoked { deleted: 2 });
+    assert_eq!(outcome.effect, OperationResult::LeaseRevoked { deleted: 2 });
     assert_eq!(outcome.revision.0, before + 1);
     let changes = machine.changes(outcome.revision).unwrap();
     let changes: Vec<_> = changes.map(|it| (it.item.key, it.sub, it.is_delete)).collect();
     assert_eq!(changes, [(bytes("a"), 0, true), (bytes("b"), 1, true)]);
     // The end of a lease without keys consumes no revision.
     let outcome = apply(&mut machine, &revoke(2));
-    assert_eq!(outcome.effect, Effect::LeaseRevoked { deleted: 0 });
+    assert_eq!(outcome.effect, OperationResult::LeaseRevoked { deleted: 0 });
     assert_eq!(outcome.revision.0, before + 1);
     assert_eq!(refused(&apply(&mut machine, &revoke(2))), Some(Refusal::LeaseNotFound));
     assert_eq!(machine.leases(), 0);
@@ -58,37 +58,38 @@ fn revoking_a_lease_deletes_its_keys_at_one_revision() {
 
 #[test]
 fn leases_are_granted_once_and_store_their_remaining_ttl() {
-    let mut machine = machine_with_a_past();
-    let effect = |machine: &mut Machine, operation| apply(machine, &alone(operation)).effect;
-    assert_eq!(effect(&mut machine, grant(1, 5)), Effect::LeaseGranted);
-    assert_eq!(effect(&mut machine, grant(1, 9)), Effect::Refused(Refusal::LeaseExists));
+    let mut machine = machine_with_history();
+    let effect =
+        |machine: &mut StateMachine, operation| apply(machine, &unstamped(operation)).effect;
+    assert_eq!(effect(&mut machine, grant(1, 5)), OperationResult::LeaseGranted);
+    assert_eq!(effect(&mut machine, grant(1, 9)), OperationResult::Refused(Refusal::LeaseExists));
     let hash = machine.state_hash();
     let checkpoint = |id, remaining| LeaseCheckpoint { id: LeaseId(id), remaining };
     let left = Operation::LeaseCheckpoint(vec![checkpoint(1, 3), checkpoint(2, 3)]);
-    assert_eq!(effect(&mut machine, left), Effect::LeasesCheckpointed);
+    assert_eq!(effect(&mut machine, left), OperationResult::LeasesCheckpointed);
     assert_ne!(machine.state_hash(), hash);
     let status = &machine.query(&Query::Leases { after: LeaseId(0) }).leases;
     let wanted = LeaseStatus { id: LeaseId(1), granted: 5, remaining: 3, keys: vec![] };
     assert_eq!(status, &[wanted]);
     for (operation, invalid) in [
-        (grant(0, 5), Invalid::ZeroLease),
-        (grant(3, 0), Invalid::LeaseTtl { ttl: 0 }),
-        (grant(3, MAX_LEASE_TTL + 1), Invalid::LeaseTtl { ttl: MAX_LEASE_TTL + 1 }),
-        (Operation::LeaseCheckpoint(vec![checkpoint(0, 1)]), Invalid::ZeroLease),
+        (grant(0, 5), ValidationError::ZeroLease),
+        (grant(3, 0), ValidationError::LeaseTtl { ttl: 0 }),
+        (grant(3, MAX_LEASE_TTL + 1), ValidationError::LeaseTtl { ttl: MAX_LEASE_TTL + 1 }),
+        (Operation::LeaseCheckpoint(vec![checkpoint(0, 1)]), ValidationError::ZeroLease),
     ] {
-        assert_eq!(alone(operation.clone()).validate(), Err(invalid));
-        assert_eq!(effect(&mut machine, operation), Effect::Refused(Refusal::Malformed));
+        assert_eq!(unstamped(operation.clone()).validate(), Err(invalid));
+        assert_eq!(effect(&mut machine, operation), OperationResult::Refused(Refusal::Malformed));
     }
 }
 
 /// The keys of a lease come in pages, however many there are.
 #[test]
 fn lease_keys_are_paginated() {
-    let mut machine = machine_with_a_past();
-    apply(&mut machine, &alone(grant(1, 5)));
+    let mut machine = machine_with_history();
+    apply(&mut machine, &unstamped(grant(1, 5)));
     let long = "x".repeat(limits::MAX_ANSWER_PAYLOAD_BYTES / 2 - 100);
     let keys: Vec<String> = (0..5).map(|number| format!("{number}{long}")).collect();
-    keys.iter().for_each(|key| drop(apply(&mut machine, &alone(leased(key, 1)))));
+    keys.iter().for_each(|key| drop(apply(&mut machine, &unstamped(leased(key, 1)))));
     let (mut seen, mut from) = (Vec::new(), Bytes::new());
     loop {
         let answer = machine.query(&Query::Lease { id: LeaseId(1), keys: true, after: from });
@@ -105,18 +106,18 @@ fn lease_keys_are_paginated() {
 
 #[test]
 fn compaction_checks_its_bounds_and_keeps_readable_revisions() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for operation in [put("a", "1"), put("a", "2"), delete("a"), put("b", "1"), put("a", "3")] {
-        apply(&mut machine, &alone(operation));
+        apply(&mut machine, &unstamped(operation));
     }
-    let at = |machine: &Machine, revision: u64| {
+    let at = |machine: &StateMachine, revision: u64| {
         let range = RangeRequest { revision: Revision(revision), ..RangeRequest::default() };
         let answer = machine.query(&Query::Range(range));
         let values: Vec<_> = answer.items.into_iter().map(|kv| kv.value).collect();
         answer.refused.map_or(Ok(values), Err)
     };
     assert_eq!(refused(&apply(&mut machine, &compact(7))), Some(Refusal::FutureRevision));
-    assert_eq!(apply(&mut machine, &compact(4)).effect, Effect::Compacted);
+    assert_eq!(apply(&mut machine, &compact(4)).effect, OperationResult::Compacted);
     assert_eq!(refused(&apply(&mut machine, &compact(4))), Some(Refusal::Compacted));
     assert_eq!(refused(&apply(&mut machine, &compact(3))), Some(Refusal::Compacted));
     assert_eq!(at(&machine, 3), Err(Refusal::Compacted));
@@ -129,7 +130,7 @@ fn compaction_checks_its_bounds_and_keeps_readable_revisions() {
     let changes: Vec<_> = machine.changes(Revision(4)).unwrap().collect();
     assert!(changes[0].is_delete && changes.len() == 3);
     assert_eq!(machine.previous(&changes[0]), None, "the deleted version is compacted");
-    assert_eq!(apply(&mut machine, &compact(6)).effect, Effect::Compacted);
+    assert_eq!(apply(&mut machine, &compact(6)).effect, OperationResult::Compacted);
     machine.skip(machine.applied_index().next());
     let history = machine.parts().0.history().unwrap();
     assert_eq!((history.counts(), machine.past_bytes()), ((1, 0), 0));
@@ -139,12 +140,12 @@ fn compaction_checks_its_bounds_and_keeps_readable_revisions() {
 /// A large compaction is swept in small steps, whose progress is part of the state.
 #[test]
 fn a_sweep_resumes_after_a_restore() {
-    let mut machine = machine_with_a_past();
-    (0..1000).for_each(|_| drop(apply(&mut machine, &alone(put("a", "1")))));
+    let mut machine = machine_with_history();
+    (0..1000).for_each(|_| drop(apply(&mut machine, &unstamped(put("a", "1")))));
     apply(&mut machine, &compact(1001));
-    let steps = |machine: &Machine| machine.parts().0.history().unwrap().counts().0;
+    let steps = |machine: &StateMachine| machine.parts().0.history().unwrap().counts().0;
     machine.skip(machine.applied_index().next());
-    let swept = store::SWEEP_WITH_EACH_ENTRY as u64;
+    let swept = store::SWEEP_PER_ENTRY as u64;
     assert_eq!(steps(&machine), 1000 - swept);
     let mut restore = machine.restore();
     machine.snapshot().for_each(|part| restore.take(&part).unwrap());
@@ -160,10 +161,10 @@ fn a_sweep_resumes_after_a_restore() {
 /// A client that needs all of a large range reads page after page at one revision.
 #[test]
 fn pages_at_one_revision_are_consistent_during_writes() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let large = "x".repeat(limits::MAX_ANSWER_PAYLOAD_BYTES / 3);
     let key = |number: u32| format!("k{number}");
-    (0..8).for_each(|number| drop(apply(&mut machine, &alone(put(&key(number), &large)))));
+    (0..8).for_each(|number| drop(apply(&mut machine, &unstamped(put(&key(number), &large)))));
     let wanted: Vec<_> = (0..8).rev().map(|number| bytes(&key(number))).collect();
     let revision = machine.revision();
     let mut seen = Vec::new();
@@ -180,8 +181,8 @@ fn pages_at_one_revision_are_consistent_during_writes() {
         if !answer.more {
             break;
         }
-        apply(&mut machine, &alone(delete(&key(0))));
-        apply(&mut machine, &alone(put("k9", "new")));
+        apply(&mut machine, &unstamped(delete(&key(0))));
+        apply(&mut machine, &unstamped(put("k9", "new")));
     }
     assert_eq!(seen, wanted);
 }

@@ -47,8 +47,8 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 /// Returns the entry's command, if it is one, as a client would send it for `index`.
 fn command_at(entry: &Entry, index: LogIndex) -> Option<Command> {
     match entry {
-        Entry::Write(operation) => Some(alone(operation.clone())),
-        Entry::Raise(to) => Some(alone(Operation::RaiseVersion { to: *to })),
+        Entry::Write(operation) => Some(unstamped(operation.clone())),
+        Entry::Raise(to) => Some(unstamped(Operation::RaiseVersion { to: *to })),
         Entry::Stamped { id, sequence, unacknowledged, opened, operation } => {
             let acknowledged = sequence.saturating_sub(*unacknowledged);
             let mut command = stamped(*id, *sequence, acknowledged, operation.clone());
@@ -68,7 +68,7 @@ proptest! {
     /// the same state, and one that does not remains unchanged.
     #[test]
     fn equals_the_model(entries in prop::collection::vec(any_entry(), 1..80), cut in 0..80usize) {
-        let mut machine = Machine::with_limits(TINY);
+        let mut machine = StateMachine::with_limits(TINY);
         let mut model = Model::new(TINY);
         let mut clones = Vec::new();
         let mut hash_at_cut = 0;
@@ -124,8 +124,8 @@ proptest! {
         end in "[a-c]{0,3}",
         limit in 0..5u64,
     ) {
-        let mut machine = Machine::new();
-        keys.iter().for_each(|key| { apply(&mut machine, &alone(put(key, key))); });
+        let mut machine = StateMachine::new();
+        keys.iter().for_each(|key| { apply(&mut machine, &unstamped(put(key, key))); });
         let wanted: Vec<_> = keys.iter()
             .filter(|key| **key >= start && (end.is_empty() || **key < end))
             .map(|key| bytes(key))
@@ -156,19 +156,19 @@ fn range(start: &Bytes, end: &Bytes, limit: u64) -> Query {
 
 #[test]
 fn only_changes_to_keys_consume_a_revision() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let steps = [
-        (delete("a"), 1, Effect::Deleted { existed: false }),
-        (put("a", "1"), 2, Effect::Put { existed: false }),
-        (put("a", "1"), 3, Effect::Put { existed: true }),
-        (swap("b", Expected::Value(bytes("")), "x"), 3, Effect::Unchanged { found: None }),
-        (swap("b", Expected::Absent, "x"), 4, Effect::Swapped),
-        (swap("a", Expected::ModRevision(Revision(3)), "2"), 5, Effect::Swapped),
-        (delete("b"), 6, Effect::Deleted { existed: true }),
+        (delete("a"), 1, OperationResult::Deleted { existed: false }),
+        (put("a", "1"), 2, OperationResult::Put { existed: false }),
+        (put("a", "1"), 3, OperationResult::Put { existed: true }),
+        (swap("b", Expected::Value(bytes("")), "x"), 3, OperationResult::Unchanged { found: None }),
+        (swap("b", Expected::Absent, "x"), 4, OperationResult::Swapped),
+        (swap("a", Expected::ModRevision(Revision(3)), "2"), 5, OperationResult::Swapped),
+        (delete("b"), 6, OperationResult::Deleted { existed: true }),
     ];
     assert_eq!(machine.revision(), Revision(1));
     for (operation, revision, effect) in steps {
-        let outcome = apply(&mut machine, &alone(operation));
+        let outcome = apply(&mut machine, &unstamped(operation));
         assert_eq!(outcome, Outcome { revision: Revision(revision), effect });
     }
     let answer = machine.query(&Query::Get { key: bytes("a") });
@@ -183,18 +183,18 @@ fn only_changes_to_keys_consume_a_revision() {
     let (revision, items) = (Revision(6), vec![item]);
     assert_eq!(answer, Answer { revision, items, count: 1, ..Answer::default() });
     // A key that is created again starts from version 1.
-    apply(&mut machine, &alone(put("b", "again")));
+    apply(&mut machine, &unstamped(put("b", "again")));
     let item = machine.query(&Query::Get { key: bytes("b") }).items.remove(0);
     assert_eq!((item.create_revision, item.version), (Revision(7), 1));
 }
 
 #[test]
 fn an_answer_is_bounded_and_never_empty_while_there_is_more() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let large = "x".repeat(MAX_ANSWER_PAYLOAD_BYTES + 1);
     let half = "x".repeat(MAX_ANSWER_PAYLOAD_BYTES / 2 - 1000);
     for (key, value) in [("a", &large), ("b", &half), ("c", &half), ("d", &half)] {
-        apply(&mut machine, &alone(put(key, value)));
+        apply(&mut machine, &unstamped(put(key, value)));
     }
     let page = |from: &str| {
         let answer = machine.query(&range(&bytes(from), &Bytes::new(), 0));
@@ -209,9 +209,9 @@ fn an_answer_is_bounded_and_never_empty_while_there_is_more() {
 
 #[test]
 fn keys_only_omits_values_and_count_only_omits_items() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     for key in ["a", "b", "c"] {
-        apply(&mut machine, &alone(put(key, "value")));
+        apply(&mut machine, &unstamped(put(key, "value")));
     }
     let ask = |keys_only, count_only| {
         let (start, end) = (bytes("b"), Bytes::new());
@@ -229,22 +229,22 @@ fn keys_only_omits_values_and_count_only_omits_items() {
 
 #[test]
 fn invalid_commands_are_refused_and_change_nothing() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("a", "1")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("a", "1")));
     let before = machine.state_hash();
-    let mut newer = alone(put("a", "2")).encode().to_vec();
+    let mut newer = unstamped(put("a", "2")).encode().to_vec();
     newer[16] = 2;
     let cases = [
         (newer.into(), Refusal::UnknownVersion),
         (Bytes::new(), Refusal::Malformed),
-        (alone(put("", "1")).encode(), Refusal::Malformed),
+        (unstamped(put("", "1")).encode(), Refusal::Malformed),
         (stamped(1, 0, 0, put("a", "2")).encode(), Refusal::Malformed),
         (stamped(1, 2, 2, put("a", "2")).encode(), Refusal::Malformed),
-        (alone(put("a", &"x".repeat(limits::MAX_REQUEST_BYTES))).encode(), Refusal::Malformed),
+        (unstamped(put("a", &"x".repeat(limits::MAX_REQUEST_BYTES))).encode(), Refusal::Malformed),
     ];
     for (command, refusal) in cases {
         let outcome = machine.apply(machine.applied_index().next(), &command);
-        assert_eq!(outcome.effect, Effect::Refused(refusal));
+        assert_eq!(outcome.effect, OperationResult::Refused(refusal));
         assert_eq!(outcome.revision, Revision(2));
         assert_eq!(machine.state_hash(), before);
     }
@@ -253,7 +253,7 @@ fn invalid_commands_are_refused_and_change_nothing() {
 #[test]
 #[should_panic(expected = "one after another")]
 fn a_gap_in_the_log_stops_the_replica() {
-    Machine::new().apply(LogIndex(2), &alone(put("a", "1")).encode());
+    StateMachine::new().apply(LogIndex(2), &unstamped(put("a", "1")).encode());
 }
 
 /// Different states have different hashes, whichever part differs.
@@ -261,13 +261,13 @@ fn a_gap_in_the_log_stops_the_replica() {
 fn the_hash_covers_every_part_of_the_state() {
     let histories: Vec<Vec<Command>> = vec![
         vec![],
-        vec![alone(put("a", "1"))],
-        vec![alone(put("a", "2"))],
-        vec![alone(put("b", "1"))],
-        vec![alone(put("a", "1")), alone(put("b", "1"))],
-        vec![alone(put("b", "1")), alone(put("a", "1"))],
-        vec![alone(put("a", "1")), alone(delete("a"))],
-        vec![alone(put("a", "1")), alone(delete("a")), alone(put("a", "1"))],
+        vec![unstamped(put("a", "1"))],
+        vec![unstamped(put("a", "2"))],
+        vec![unstamped(put("b", "1"))],
+        vec![unstamped(put("a", "1")), unstamped(put("b", "1"))],
+        vec![unstamped(put("b", "1")), unstamped(put("a", "1"))],
+        vec![unstamped(put("a", "1")), unstamped(delete("a"))],
+        vec![unstamped(put("a", "1")), unstamped(delete("a")), unstamped(put("a", "1"))],
         vec![stamped(1, 1, 0, put("a", "1"))],
         vec![stamped(1, 2, 0, put("a", "1"))],
         vec![stamped(1, 2, 1, put("a", "1"))],
@@ -277,7 +277,7 @@ fn the_hash_covers_every_part_of_the_state() {
     let hashes: BTreeSet<u128> = histories
         .iter()
         .map(|history| {
-            let mut machine = Machine::new();
+            let mut machine = StateMachine::new();
             history.iter().for_each(|command| {
                 apply(&mut machine, command);
             });
@@ -290,8 +290,8 @@ fn the_hash_covers_every_part_of_the_state() {
 /// Nodes of different versions compare this hash, so it must not change.
 #[test]
 fn the_state_hash_is_stable() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("key", "value")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("key", "value")));
     apply(&mut machine, &stamped(7, 1, 0, swap("key", Expected::Absent, "other")));
     apply(&mut machine, &stamped(7, 2, 0, delete("nothing")));
     machine.skip(LogIndex(4));

@@ -1,14 +1,14 @@
 //! Tests of the state machine against a naive model, and of its formats against damage.
 
+mod cluster_info;
 mod codec;
 mod deletion;
 mod exactly_once;
+mod history;
+mod history_model;
 mod lease;
 mod machine;
 mod model;
-mod past;
-mod past_model;
-mod roster;
 mod snapshot;
 mod sweeping;
 mod transaction;
@@ -38,7 +38,7 @@ fn swap(key: &str, expected: Expected, value: &str) -> Operation {
     Operation::CompareAndSwap { key: bytes(key), expected, value: bytes(value) }
 }
 
-fn alone(operation: Operation) -> Command {
+fn unstamped(operation: Operation) -> Command {
     Command { session: None, operation }
 }
 
@@ -49,12 +49,12 @@ fn stamped(id: u128, sequence: u64, acknowledged: u64, operation: Operation) -> 
 }
 
 /// Applies a command at the next index.
-fn apply(machine: &mut Machine, command: &Command) -> Outcome {
+fn apply(machine: &mut StateMachine, command: &Command) -> Outcome {
     machine.apply(machine.applied_index().next(), &command.encode())
 }
 
 /// Returns the state hash with all deletions finished.
-fn finished_hash(machine: &Machine) -> u128 {
+fn finished_hash(machine: &StateMachine) -> u128 {
     let mut copy = machine.clone();
     copy.finish_deletions(usize::MAX);
     copy.state_hash()
@@ -62,7 +62,7 @@ fn finished_hash(machine: &Machine) -> u128 {
 
 fn refused(outcome: &Outcome) -> Option<Refusal> {
     match outcome.effect {
-        Effect::Refused(refusal) => Some(refusal),
+        OperationResult::Refused(refusal) => Some(refusal),
         _ => None,
     }
 }

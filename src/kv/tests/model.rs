@@ -59,7 +59,7 @@ impl Model {
         };
         effect.unwrap_or_else(|refusal| Outcome {
             revision: Revision(self.revision),
-            effect: Effect::Refused(refusal),
+            effect: OperationResult::Refused(refusal),
         })
     }
 
@@ -69,7 +69,7 @@ impl Model {
         }
         self.version = to;
         let revision = Revision(self.revision);
-        Ok(Outcome { revision, effect: Effect::Raised { version: to } })
+        Ok(Outcome { revision, effect: OperationResult::Raised { version: to } })
     }
 
     fn once(
@@ -127,11 +127,11 @@ impl Model {
 
     fn operate(&mut self, operation: &Operation) -> Outcome {
         let effect = match operation.clone() {
-            Operation::Put { key, value } => Effect::Put { existed: self.put(key, value) },
+            Operation::Put { key, value } => OperationResult::Put { existed: self.put(key, value) },
             Operation::Delete { key } => {
                 let existed = self.keys.remove(&key).is_some();
                 self.revision += u64::from(existed);
-                Effect::Deleted { existed }
+                OperationResult::Deleted { existed }
             }
             Operation::CompareAndSwap { key, expected, value } => {
                 let found = self.keys.get(&key).cloned();
@@ -143,9 +143,9 @@ impl Model {
                 };
                 if same {
                     self.put(key, value);
-                    Effect::Swapped
+                    OperationResult::Swapped
                 } else {
-                    Effect::Unchanged { found }
+                    OperationResult::Unchanged { found }
                 }
             }
             _ => unreachable!("this model has no key history"),

@@ -2,22 +2,22 @@
 
 use super::*;
 use crate::kv::limits::{SESSION_LIMITS, SessionLimits};
-use crate::kv::snapshot::{KEYS_FOR_PAST, MAX_PART_BYTES, PART_BYTES};
+use crate::kv::snapshot::{KEYS_PER_HISTORY_PART, MAX_PART_BYTES, PART_BYTES};
 use crate::kv::version::LATEST_VERSION;
 use crate::types::NodeId;
 
 /// Returns a machine after `entries`, some of which belong to sessions.
-fn machine_after(entries: &[(u8, Operation)], raised: bool) -> Machine {
-    let mut machine = Machine::new();
-    for (place, (who, operation)) in entries.iter().enumerate() {
-        if raised && place == entries.len() / 2 {
+fn machine_after(entries: &[(u8, Operation)], raised: bool) -> StateMachine {
+    let mut machine = StateMachine::new();
+    for (index, (client, operation)) in entries.iter().enumerate() {
+        if raised && index == entries.len() / 2 {
             raise_to_latest(&mut machine);
         }
-        let (who, sequence) = (u128::from(*who), place as u64 + 1);
-        let command = match who {
-            0 => alone(operation.clone()),
+        let (client, sequence) = (u128::from(*client), index as u64 + 1);
+        let command = match client {
+            0 => unstamped(operation.clone()),
             1 => stamped(1, sequence, sequence.saturating_sub(3), operation.clone()),
-            _ => stamped(who, sequence, 0, operation.clone()),
+            _ => stamped(client, sequence, 0, operation.clone()),
         };
         apply(&mut machine, &command);
     }
@@ -27,24 +27,24 @@ fn machine_after(entries: &[(u8, Operation)], raised: bool) -> Machine {
     machine
 }
 
-fn raise_to_latest(machine: &mut Machine) {
+fn raise_to_latest(machine: &mut StateMachine) {
     raise_to(machine, LATEST_VERSION);
 }
 
-fn raise_to(machine: &mut Machine, version: u16) {
+fn raise_to(machine: &mut StateMachine, version: u16) {
     (2..=version).for_each(|to| {
-        apply(machine, &alone(Operation::RaiseVersion { to }));
+        apply(machine, &unstamped(Operation::RaiseVersion { to }));
     });
     let grant = Operation::LeaseGrant { id: LeaseId(3), ttl: 60 };
-    apply(machine, &alone(grant));
+    apply(machine, &unstamped(grant));
 }
 
 fn any_entries() -> impl Strategy<Value = Vec<(u8, Operation)>> {
     prop::collection::vec((0..4u8, any_operation()), 0..60)
 }
 
-fn restored(parts: &[Bytes]) -> Result<Machine, SnapshotError> {
-    let mut restore = Machine::new().restore();
+fn restored(parts: &[Bytes]) -> Result<StateMachine, SnapshotError> {
+    let mut restore = StateMachine::new().restore();
     for part in parts {
         restore.take(part)?;
     }
@@ -78,8 +78,8 @@ proptest! {
         let again: Vec<_> = back.snapshot().in_parts_of(part_bytes).collect();
         prop_assert_eq!(again, parts, "equal states give equal bytes");
         // Retries of earlier commands, and new commands, have the same outcomes on both.
-        for (place, (who, operation)) in entries.iter().chain(&more).enumerate() {
-            let command = stamped(u128::from(*who) + 1, place as u64 + 1, 0, operation.clone());
+        for (index, (client, operation)) in entries.iter().chain(&more).enumerate() {
+            let command = stamped(u128::from(*client) + 1, index as u64 + 1, 0, operation.clone());
             prop_assert_eq!(apply(&mut back, &command), apply(&mut machine, &command));
         }
         prop_assert_eq!(back.state_hash(), machine.state_hash());
@@ -97,7 +97,7 @@ proptest! {
         let mut parts = Vec::new();
         for (_, operation) in &more {
             parts.extend(snapshot.next());
-            apply(&mut machine, &alone(operation.clone()));
+            apply(&mut machine, &unstamped(operation.clone()));
         }
         parts.extend(snapshot);
         prop_assert_eq!(restored(&parts).unwrap().state_hash(), hash);
@@ -138,7 +138,7 @@ proptest! {
         // A valid part of another snapshot.
         let foreign: Vec<_> = {
             let mut other = machine.clone();
-            apply(&mut other, &alone(put("zz", "not there")));
+            apply(&mut other, &unstamped(put("zz", "not there")));
             other.snapshot().in_parts_of(part_bytes).collect()
         };
         if at < foreign.len() && foreign[at] != parts[at] {
@@ -151,7 +151,7 @@ proptest! {
     fn garbage_is_an_error(kinds in prop::collection::vec(
         (0..10u8, prop::collection::vec(any::<u8>(), 0..80)), 0..5
     ), raised in any::<bool>()) {
-        let mut restore = Machine::new().restore();
+        let mut restore = StateMachine::new().restore();
         let real: Vec<_> = machine_after(&[], raised).snapshot().collect();
         restore.take(&real[0]).unwrap();
         for (position, (kind, body)) in kinds.into_iter().enumerate() {
@@ -167,13 +167,13 @@ proptest! {
 
 #[test]
 fn parts_respect_the_size_limit_unless_one_item_is_larger() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let large = "x".repeat(PART_BYTES + 100);
     for (key, value) in [("a", "1"), ("b", &large), ("c", "3")] {
-        apply(&mut machine, &alone(put(key, value)));
+        apply(&mut machine, &unstamped(put(key, value)));
     }
     for number in 0..2000 {
-        apply(&mut machine, &alone(put(&format!("key-{number:04}"), &"y".repeat(1000))));
+        apply(&mut machine, &unstamped(put(&format!("key-{number:04}"), &"y".repeat(1000))));
     }
     let parts: Vec<_> = machine.snapshot().collect();
     assert!(parts.iter().filter(|part| part.len() > PART_BYTES).count() == 1);
@@ -185,9 +185,9 @@ fn parts_respect_the_size_limit_unless_one_item_is_larger() {
 #[test]
 fn a_history_part_visits_a_bounded_number_of_keys() {
     let mut machine = machine_after(&[], true);
-    let last = 2 * KEYS_FOR_PAST;
+    let last = 2 * KEYS_PER_HISTORY_PART;
     let mut set = |number: usize| {
-        apply(&mut machine, &alone(put(&format!("{number:06}"), "")));
+        apply(&mut machine, &unstamped(put(&format!("{number:06}"), "")));
     };
     (0..=last).for_each(&mut set);
     [0, last, last].into_iter().for_each(&mut set);
@@ -202,7 +202,7 @@ fn a_history_part_visits_a_bounded_number_of_keys() {
 
 #[test]
 fn an_item_too_long_for_a_part_is_split() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let large = "x".repeat(limits::MAX_REQUEST_BYTES - 200);
     apply(&mut machine, &stamped(1, 1, 0, put("a", &large)));
     apply(&mut machine, &stamped(1, 2, 0, swap("a", Expected::Absent, "")));
@@ -222,19 +222,19 @@ fn an_item_too_long_for_a_part_is_split() {
 fn a_snapshot_with_a_newer_version_is_refused() {
     let machine = machine_after(&[], true);
     let head = machine.snapshot().next().unwrap();
-    let refused = Machine::supporting(1).restore().take(&head);
+    let refused = StateMachine::supporting(1).restore().take(&head);
     let found = LATEST_VERSION;
     assert_eq!(refused, Err(SnapshotError::UnknownVersion { found, supports: 1 }));
 }
 
 #[test]
 fn a_restore_enforces_the_session_limits() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     for id in 1..=5 {
         apply(&mut machine, &stamped(id, 1, 0, put("a", "1")));
     }
     let limits = SessionLimits { sessions: 4, ..SESSION_LIMITS };
-    let mut restore = Machine::with_limits(limits).restore();
+    let mut restore = StateMachine::with_limits(limits).restore();
     let taken: Result<Vec<()>, _> = machine.snapshot().map(|part| restore.take(&part)).collect();
     assert!(matches!(taken, Err(SnapshotError::Damaged { part: 2, .. })), "{taken:?}");
 }
@@ -242,8 +242,8 @@ fn a_restore_enforces_the_session_limits() {
 /// Disks, and nodes of different versions, hold this form, so it must not change.
 #[test]
 fn the_format_is_stable() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("key", "value")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("key", "value")));
     apply(&mut machine, &stamped(7, 1, 0, swap("key", Expected::Absent, "other")));
     apply(&mut machine, &stamped(7, 2, 0, delete("nothing")));
     let bytes: Vec<u8> = machine.snapshot().flatten().collect();
@@ -257,8 +257,8 @@ fn the_format_is_stable() {
 /// With a history, neither the bytes nor the hash may change.
 #[test]
 fn the_format_with_history_is_stable() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("key", "value")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("key", "value")));
     raise_to(&mut machine, 3);
     let (key, lease) = (bytes("leased"), LeaseId(3));
     let put_leased = PutRequest { key, lease, prev_kv: true, ..PutRequest::default() };
@@ -297,9 +297,9 @@ fn the_format_with_history_is_stable() {
 /// With cluster info, neither may change.
 #[test]
 fn the_format_with_cluster_info_is_stable() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     raise_to(&mut machine, 4);
-    machine.know_members(&[1, 2, 9].map(NodeId).into(), &[1, 2].map(NodeId).into());
+    machine.set_members(&[1, 2, 9].map(NodeId).into(), &[1, 2].map(NodeId).into());
     let alarm = Alarm { member: NodeId(2), kind: AlarmKind::NoSpace };
     let announcement = Announcement {
         node: NodeId(2),
@@ -309,8 +309,8 @@ fn the_format_with_cluster_info_is_stable() {
     let later = [
         Operation::Announce(announcement),
         Operation::Enlist { node: NodeId(9) },
-        Operation::Alarm(AlarmOrder { alarm, is_on: true }),
-        Operation::Alarm(AlarmOrder {
+        Operation::Alarm(AlarmUpdate { alarm, is_on: true }),
+        Operation::Alarm(AlarmUpdate {
             alarm: Alarm { kind: AlarmKind::Corrupt, ..alarm },
             is_on: false,
         }),

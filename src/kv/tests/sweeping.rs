@@ -1,6 +1,6 @@
 //! Sweeping of compacted history.
 
-use super::past::machine_with_a_past;
+use super::history::machine_with_history;
 use super::*;
 
 /// Returns a transaction that sets `count` keys, all with this prefix.
@@ -13,16 +13,16 @@ fn puts(count: usize, name: &str) -> Operation {
     Operation::Transaction(Transaction { success, ..Transaction::default() })
 }
 
-fn compact(machine: &mut Machine, at: Revision) {
-    let outcome = apply(machine, &alone(Operation::Compact { revision: at }));
-    assert_eq!(outcome.effect, Effect::Compacted);
+fn compact(machine: &mut StateMachine, at: Revision) {
+    let outcome = apply(machine, &unstamped(Operation::Compact { revision: at }));
+    assert_eq!(outcome.effect, OperationResult::Compacted);
 }
 
-fn skip(machine: &mut Machine) {
+fn skip(machine: &mut StateMachine) {
     machine.skip(machine.applied_index().next());
 }
 
-fn restored(machine: &Machine) -> Machine {
+fn restored(machine: &StateMachine) -> StateMachine {
     let mut restore = machine.restore();
     machine.snapshot().in_parts_of(4000).for_each(|part| restore.take(&part).unwrap());
     restore.finish().unwrap()
@@ -33,13 +33,13 @@ fn restored(machine: &Machine) -> Machine {
 fn a_snapshot_can_be_taken_during_a_sweep() {
     for (count, rounds) in [(3, 60), (100, 12)] {
         for same in [true, false] {
-            let mut machine = machine_with_a_past();
+            let mut machine = machine_with_history();
             for round in 0..rounds {
                 let name = if same { "k".to_owned() } else { format!("k{round}") };
-                apply(&mut machine, &alone(puts(count, &name)));
+                apply(&mut machine, &unstamped(puts(count, &name)));
             }
             let last = machine.revision();
-            apply(&mut machine, &alone(delete("k-0000")));
+            apply(&mut machine, &unstamped(delete("k-0000")));
             compact(&mut machine, last);
             for _ in 0..20 {
                 let mut back = restored(&machine);
@@ -57,7 +57,7 @@ fn a_snapshot_can_be_taken_during_a_sweep() {
 fn a_snapshot_without_the_first_changes_of_a_revision_is_refused() {
     let mut store = store::Store::restoring(Revision(9));
     store.restore_history(Some(Revision(3))).unwrap();
-    let change = || store::KeptChange::Deleted(bytes("a"));
+    let change = || store::StoredChange::Deleted(bytes("a"));
     assert!(store.restore_change((Revision(3), 1), change()).is_err(), "it is at the mark");
     assert!(store.restore_change((Revision(2), 7), change()).is_ok(), "it is before the mark");
     assert!(store.restore_change((Revision(2), 9), change()).is_err(), "one is missing");
@@ -68,9 +68,9 @@ fn a_snapshot_without_the_first_changes_of_a_revision_is_refused() {
 /// The sweep catches up, whatever the entries change.
 #[test]
 fn the_sweep_does_not_fall_behind() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for round in 0..60 {
-        apply(&mut machine, &alone(puts(100, "k")));
+        apply(&mut machine, &unstamped(puts(100, "k")));
         let last = machine.revision();
         compact(&mut machine, last);
         let (changes, past) = machine.parts().0.history().unwrap().counts();
@@ -78,10 +78,10 @@ fn the_sweep_does_not_fall_behind() {
         assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     }
     skip(&mut machine);
-    assert!(!machine.has_rubbish());
+    assert!(!machine.has_garbage());
     // A lease with many keys ends at once, and its changes are swept soon.
     let id = LeaseId(5);
-    apply(&mut machine, &alone(Operation::LeaseGrant { id, ttl: 9 }));
+    apply(&mut machine, &unstamped(Operation::LeaseGrant { id, ttl: 9 }));
     for part in 0..30 {
         let put = |number| {
             let key = bytes(&format!("leased-{part}-{number}"));
@@ -89,38 +89,38 @@ fn the_sweep_does_not_fall_behind() {
         };
         let success = (0..100).map(put).collect();
         let transaction = Transaction { success, ..Transaction::default() };
-        apply(&mut machine, &alone(Operation::Transaction(transaction)));
+        apply(&mut machine, &unstamped(Operation::Transaction(transaction)));
     }
-    let outcome = apply(&mut machine, &alone(Operation::LeaseRevoke { id }));
-    assert_eq!(outcome.effect, Effect::LeaseRevoked { deleted: 3000 });
+    let outcome = apply(&mut machine, &unstamped(Operation::LeaseRevoke { id }));
+    assert_eq!(outcome.effect, OperationResult::LeaseRevoked { deleted: 3000 });
     let last = machine.revision();
     compact(&mut machine, last);
-    assert!(machine.has_rubbish());
+    assert!(machine.has_garbage());
     (0..4).for_each(|_| skip(&mut machine));
-    assert!(!machine.has_rubbish());
+    assert!(!machine.has_garbage());
 }
 
 /// Everything is deleted at one revision and compacted to that revision. All of it is swept, a part
 /// with each entry, and alike on a replica that was restored in the middle.
 #[test]
 fn versions_deleted_at_the_compaction_revision_are_swept() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for part in 0..4 {
-        apply(&mut machine, &alone(puts(100, &format!("k{part}"))));
+        apply(&mut machine, &unstamped(puts(100, &format!("k{part}"))));
     }
     let everything = DeleteRangeRequest { start: bytes("k"), ..DeleteRangeRequest::default() };
     let success = vec![RequestOp::DeleteRange(everything)];
     apply(
         &mut machine,
-        &alone(Operation::Transaction(Transaction { success, ..Transaction::default() })),
+        &unstamped(Operation::Transaction(Transaction { success, ..Transaction::default() })),
     );
     let last = machine.revision();
     // A later change is kept, and makes the sweeps small again.
-    apply(&mut machine, &alone(put("later", "1")));
+    apply(&mut machine, &unstamped(put("later", "1")));
     compact(&mut machine, last);
     let full = machine.past_bytes();
     let mut entries = 0;
-    while machine.has_rubbish() {
+    while machine.has_garbage() {
         let mut back = restored(&machine);
         skip(&mut machine);
         skip(&mut back);
@@ -140,29 +140,29 @@ fn versions_deleted_at_the_compaction_revision_are_swept() {
 /// etcd accepts one compaction at zero, and distinguishes it from none.
 #[test]
 fn a_compaction_at_zero_is_accepted_once() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     assert_eq!(machine.last_compaction(), None);
     let never = machine.state_hash();
     compact(&mut machine, Revision(0));
     assert_eq!(machine.last_compaction(), Some(Revision(0)));
     assert_ne!(machine.state_hash(), never);
     assert_eq!(restored(&machine).state_hash(), machine.state_hash());
-    let again = apply(&mut machine, &alone(Operation::Compact { revision: Revision(0) }));
+    let again = apply(&mut machine, &unstamped(Operation::Compact { revision: Revision(0) }));
     assert_eq!(refused(&again), Some(Refusal::Compacted));
 }
 
 /// A watch that is only slightly behind gets compacted changes as long as all of them are left.
 #[test]
 fn unswept_changes_can_still_be_watched() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for round in 0..10 {
-        apply(&mut machine, &alone(puts(100, &format!("k{round}"))));
+        apply(&mut machine, &unstamped(puts(100, &format!("k{round}"))));
     }
     let all: Vec<Change> = machine.changes(Revision(0)).unwrap().collect();
     let last = machine.revision();
     compact(&mut machine, last);
     let mut gone = 0;
-    while machine.has_rubbish() {
+    while machine.has_garbage() {
         for (number, change) in all.iter().enumerate() {
             let at = (change.item.mod_revision, change.sub);
             let is_compacted = at.0 < last;

@@ -1,6 +1,6 @@
 //! Transactions: their validation and their effects.
 
-use super::past::machine_with_a_past;
+use super::history::machine_with_history;
 use super::*;
 use crate::kv::limits::{MAX_RESULT_PAYLOAD_BYTES, MAX_TRANSACTION_DEPTH, MAX_TRANSACTION_OPS};
 
@@ -35,17 +35,17 @@ fn compare(key: &str, result: CompareResult, target: CompareTarget) -> Compare {
     Compare { start: bytes(key), end: after(key.as_bytes()), result, target }
 }
 
-fn transact(machine: &mut Machine, transaction: Transaction) -> (Revision, TransactionResult) {
-    let outcome = apply(machine, &alone(Operation::Transaction(transaction)));
+fn transact(machine: &mut StateMachine, transaction: Transaction) -> (Revision, TransactionResult) {
+    let outcome = apply(machine, &unstamped(Operation::Transaction(transaction)));
     match outcome.effect {
-        Effect::Transaction(result) => (outcome.revision, (*result).clone()),
+        OperationResult::Transaction(result) => (outcome.revision, (*result).clone()),
         other => panic!("the transaction failed: {other:?}"),
     }
 }
 
-fn refusal(machine: &mut Machine, success: Vec<RequestOp>) -> Option<Refusal> {
+fn refusal(machine: &mut StateMachine, success: Vec<RequestOp>) -> Option<Refusal> {
     let before = (machine.state_hash(), machine.revision());
-    let outcome = apply(machine, &alone(Operation::Transaction(all_of(success))));
+    let outcome = apply(machine, &unstamped(Operation::Transaction(all_of(success))));
     let refusal = refused(&outcome);
     let untouched = (machine.state_hash(), machine.revision()) == before;
     assert!(refusal.is_none() || untouched, "a refused transaction has no effect");
@@ -81,11 +81,11 @@ fn no_key_is_changed_twice() {
         vec![delete_op("a", ""), a()],
     ];
     for operations in duplicates {
-        let command = alone(Operation::Transaction(all_of(operations.clone())));
-        assert_eq!(command.validate(), Err(Invalid::DuplicateKey), "{operations:?}");
+        let command = unstamped(Operation::Transaction(all_of(operations.clone())));
+        assert_eq!(command.validate(), Err(ValidationError::DuplicateKey), "{operations:?}");
         let failure = Transaction { failure: operations, ..Transaction::default() };
-        assert_eq!(failure.validate(), Err(Invalid::DuplicateKey));
-        let outcome = apply(&mut machine_with_a_past(), &command);
+        assert_eq!(failure.validate(), Err(ValidationError::DuplicateKey));
+        let outcome = apply(&mut machine_with_history(), &command);
         assert_eq!(refused(&outcome), Some(Refusal::Malformed));
     }
     for operations in allowed {
@@ -97,42 +97,42 @@ fn no_key_is_changed_twice() {
 fn a_transaction_is_bounded() {
     let many = |count: usize| (0..count).map(|_| range_op("a", "b")).collect::<Vec<_>>();
     assert_eq!(all_of(many(MAX_TRANSACTION_OPS)).validate(), Ok(()));
-    assert_eq!(all_of(many(MAX_TRANSACTION_OPS + 1)).validate(), Err(Invalid::TooManyOps));
+    assert_eq!(all_of(many(MAX_TRANSACTION_OPS + 1)).validate(), Err(ValidationError::TooManyOps));
     // A nested transaction may use what the outer one leaves.
     let mut outer = many(99);
     outer.push(nested(many(28), many(28)));
     assert_eq!(all_of(outer.clone()).validate(), Ok(()));
     outer.push(nested(many(28), vec![]));
-    assert_eq!(all_of(outer).validate(), Err(Invalid::TooManyOps));
+    assert_eq!(all_of(outer).validate(), Err(ValidationError::TooManyOps));
 
     let deep = |levels: usize| {
         (1..levels).fold(all_of(vec![]), |inner, _| all_of(vec![RequestOp::Transaction(inner)]))
     };
-    let deepest = alone(Operation::Transaction(deep(MAX_TRANSACTION_DEPTH)));
+    let deepest = unstamped(Operation::Transaction(deep(MAX_TRANSACTION_DEPTH)));
     assert_eq!(deepest.validate(), Ok(()));
     assert_eq!(Command::decode(&deepest.encode()), Ok(deepest.clone()));
-    let outcome = apply(&mut machine_with_a_past(), &deepest);
+    let outcome = apply(&mut machine_with_history(), &deepest);
     assert_eq!(Outcome::decode(&outcome.encode()), Ok(outcome));
-    let deeper = alone(Operation::Transaction(deep(MAX_TRANSACTION_DEPTH + 1)));
-    assert_eq!(deeper.validate(), Err(Invalid::TooDeep));
-    let far_too_deep = alone(Operation::Transaction(deep(100))).encode();
+    let deeper = unstamped(Operation::Transaction(deep(MAX_TRANSACTION_DEPTH + 1)));
+    assert_eq!(deeper.validate(), Err(ValidationError::TooDeep));
+    let far_too_deep = unstamped(Operation::Transaction(deep(100))).encode();
     assert!(matches!(Command::decode(&far_too_deep), Err(DecodeError::Malformed { .. })));
 
     let one = |put: PutRequest| all_of(vec![RequestOp::Put(put)]).validate();
     let key = bytes("a");
     let nameless = PutRequest { value: bytes("1"), ..PutRequest::default() };
-    assert_eq!(one(nameless), Err(Invalid::EmptyKey));
+    assert_eq!(one(nameless), Err(ValidationError::EmptyKey));
     let both = PutRequest { key: key.clone(), value: bytes("1"), ..PutRequest::default() };
     let both = PutRequest { ignore_value: true, ..both };
-    assert_eq!(one(both), Err(Invalid::ValueProvided));
+    assert_eq!(one(both), Err(ValidationError::ValueProvided));
     let both = PutRequest { key, lease: LeaseId(1), ignore_lease: true, ..PutRequest::default() };
-    assert_eq!(one(both), Err(Invalid::LeaseProvided));
+    assert_eq!(one(both), Err(ValidationError::LeaseProvided));
 }
 
 #[test]
 fn all_changes_share_one_revision_and_later_reads_see_earlier_writes() {
-    let mut machine = machine_with_a_past();
-    apply(&mut machine, &alone(put("a", "0")));
+    let mut machine = machine_with_history();
+    apply(&mut machine, &unstamped(put("a", "0")));
     let operations = vec![
         range_op("", ""),
         put_op("a", "1"),
@@ -170,8 +170,8 @@ fn all_changes_share_one_revision_and_later_reads_see_earlier_writes() {
 /// changes show the key, but no other reader ever sees it.
 #[test]
 fn a_transaction_may_create_and_delete_a_key() {
-    let mut machine = machine_with_a_past();
-    apply(&mut machine, &alone(put("a", "0")));
+    let mut machine = machine_with_history();
+    apply(&mut machine, &unstamped(put("a", "0")));
     let come_and_go = vec![
         nested(vec![put_op("a", "1"), put_op("b", "1")], vec![]),
         nested(vec![range_op("", ""), delete_op("", "")], vec![]),
@@ -180,8 +180,8 @@ fn a_transaction_may_create_and_delete_a_key() {
     let ResponseOp::Transaction(second) = &result.responses[1] else { panic!("{result:?}") };
     assert!(matches!(&second.responses[0], ResponseOp::Range { count: 2, .. }));
     let changes: Vec<_> = machine.changes(Revision(3)).unwrap().collect();
-    let told: Vec<_> = changes.iter().map(|it| (it.sub, it.is_delete)).collect();
-    assert_eq!(told, [(0, false), (1, false), (2, true), (3, true)]);
+    let actual: Vec<_> = changes.iter().map(|it| (it.sub, it.is_delete)).collect();
+    assert_eq!(actual, [(0, false), (1, false), (2, true), (3, true)]);
     // For the deletion, too, the previous version is the one before the transaction.
     assert_eq!(machine.previous(&changes[2]).map(|kv| kv.value), Some(bytes("0")));
     assert_eq!(machine.previous(&changes[3]), None);
@@ -191,7 +191,7 @@ fn a_transaction_may_create_and_delete_a_key() {
     };
     assert_eq!((at(1), at(2), at(3)), (0, 1, 0));
     let parts: Vec<_> = machine.snapshot().in_parts_of(30).collect();
-    let mut restore = Machine::new().restore();
+    let mut restore = StateMachine::new().restore();
     parts.iter().for_each(|part| restore.take(part).unwrap());
     assert_eq!(restore.finish().unwrap().state_hash(), machine.state_hash());
 }
@@ -199,9 +199,9 @@ fn a_transaction_may_create_and_delete_a_key() {
 #[test]
 fn comparisons_match_etcd() {
     use CompareResult::{Equal, Greater, Less, NotEqual};
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "2")] {
-        apply(&mut machine, &alone(put(key, value)));
+        apply(&mut machine, &unstamped(put(key, value)));
     }
     let value = |text| CompareTarget::Value(bytes(text));
     let version = CompareTarget::Version;
@@ -237,7 +237,7 @@ fn comparisons_match_etcd() {
 /// anything.
 #[test]
 fn nested_comparisons_see_the_keys_as_they_were() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let absent = compare("a", CompareResult::Equal, CompareTarget::Version(0));
     let inner = Transaction { compare: vec![absent], ..Transaction::default() };
     let operations = vec![put_op("a", "1"), RequestOp::Transaction(inner)];
@@ -248,7 +248,7 @@ fn nested_comparisons_see_the_keys_as_they_were() {
 
 #[test]
 fn a_put_honours_ignore_value_and_ignore_lease() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let keep = |ignore_value, ignore_lease| PutRequest {
         key: bytes("a"),
         ignore_value,
@@ -259,10 +259,11 @@ fn a_put_honours_ignore_value_and_ignore_lease() {
         let refusal = refusal(&mut machine, vec![put_op("b", "1"), RequestOp::Put(put)]);
         assert_eq!(refusal, Some(Refusal::KeyNotFound));
     }
-    apply(&mut machine, &alone(Operation::LeaseGrant { id: LeaseId(7), ttl: 10 }));
+    apply(&mut machine, &unstamped(Operation::LeaseGrant { id: LeaseId(7), ttl: 10 }));
     let leased = PutRequest { value: bytes("1"), lease: LeaseId(7), ..keep(false, false) };
     transact(&mut machine, all_of(vec![RequestOp::Put(leased.clone())]));
-    let kv = |machine: &Machine| machine.query(&Query::Get { key: bytes("a") }).items.remove(0);
+    let kv =
+        |machine: &StateMachine| machine.query(&Query::Get { key: bytes("a") }).items.remove(0);
     // First the lease stays and the value changes; then the value stays and the lease goes.
     let put = PutRequest { value: bytes("2"), ..keep(false, true) };
     transact(&mut machine, all_of(vec![RequestOp::Put(put)]));
@@ -279,10 +280,10 @@ fn a_put_honours_ignore_value_and_ignore_lease() {
 
 #[test]
 fn a_transaction_with_an_oversized_result_has_no_effect() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let large = "x".repeat(1 << 20);
     for number in 0..4 {
-        apply(&mut machine, &alone(put(&format!("k{number}"), &large)));
+        apply(&mut machine, &unstamped(put(&format!("k{number}"), &large)));
     }
     let too_large = Some(Refusal::ResultTooLarge);
     assert_eq!(refusal(&mut machine, vec![put_op("a", "1"), range_op("", "")]), too_large);
@@ -290,7 +291,7 @@ fn a_transaction_with_an_oversized_result_has_no_effect() {
     // A result that fits is returned whole, and within the limit that clients read.
     let outcome = apply(
         &mut machine,
-        &alone(Operation::Transaction(all_of(vec![put_op("k0", ""), put_op("k1", "")]))),
+        &unstamped(Operation::Transaction(all_of(vec![put_op("k0", ""), put_op("k1", "")]))),
     );
     assert!(outcome.encode().len() > MAX_RESULT_PAYLOAD_BYTES / 2);
     assert!(outcome.encode().len() < limits::MAX_ANSWER_BYTES);
@@ -299,9 +300,9 @@ fn a_transaction_with_an_oversized_result_has_no_effect() {
 /// The query returns the same result as the command, and changes nothing.
 #[test]
 fn a_transaction_that_only_reads_is_a_query_too() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "2")] {
-        apply(&mut machine, &alone(put(key, value)));
+        apply(&mut machine, &unstamped(put(key, value)));
     }
     let then = RangeRequest { revision: Revision(2), ..RangeRequest::default() };
     let reads = |version| Transaction {
@@ -333,7 +334,7 @@ fn a_transaction_that_only_reads_is_a_query_too() {
     };
     for writes in [all_of(vec![range_op("", ""), put_op("c", "1")]), deep] {
         let query = Query::Transaction(writes);
-        assert_eq!(query.validate(), Err(Invalid::NoQuery));
+        assert_eq!(query.validate(), Err(ValidationError::NoQuery));
         assert_eq!(machine.query(&query).refused, Some(Refusal::Malformed));
     }
 }
@@ -341,14 +342,14 @@ fn a_transaction_that_only_reads_is_a_query_too() {
 /// A retry of a refused transaction is refused again, even if it could succeed by then.
 #[test]
 fn a_session_stores_transaction_results_and_refusals() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let keeps = PutRequest { key: bytes("a"), ignore_value: true, ..PutRequest::default() };
     let keeps = Operation::Transaction(all_of(vec![RequestOp::Put(keeps)]));
     let first = apply(&mut machine, &stamped(1, 1, 0, keeps.clone()));
     assert_eq!(refused(&first), Some(Refusal::KeyNotFound));
     let operation = Operation::Transaction(all_of(vec![put_op("a", "1"), range_op("", "")]));
     let second = apply(&mut machine, &stamped(1, 2, 0, operation.clone()));
-    apply(&mut machine, &alone(put("b", "2")));
+    apply(&mut machine, &unstamped(put("b", "2")));
     assert_eq!(apply(&mut machine, &stamped(1, 1, 0, keeps)), first);
     assert_eq!(apply(&mut machine, &stamped(1, 2, 0, operation)), second);
     assert_eq!(machine.revision(), Revision(3));

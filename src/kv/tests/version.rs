@@ -1,24 +1,24 @@
 //! The machine's version: raised by the log, the same on every replica.
 
 use super::*;
+use crate::known_bugs::{Bug, EnabledBug};
 use crate::kv::limits::{SESSION_LIMITS, SessionLimits};
-use crate::museum::{Bug, Bugs};
 use crate::types::NodeId;
 
 fn raise(to: u16) -> Command {
-    alone(Operation::RaiseVersion { to })
+    unstamped(Operation::RaiseVersion { to })
 }
 
 #[test]
 fn the_log_raises_the_version_by_one_and_every_other_raise_is_refused() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     let hash = machine.state_hash();
     for to in [0, 1, 3, u16::MAX] {
         assert_eq!(refused(&apply(&mut machine, &raise(to))), Some(Refusal::UnknownVersion));
     }
     assert_eq!((machine.version(), machine.state_hash()), (1, hash));
     let outcome = apply(&mut machine, &raise(2));
-    assert_eq!(outcome.effect, Effect::Raised { version: 2 });
+    assert_eq!(outcome.effect, OperationResult::Raised { version: 2 });
     assert_eq!(Outcome::decode(&outcome.encode()), Ok(outcome));
     assert_ne!(machine.state_hash(), hash, "it is part of the state");
     // A second leader proposed the same raise.
@@ -30,7 +30,7 @@ fn the_log_raises_the_version_by_one_and_every_other_raise_is_refused() {
 
 #[test]
 fn old_and_new_programs_agree_until_the_raise_and_the_old_one_knows_that_it_must_stop() {
-    let (mut old, mut new) = (Machine::supporting(1), Machine::supporting(2));
+    let (mut old, mut new) = (StateMachine::supporting(1), StateMachine::supporting(2));
     for sequence in 1..10 {
         let command = stamped(7, sequence, 0, put("a", "1"));
         assert_eq!(apply(&mut old, &command), apply(&mut new, &command));
@@ -45,7 +45,7 @@ fn old_and_new_programs_agree_until_the_raise_and_the_old_one_knows_that_it_must
 #[test]
 fn idle_sessions_expire_from_version_two() {
     let limits = SessionLimits { idle_entries: 5, ..SESSION_LIMITS };
-    let mut machine = Machine::with_limits(limits);
+    let mut machine = StateMachine::with_limits(limits);
     let first = stamped(1, 1, 0, put("a", "1"));
     apply(&mut machine, &first);
     for _ in 0..20 {
@@ -68,8 +68,8 @@ fn idle_sessions_expire_from_version_two() {
 #[test]
 fn known_bugs_take_effect() {
     let with = |bug, replica| {
-        let bugs = Bugs::only(bug);
-        Machine::with(MachineOptions { bugs, replica, ..MachineOptions::default() })
+        let bugs = EnabledBug::only(bug);
+        StateMachine::with(StateMachineOptions { bugs, replica, ..StateMachineOptions::default() })
     };
     let mut forgetful = with(Bug::NoSessions, 1);
     let command = stamped(1, 1, 0, put("a", "1"));
@@ -77,8 +77,8 @@ fn known_bugs_take_effect() {
     assert_eq!(apply(&mut forgetful, &command).revision, Revision(3), "applied twice");
     let (mut one, mut two) = (with(Bug::DivergentApply, 1), with(Bug::DivergentApply, 2));
     for _ in 0..16 {
-        apply(&mut one, &alone(put("a", "1")));
-        apply(&mut two, &alone(put("a", "1")));
+        apply(&mut one, &unstamped(put("a", "1")));
+        apply(&mut two, &unstamped(put("a", "1")));
     }
     assert_ne!(one.state_hash(), two.state_hash());
 }
@@ -99,12 +99,12 @@ fn later_operations() -> Vec<Operation> {
 
 #[test]
 fn version_three_operations_are_unknown_before_the_raise() {
-    let mut machine = Machine::new();
-    apply(&mut machine, &alone(put("a", "1")));
+    let mut machine = StateMachine::new();
+    apply(&mut machine, &unstamped(put("a", "1")));
     for version in 1..3 {
         let hash = machine.state_hash();
         for operation in later_operations() {
-            for command in [alone(operation.clone()), stamped(9, 1, 0, operation)] {
+            for command in [unstamped(operation.clone()), stamped(9, 1, 0, operation)] {
                 let outcome = apply(&mut machine, &command);
                 assert_eq!(refused(&outcome), Some(Refusal::UnknownVersion));
                 // The command does not even touch its session.
@@ -115,36 +115,36 @@ fn version_three_operations_are_unknown_before_the_raise() {
         apply(&mut machine, &raise(version + 1));
     }
     // History begins at the raise, so there must be a change to compact.
-    apply(&mut machine, &alone(put("a", "2")));
+    apply(&mut machine, &unstamped(put("a", "2")));
     for mut operation in later_operations().into_iter().take(5) {
         if let Operation::Compact { revision } = &mut operation {
             *revision = machine.revision();
         }
-        assert_eq!(refused(&apply(&mut machine, &alone(operation))), None);
+        assert_eq!(refused(&apply(&mut machine, &unstamped(operation))), None);
     }
 }
 
 #[test]
 fn history_begins_with_version_three() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     apply(&mut machine, &raise(2));
     for value in ["1", "2"] {
-        apply(&mut machine, &alone(put("a", value)));
+        apply(&mut machine, &unstamped(put("a", value)));
     }
     let old_form = machine.snapshot().next().unwrap();
-    assert_eq!(Machine::supporting(2).restore().take(&old_form), Ok(()));
+    assert_eq!(StateMachine::supporting(2).restore().take(&old_form), Ok(()));
     apply(&mut machine, &raise(3));
     assert_eq!(machine.state_hash(), machine.recompute_state_hash());
     let new_form = machine.snapshot().next().unwrap();
-    let refused = Machine::supporting(2).restore().take(&new_form);
+    let refused = StateMachine::supporting(2).restore().take(&new_form);
     assert_eq!(refused, Err(SnapshotError::UnknownVersion { found: 3, supports: 2 }));
 
-    let at = |machine: &Machine, revision| {
+    let at = |machine: &StateMachine, revision| {
         let range = RangeRequest { revision: Revision(revision), ..RangeRequest::default() };
         let answer = machine.query(&Query::Range(range));
         (answer.refused, answer.items.first().map(|kv| kv.value.clone()))
     };
-    apply(&mut machine, &alone(put("a", "3")));
+    apply(&mut machine, &unstamped(put("a", "3")));
     assert_eq!(at(&machine, 2), (Some(Refusal::Compacted), None));
     assert_eq!(at(&machine, 3), (None, Some(bytes("2"))));
     assert_eq!(at(&machine, 4), (None, Some(bytes("3"))));
@@ -155,12 +155,12 @@ fn history_begins_with_version_three() {
 
 #[test]
 fn before_version_four_there_are_no_alarms_and_no_names() {
-    let mut machine = Machine::new();
+    let mut machine = StateMachine::new();
     (2..=3).for_each(|to| drop(apply(&mut machine, &raise(to))));
     let alarm = Alarm { member: NodeId(1), kind: AlarmKind::NoSpace };
     let it = Announcement { node: NodeId(1), name: "one".into(), client_urls: vec![] };
     let operations = [
-        Operation::Alarm(AlarmOrder { alarm, is_on: true }),
+        Operation::Alarm(AlarmUpdate { alarm, is_on: true }),
         Operation::Announce(it),
         Operation::Enlist { node: NodeId(1) },
     ];
@@ -171,12 +171,12 @@ fn before_version_four_there_are_no_alarms_and_no_names() {
         assert_eq!(machine.state_hash(), hash);
     }
     let old_form = machine.snapshot().next().unwrap();
-    assert_eq!(Machine::supporting(3).restore().take(&old_form), Ok(()));
+    assert_eq!(StateMachine::supporting(3).restore().take(&old_form), Ok(()));
     apply(&mut machine, &raise(4));
     for operation in operations {
-        assert_eq!(refused(&apply(&mut machine, &alone(operation))), None);
+        assert_eq!(refused(&apply(&mut machine, &unstamped(operation))), None);
     }
     let new_form = machine.snapshot().next().unwrap();
-    let refused = Machine::supporting(3).restore().take(&new_form);
+    let refused = StateMachine::supporting(3).restore().take(&new_form);
     assert_eq!(refused, Err(SnapshotError::UnknownVersion { found: 4, supports: 3 }));
 }

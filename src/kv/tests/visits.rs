@@ -2,20 +2,20 @@
 
 use std::cell::Cell;
 
-use super::past::machine_with_a_past;
+use super::history::machine_with_history;
 use super::*;
-use crate::kv::limits::ENTRIES_ARE_BOUNDED;
+use crate::kv::limits::BOUNDED_WORK_VERSION;
 
 const KEYS: usize = 2_000;
 
 /// Returns a machine with many keys, some of which have old versions.
-fn machine_with_many_keys() -> Machine {
-    with_many_keys(machine_with_a_past())
+fn machine_with_many_keys() -> StateMachine {
+    with_many_keys(machine_with_history())
 }
 
-fn with_many_keys(mut machine: Machine) -> Machine {
+fn with_many_keys(mut machine: StateMachine) -> StateMachine {
     for number in (0..KEYS).chain(0..KEYS / 10) {
-        apply(&mut machine, &alone(put(&format!("k{number:05}"), "x")));
+        apply(&mut machine, &unstamped(put(&format!("k{number:05}"), "x")));
     }
     machine
 }
@@ -36,9 +36,9 @@ fn many(inner: &Transaction, times: usize) -> Operation {
 /// Up to version 4, the limit is a million plus the number of keys and past versions.
 #[test]
 fn a_transaction_visits_a_bounded_number_of_keys() {
-    let mut machine = Machine::new();
-    for to in 2..ENTRIES_ARE_BOUNDED {
-        apply(&mut machine, &alone(Operation::RaiseVersion { to }));
+    let mut machine = StateMachine::new();
+    for to in 2..BOUNDED_WORK_VERSION {
+        apply(&mut machine, &unstamped(Operation::RaiseVersion { to }));
     }
     let mut machine = with_many_keys(machine);
     let range = |request: RangeRequest| Transaction {
@@ -52,17 +52,17 @@ fn a_transaction_visits_a_bounded_number_of_keys() {
     let last = machine.revision().0;
     for inner in [range(count("k", 0)), range(count("", last - 1)), compares] {
         // Each transaction visits 2,000 keys 60 times.
-        let few = apply(&mut machine, &alone(many(&inner, 8)));
-        assert!(matches!(few.effect, Effect::Transaction(_)), "{few:?}");
+        let few = apply(&mut machine, &unstamped(many(&inner, 8)));
+        assert!(matches!(few.effect, OperationResult::Transaction(_)), "{few:?}");
         let before = (machine.state_hash(), machine.revision());
-        let outcome = apply(&mut machine, &alone(many(&inner, 9)));
+        let outcome = apply(&mut machine, &unstamped(many(&inner, 9)));
         assert_eq!(refused(&outcome), Some(Refusal::TooMuchToVisit));
         assert_eq!((machine.state_hash(), machine.revision()), before, "it has no effect");
         assert_eq!(Outcome::decode(&outcome.encode()), Ok(outcome));
     }
     // Counting all keys visits none, and costs nothing.
-    let outcome = apply(&mut machine, &alone(many(&range(count("\0", 0)), 60)));
-    assert!(matches!(outcome.effect, Effect::Transaction(_)), "{outcome:?}");
+    let outcome = apply(&mut machine, &unstamped(many(&range(count("\0", 0)), 60)));
+    assert!(matches!(outcome.effect, OperationResult::Transaction(_)), "{outcome:?}");
 }
 
 /// From version 5 on, only keys that are walked over count.
@@ -76,14 +76,14 @@ fn a_transaction_walks_over_a_bounded_number_of_keys() {
     let by_value = RangeRequest { sort_target: SortTarget::Value, limit: 1, ..count("k", 0) };
     let by_value = of(RangeRequest { count_only: false, ..by_value });
     // Each transaction walks over 2,000 keys 60 times.
-    let few = apply(&mut machine, &alone(many(&by_value, 4)));
-    assert!(matches!(few.effect, Effect::Transaction(_)), "{few:?}");
+    let few = apply(&mut machine, &unstamped(many(&by_value, 4)));
+    assert!(matches!(few.effect, OperationResult::Transaction(_)), "{few:?}");
     let hash = machine.state_hash();
-    let outcome = apply(&mut machine, &alone(many(&by_value, 5)));
+    let outcome = apply(&mut machine, &unstamped(many(&by_value, 5)));
     assert_eq!(refused(&outcome), Some(Refusal::TooMuchToVisit));
     assert_eq!(machine.state_hash(), hash, "it has no effect");
-    let outcome = apply(&mut machine, &alone(many(&of(count("k", 0)), 60)));
-    assert!(matches!(outcome.effect, Effect::Transaction(_)), "{outcome:?}");
+    let outcome = apply(&mut machine, &unstamped(many(&of(count("k", 0)), 60)));
+    assert!(matches!(outcome.effect, OperationResult::Transaction(_)), "{outcome:?}");
     // Read-only transactions delay no other request, so they may walk over more keys.
     let transaction = Transaction { success: vec![], failure: vec![], ..by_value.clone() };
     let inner = vec![RequestOp::Transaction(by_value); 8];
@@ -115,12 +115,12 @@ fn counting_visits_only_the_necessary_keys() {
 #[test]
 fn a_small_query_visits_few_keys() {
     let most = limits::SMALL_QUERY_VISITS as usize;
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     (0..=most).for_each(|number| {
-        apply(&mut machine, &alone(put(&format!("k{number:05}"), "x")));
+        apply(&mut machine, &unstamped(put(&format!("k{number:05}"), "x")));
     });
     let first = machine.revision().0 - most as u64;
-    apply(&mut machine, &alone(put("after", "x")));
+    apply(&mut machine, &unstamped(put("after", "x")));
     let revision = machine.revision().0 - 1;
     let limited = RangeRequest { limit: 1, count_only: false, ..count("k00000", 0) };
     let by_value = RangeRequest { sort_target: SortTarget::Value, ..limited.clone() };
@@ -168,24 +168,24 @@ fn a_cancelled_query_stops_early() {
     let machine = machine_with_many_keys();
     let by_value = RangeRequest { sort_target: SortTarget::Value, ..RangeRequest::default() };
     for query in [by_value, count("k", 5)] {
-        let asked = Cell::new(0);
-        let patience = || {
-            asked.set(asked.get() + 1);
-            asked.get() <= 100
+        let calls = Cell::new(0);
+        let keep_going = || {
+            calls.set(calls.get() + 1);
+            calls.get() <= 100
         };
-        machine.query_whole(&Query::Range(query), &patience);
-        assert!((100..110).contains(&asked.get()), "{}", asked.get());
+        machine.query_whole(&Query::Range(query), &keep_going);
+        assert!((100..110).contains(&calls.get()), "{}", calls.get());
     }
 }
 
 /// A range that otherwise takes many pages comes as one answer.
 #[test]
 fn a_whole_range_is_all_of_its_pages() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     for number in 0..7 {
         let value =
             format!("{}{}", number * 3 % 7, "x".repeat(limits::MAX_ANSWER_PAYLOAD_BYTES / 2));
-        apply(&mut machine, &alone(put(&format!("k{number}"), &value)));
+        apply(&mut machine, &unstamped(put(&format!("k{number}"), &value)));
     }
     for (limit, sort_target) in
         [(0, SortTarget::Key), (0, SortTarget::Value), (5, SortTarget::Value), (7, SortTarget::Key)]
@@ -211,21 +211,21 @@ fn a_whole_range_is_all_of_its_pages() {
 /// etcd's lease ids are signed.
 #[test]
 fn leases_are_compared_as_signed() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let (id, key) = (LeaseId(u64::MAX), bytes("a"));
-    apply(&mut machine, &alone(Operation::LeaseGrant { id, ttl: 9 }));
+    apply(&mut machine, &unstamped(Operation::LeaseGrant { id, ttl: 9 }));
     let put = PutRequest { key: key.clone(), lease: id, ..PutRequest::default() };
     let success = vec![RequestOp::Put(put)];
     let leased = Transaction { success, ..Transaction::default() };
-    apply(&mut machine, &alone(Operation::Transaction(leased)));
+    apply(&mut machine, &unstamped(Operation::Transaction(leased)));
     for (name, wanted) in [("a", 1), ("absent", i64::MIN as u64)] {
         let (start, end) = (bytes(name), after(name.as_bytes()));
         let target = CompareTarget::Lease(LeaseId(wanted));
         let result = if wanted == 1 { CompareResult::Less } else { CompareResult::Greater };
         let compare = vec![Compare { start, end, result, target }];
         let transaction = Transaction { compare, ..Transaction::default() };
-        let outcome = apply(&mut machine, &alone(Operation::Transaction(transaction)));
-        let Effect::Transaction(result) = outcome.effect else { panic!("{outcome:?}") };
+        let outcome = apply(&mut machine, &unstamped(Operation::Transaction(transaction)));
+        let OperationResult::Transaction(result) = outcome.effect else { panic!("{outcome:?}") };
         assert!(result.succeeded, "{name}");
     }
 }
@@ -233,12 +233,12 @@ fn leases_are_compared_as_signed() {
 /// As in etcd, a refused put decides the refusal, wherever it is in the transaction.
 #[test]
 fn puts_are_checked_before_ranges() {
-    let mut machine = machine_with_a_past();
+    let mut machine = machine_with_history();
     let (key, lease) = (bytes("a"), LeaseId(7));
     let put = RequestOp::Put(PutRequest { key, lease, ..PutRequest::default() });
     let inner = Transaction { success: vec![put], ..Transaction::default() };
     let success = vec![RequestOp::Range(count("", 99)), RequestOp::Transaction(inner)];
     let transaction = Transaction { success, ..Transaction::default() };
-    let outcome = apply(&mut machine, &alone(Operation::Transaction(transaction)));
+    let outcome = apply(&mut machine, &unstamped(Operation::Transaction(transaction)));
     assert_eq!(refused(&outcome), Some(Refusal::LeaseNotFound));
 }

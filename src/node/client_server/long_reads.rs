@@ -7,7 +7,7 @@
 //!
 //! # The rule
 //! The replica only confirms such a read, as if the client had asked for the revision. If the read
-//! turns out to be [little work](crate::kv::Machine::query_small), it is then answered at once from
+//! turns out to be [little work](crate::kv::StateMachine::query_small), it is then answered at once from
 //! the state. Otherwise a separate thread answers it from a copy. Only a few such reads run at the
 //! same time. The others wait, but no longer than their clients do. A waiting read counts as a
 //! request in flight, and these are limited.
@@ -19,27 +19,27 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::kv::{Machine, Query};
-use crate::node::desk::{Desk, Share, refused};
-use crate::replica::{Consistency, Refused, Request, Response};
+use crate::kv::{Query, StateMachine};
+use crate::node::in_flight::{ConnectionShare, InFlightRequests, refused};
+use crate::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Maximum number of answers that are computed at the same time.
-const AT_ONCE: usize = 2;
+const MAX_CONCURRENT: usize = 2;
 
 /// Function that returns a copy of the state, if there is one.
-pub type State = Box<dyn Fn() -> Option<Machine>>;
+pub type StateSource = Box<dyn Fn() -> Option<StateMachine>>;
 
 /// Answers expensive reads outside the node's thread.
 pub struct LongReads {
-    desk: Rc<Desk>,
-    state: State,
-    places: Arc<Semaphore>,
+    in_flight: Rc<InFlightRequests>,
+    state: StateSource,
+    permits: Arc<Semaphore>,
 }
 
 impl LongReads {
-    /// Creates a reader whose requests go through `desk`.
-    pub fn new(desk: Rc<Desk>, state: State) -> LongReads {
-        LongReads { desk, state, places: Arc::new(Semaphore::new(AT_ONCE)) }
+    /// Creates a reader whose requests go through `in_flight`.
+    pub fn new(in_flight: Rc<InFlightRequests>, state: StateSource) -> LongReads {
+        LongReads { in_flight, state, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
     }
 
     /// Returns the query of a request, if it may be expensive.
@@ -52,14 +52,14 @@ impl LongReads {
     /// Answers an expensive query.
     pub async fn answer(
         &self,
-        share: &Rc<Share>,
+        share: &Rc<ConnectionShare>,
         (query, consistency): (Query, Consistency),
         timeout: Duration,
     ) -> Response {
         let deadline = Instant::now() + timeout;
         let request = Request::Read { query: Query::Revision.encode(), consistency };
         // Kept until the end, so that the read counts as a request in flight.
-        let mut confirmed = match self.desk.ask(share, request, timeout) {
+        let mut confirmed = match self.in_flight.submit(share, request, timeout) {
             Ok(asked) => asked,
             Err(response) => return response,
         };
@@ -67,26 +67,28 @@ impl LongReads {
             Response::Answer(_) => {}
             other => return other,
         }
-        let nobody = || refused(Refused::Stopping, "this node's state is unavailable; try another");
-        let Some(state) = (self.state)() else { return nobody() };
+        let unavailable =
+            || refused(RefusalReason::Stopping, "this node's state is unavailable; try another");
+        let Some(state) = (self.state)() else { return unavailable() };
         if let Some(answer) = state.query_small(&query) {
             return Response::Answer(answer.encode());
         }
         drop(state);
-        let late = || refused(Refused::TimedOut, "the read timed out behind other expensive reads");
-        let place = match timeout_at(deadline, Arc::clone(&self.places).acquire_owned()).await {
-            Ok(Ok(place)) => place,
+        let late =
+            || refused(RefusalReason::TimedOut, "the read timed out behind other expensive reads");
+        let permit = match timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await {
+            Ok(Ok(permit)) => permit,
             Ok(Err(_)) | Err(_) => return late(),
         };
-        let Some(state) = (self.state)() else { return nobody() };
-        let made = tokio::task::spawn_blocking(move || {
-            let _place = place;
+        let Some(state) = (self.state)() else { return unavailable() };
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
             state.query(&query).encode()
         });
-        match timeout_at(deadline, made).await {
+        match timeout_at(deadline, task).await {
             Ok(Ok(answer)) => Response::Answer(answer),
-            Ok(Err(_)) => nobody(),
-            Err(_) => refused(Refused::TimedOut, "the read is expensive and timed out"),
+            Ok(Err(_)) => unavailable(),
+            Err(_) => refused(RefusalReason::TimedOut, "the read is expensive and timed out"),
         }
     }
 }
@@ -97,14 +99,14 @@ mod tests {
 
     use super::*;
     use crate::kv::{Command, Operation, RangeRequest, SortTarget};
-    use crate::node::desk::DeskLimits;
+    use crate::node::in_flight::InFlightLimits;
     use crate::node::inbox::Inbox;
     use crate::replica::Event;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
-    fn machine(keys: usize) -> Machine {
-        let mut machine = Machine::new();
+    fn machine(keys: usize) -> StateMachine {
+        let mut machine = StateMachine::new();
         for number in 0..keys {
             let (key, value) = (format!("{number:05}").into(), format!("{}", keys - number).into());
             let command = Command { session: None, operation: Operation::Put { key, value } };
@@ -127,22 +129,23 @@ mod tests {
         tokio::task::LocalSet::new().block_on(&runtime, async {
             let (busy, opened) = mpsc::channel();
             tokio::task::spawn_blocking(move || opened.recv());
-            tokio::time::timeout(PATIENCE, test(busy)).await.expect("the test hangs");
+            tokio::time::timeout(TIMEOUT, test(busy)).await.expect("the test hangs");
         });
     }
 
     /// Sends a read to a node with that many keys, and confirms it.
     async fn ask(keys: usize) -> tokio::task::JoinHandle<Response> {
         let inbox = Rc::new(Inbox::default());
-        let desk = Rc::new(Desk::new(inbox.clone(), DeskLimits::default()));
+        let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
         let machine = machine(keys);
-        let reads = LongReads::new(desk.clone(), Box::new(move || Some(machine.clone())));
+        let reads = LongReads::new(in_flight.clone(), Box::new(move || Some(machine.clone())));
         let request =
             Request::Read { query: query().encode(), consistency: Consistency::Linearizable };
         let wanted = LongReads::wanted(&request).unwrap();
-        let asking = tokio::task::spawn_local(async move {
-            reads.answer(&Rc::default(), wanted, PATIENCE).await
-        });
+        let asking =
+            tokio::task::spawn_local(
+                async move { reads.answer(&Rc::default(), wanted, TIMEOUT).await },
+            );
         let ticket = loop {
             match inbox.pop() {
                 Some(Event::Client { ticket, .. }) => break ticket,
@@ -151,7 +154,7 @@ mod tests {
             }
         };
         assert!(!asking.is_finished(), "the read is not confirmed yet");
-        desk.answer(ticket, Response::Answer(machine_revision()));
+        in_flight.answer(ticket, Response::Answer(machine_revision()));
         asking
     }
 

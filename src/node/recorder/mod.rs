@@ -25,7 +25,7 @@ pub mod ring;
 pub mod spool;
 #[cfg(test)]
 mod tests;
-mod waiting;
+mod write_queue;
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,8 @@ use crate::record::{CORE, Header, Record, State, begin_file, digest, write_recor
 use crate::replica;
 use crate::types::{ClusterId, Instant, NodeId};
 use ring::Ring;
-use spool::{Left, Spool};
-use waiting::Waiting;
+use spool::{Spool, UnwrittenParts};
+use write_queue::WriteQueue;
 
 /// Maximum size of the steps in one file, in bytes.
 pub const FILE_BYTES: usize = 16 << 20;
@@ -48,10 +48,10 @@ pub const FILE_BYTES: usize = 16 << 20;
 pub const RING_BYTES: u64 = 64 << 20;
 
 /// Delay before the next attempt after a failure.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Interval between digests of the core's state in the recording, in the node's own time.
-const STATE_EVERY: Duration = Duration::from_secs(5);
+const DIGEST_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Name of the current [`spool`] in the recording's directory.
 const SPOOL: &str = "last-moments";
@@ -61,8 +61,8 @@ const KILLED_SPOOL: &str = "last-moments.killed";
 
 /// Returns the parts that are missing from the recording in `directory`, oldest first. Parts are
 /// missing if the node was killed or is still running.
-pub fn left_in(directory: &Path) -> std::io::Result<Vec<Left>> {
-    [KILLED_SPOOL, SPOOL].iter().map(|name| Left::read(&directory.join(name))).collect()
+pub fn unwritten_parts(directory: &Path) -> std::io::Result<Vec<UnwrittenParts>> {
+    [KILLED_SPOOL, SPOOL].iter().map(|name| UnwrittenParts::read(&directory.join(name))).collect()
 }
 
 /// Location, owner and size limits of a recording.
@@ -80,7 +80,7 @@ pub struct Options {
 impl Options {
     /// Returns options with the default sizes.
     pub fn new(directory: PathBuf, cluster: ClusterId, node: NodeId) -> Options {
-        let (file_bytes, ring_bytes, retry) = (FILE_BYTES, RING_BYTES, RETRY);
+        let (file_bytes, ring_bytes, retry) = (FILE_BYTES, RING_BYTES, RETRY_DELAY);
         Options { directory, cluster, node, file_bytes, ring_bytes, retry }
     }
 }
@@ -90,7 +90,7 @@ impl Options {
 pub struct Recorder {
     header: Header,
     file_bytes: usize,
-    waiting: Arc<Waiting>,
+    queue: Arc<WriteQueue>,
     /// `None` if the file system does not support it.
     spool: Option<spool::Writer>,
     /// Number of parts passed to the writing thread.
@@ -100,7 +100,7 @@ pub struct Recorder {
     steps: u64,
     /// Number of bytes in the current file; `None` if the next step must begin a new file.
     file: Option<usize>,
-    noted: Instant,
+    last_digest_at: Instant,
     /// Step being recorded; empty if it is not recorded.
     step: Vec<u8>,
 }
@@ -110,12 +110,12 @@ impl Recorder {
     pub fn start(options: &Options) -> std::io::Result<Recorder> {
         let mut ring = Ring::new(&options.directory, options.file_bytes, options.ring_bytes);
         let spool = begin_spool(&options.directory, &mut ring);
-        let waiting = Arc::new(Waiting::default());
-        let (theirs, retry, marked) = (waiting.clone(), options.retry, spool.clone());
+        let queue = Arc::new(WriteQueue::default());
+        let (writer_queue, retry, marked) = (queue.clone(), options.retry, spool.clone());
         let directory = options.directory.clone();
         let work = move || {
-            complete(&directory.join(KILLED_SPOOL), &mut ring);
-            if waiting::write(&theirs, ring, retry, marked.as_deref()) {
+            recover_spool(&directory.join(KILLED_SPOOL), &mut ring);
+            if write_queue::write(&writer_queue, ring, retry, marked.as_deref()) {
                 // If this fails, the next start finds that the spool holds no missing parts.
                 let _ = std::fs::remove_file(directory.join(SPOOL));
             }
@@ -126,33 +126,33 @@ impl Recorder {
             node: options.node,
             build: crate::observe::VERSION.into(),
             core: CORE.into(),
-            life: unix(),
+            life: unix_nanos(),
             first_step: 0,
         };
         Ok(Recorder {
             header,
             file_bytes: options.file_bytes,
-            waiting,
+            queue,
             spool: spool.map(spool::Writer::new),
             sequence: 0,
             thread: Some(thread),
             steps: 0,
             file: None,
-            noted: Instant::default(),
+            last_digest_at: Instant::default(),
             step: Vec::new(),
         })
     }
 
     /// Records the core's state at intervals, and begins a new file if necessary.
-    fn look_up<C: Consensus>(&mut self, core: &C, now: Instant) {
+    fn maintain_file<C: Consensus>(&mut self, core: &C, now: Instant) {
         match self.file {
             Some(bytes) if bytes >= self.file_bytes => {
-                let state = self.note(core, now);
+                let state = self.capture_state(core, now);
                 self.write::<C>(&Record::End(state));
                 self.begin(core, now);
             }
-            Some(_) if now.since(self.noted) >= STATE_EVERY => {
-                let state = self.note(core, now);
+            Some(_) if now.since(self.last_digest_at) >= DIGEST_INTERVAL => {
+                let state = self.capture_state(core, now);
                 self.write::<C>(&Record::State(state));
             }
             Some(_) => {}
@@ -161,7 +161,7 @@ impl Recorder {
     }
 
     fn begin<C: Consensus>(&mut self, core: &C, now: Instant) {
-        if !self.waiting.has_room() {
+        if !self.queue.has_room() {
             return;
         }
         self.header.first_step = self.steps;
@@ -170,32 +170,32 @@ impl Recorder {
         if let Some(spool) = &mut self.spool {
             spool.append(self.sequence, true, &header);
         }
-        self.waiting.begin(self.sequence, header);
+        self.queue.begin(self.sequence, header);
         self.file = Some(0);
-        let state = self.note(core, now);
+        let state = self.capture_state(core, now);
         self.write(&Record::Checkpoint { state, core });
         // Only the steps count towards the size of a file, because a checkpoint may be larger than
         // all of them.
         self.file = self.file.map(|_| 0);
     }
 
-    fn note<C: Consensus>(&mut self, core: &C, now: Instant) -> State {
-        self.noted = now;
-        State { digest: digest::of(core), now, unix: unix() }
+    fn capture_state<C: Consensus>(&mut self, core: &C, now: Instant) -> State {
+        self.last_digest_at = now;
+        State { digest: digest::of(core), now, unix: unix_nanos() }
     }
 
     fn write<C: Consensus>(&mut self, record: &Record<&Input<C>, &C>) {
         write_record(record, &mut self.step);
-        self.hand_over();
+        self.enqueue_step();
     }
 
-    fn hand_over(&mut self) {
+    fn enqueue_step(&mut self) {
         self.sequence += 1;
         if let Some(spool) = &mut self.spool {
             spool.append(self.sequence, false, &self.step);
         }
         self.file = match self.file {
-            Some(bytes) if self.waiting.push(self.sequence, &self.step) => {
+            Some(bytes) if self.queue.push(self.sequence, &self.step) => {
                 Some(bytes + self.step.len())
             }
             _ => None,
@@ -206,7 +206,7 @@ impl Recorder {
 
 impl<C: Consensus> replica::Recorder<C> for Recorder {
     fn before(&mut self, core: &C, now: Instant, input: &Input<C>) {
-        self.look_up(core, now);
+        self.maintain_file(core, now);
         if self.file.is_some() {
             write_record::<_, &C>(&Record::Step { now, input }, &mut self.step);
         }
@@ -222,7 +222,7 @@ impl<C: Consensus> replica::Recorder<C> for Recorder {
 
     fn end(&mut self, core: &C, now: Instant) {
         if self.file.is_some() {
-            let state = self.note(core, now);
+            let state = self.capture_state(core, now);
             self.write::<C>(&Record::End(state));
         }
     }
@@ -231,9 +231,9 @@ impl<C: Consensus> replica::Recorder<C> for Recorder {
 impl Drop for Recorder {
     fn drop(&mut self) {
         if !self.step.is_empty() {
-            self.hand_over();
+            self.enqueue_step();
         }
-        self.waiting.close();
+        self.queue.close();
         if let Some(thread) = self.thread.take() {
             // The thread has logged everything that it could not write.
             let _ = thread.join();
@@ -247,7 +247,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
     let (path, killed) = (directory.join(SPOOL), directory.join(KILLED_SPOOL));
     if path.exists() {
         // This spool is even older. The previous process exited before its thread could append it.
-        complete(&killed, ring);
+        recover_spool(&killed, ring);
     }
     let begin = || {
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
@@ -267,12 +267,12 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
     }
 }
 
-fn complete(killed: &Path, ring: &mut Ring) {
+fn recover_spool(killed: &Path, ring: &mut Ring) {
     if let Err(error) = ring.complete(killed) {
         tracing::warn!("the recording lacks the last steps before the node was killed: {error}");
     }
 }
 
-fn unix() -> u64 {
+fn unix_nanos() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_nanos() as u64)
 }

@@ -10,7 +10,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use super::spool::{Left, Part};
+use super::spool::{Part, UnwrittenParts};
 use crate::record::block;
 
 /// Maximum number of files, however short.
@@ -25,12 +25,12 @@ pub struct Ring {
     directory: PathBuf,
     /// Maximum total size in bytes of the files before the current one.
     older_bytes: u64,
-    file: Option<Current>,
+    file: Option<CurrentFile>,
 }
 
 /// File that is being written.
 #[derive(Debug)]
-struct Current {
+struct CurrentFile {
     file: File,
     number: u64,
     length: u64,
@@ -72,11 +72,11 @@ impl Ring {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let files = files(&self.directory)?;
         let number = files.last().map_or(1, |(number, _)| number + 1);
-        self.forget(files)?;
+        self.delete_oldest(files)?;
         let path = self.path(number);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(header)?;
-        self.file = Some(Current { file, number, length: header.len() as u64 });
+        self.file = Some(CurrentFile { file, number, length: header.len() as u64 });
         Ok(())
     }
 
@@ -97,18 +97,18 @@ impl Ring {
         }
         file.set_len(length)?;
         file.seek(SeekFrom::End(0))?;
-        self.file = Some(Current { file, number, length });
+        self.file = Some(CurrentFile { file, number, length });
         Ok(())
     }
 
     /// Appends the parts that a killed process left in the file at `path`, and deletes that file.
     pub fn complete(&mut self, path: &Path) -> io::Result<()> {
-        let left = Left::read(path)?;
+        let unwritten = UnwrittenParts::read(path)?;
         let completed = (|| {
-            if let (Some(mark), false) = (left.mark, left.parts.is_empty()) {
+            if let (Some(mark), false) = (unwritten.mark, unwritten.parts.is_empty()) {
                 self.resume(mark.file, mark.length)?;
             }
-            for part in left.parts {
+            for part in unwritten.parts {
                 match part {
                     Part::Begin(header) => self.begin(&header)?,
                     Part::Records(records) => self.write(&records)?,
@@ -128,7 +128,7 @@ impl Ring {
         self.file.as_ref().map(|current| (current.number, current.length))
     }
 
-    fn forget(&self, files: Vec<(u64, PathBuf)>) -> io::Result<()> {
+    fn delete_oldest(&self, files: Vec<(u64, PathBuf)>) -> io::Result<()> {
         let (mut bytes, mut kept) = (0, 0);
         for (_, path) in files.into_iter().rev() {
             bytes += path.metadata()?.len();
@@ -142,7 +142,7 @@ impl Ring {
 
     /// Writes complete records to the current file.
     pub fn write(&mut self, records: &[u8]) -> io::Result<()> {
-        let Some(Current { file, length, .. }) = &mut self.file else {
+        let Some(CurrentFile { file, length, .. }) = &mut self.file else {
             return Err(io::Error::other("the recording has no open file"));
         };
         let head = block(records);

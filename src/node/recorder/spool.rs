@@ -55,7 +55,7 @@ const HALF_BYTES: usize = 8 << 20;
 const FILE_BYTES: usize = HALVES_AT + 2 * HALF_BYTES;
 
 /// Size of a part's header: sequence number, length with kind, and checksum.
-const PART_HEAD: usize = 16;
+const PART_HEADER_BYTES: usize = 16;
 
 /// Flag in a part's length: the part begins a file of the recording.
 const BEGINS_FILE: u32 = 1 << 31;
@@ -71,7 +71,7 @@ const HEAD: usize = 11;
 const PREPARED: usize = 12;
 
 /// Minimum and maximum number of bytes that are made writable in advance.
-const AHEAD: (usize, usize) = (64 << 10, 2 << 20);
+const PREFAULT_BYTES: (usize, usize) = (64 << 10, 2 << 20);
 
 /// Alignment that suits every page size up to this one.
 const PAGE: usize = 4096;
@@ -158,7 +158,7 @@ impl Spool {
         let before = self.word(PREPARED).swap(head as u64, Ordering::Relaxed) as usize;
         let moved = (head + 2 * HALF_BYTES - before) % (2 * HALF_BYTES);
         let from = (HALVES_AT + head) / PAGE * PAGE;
-        let length = (2 * moved).clamp(AHEAD.0, AHEAD.1).min(FILE_BYTES - from);
+        let length = (2 * moved).clamp(PREFAULT_BYTES.0, PREFAULT_BYTES.1).min(FILE_BYTES - from);
         // SAFETY: `from` is within the mapping, and so are the `length` bytes after it.
         let next = unsafe { self.map.add(from) };
         // SAFETY: the memory is mapped, and this advice does not change its contents. Kernels
@@ -198,7 +198,7 @@ impl Writer {
 
     /// Appends part `sequence`. A part that is larger than a half is omitted.
     pub fn append(&mut self, sequence: u64, begins_file: bool, bytes: &[u8]) {
-        let size = (PART_HEAD + bytes.len()).next_multiple_of(8);
+        let size = (PART_HEADER_BYTES + bytes.len()).next_multiple_of(8);
         if size > HALF_BYTES {
             return;
         }
@@ -207,7 +207,7 @@ impl Writer {
             self.spool.word(USED_AT[self.half]).store(0, Ordering::Release);
         }
         let kind = if begins_file { BEGINS_FILE } else { 0 };
-        let mut head = [0; PART_HEAD];
+        let mut head = [0; PART_HEADER_BYTES];
         head[..8].copy_from_slice(&sequence.to_le_bytes());
         head[8..12].copy_from_slice(&(bytes.len() as u32 | kind).to_le_bytes());
         let checksum = checksum(&head[..12], bytes);
@@ -217,8 +217,8 @@ impl Writer {
         // accesses; `head` and `bytes` are ordinary memory.
         unsafe {
             let to = self.spool.map.add(at);
-            ptr::copy_nonoverlapping(head.as_ptr(), to.as_ptr(), PART_HEAD);
-            let to = to.add(PART_HEAD);
+            ptr::copy_nonoverlapping(head.as_ptr(), to.as_ptr(), PART_HEADER_BYTES);
+            let to = to.add(PART_HEADER_BYTES);
             ptr::copy_nonoverlapping(bytes.as_ptr(), to.as_ptr(), bytes.len());
         }
         self.used += size;
@@ -235,23 +235,23 @@ fn checksum(head: &[u8], bytes: &[u8]) -> u32 {
 
 /// Parts that a killed process has left and that the recording on disk lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Left {
+pub struct UnwrittenParts {
     /// `None` if that process began no file.
     pub mark: Option<Mark>,
     pub parts: Vec<Part>,
 }
 
-impl Left {
+impl UnwrittenParts {
     /// Reads the file at `path`. Returns no parts if it does not exist or is damaged.
-    pub fn read(path: &Path) -> io::Result<Left> {
+    pub fn read(path: &Path) -> io::Result<UnwrittenParts> {
         match std::fs::read(path) {
-            Ok(file) => Ok(Left::parse(&file).unwrap_or_default()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Left::default()),
+            Ok(file) => Ok(UnwrittenParts::parse(&file).unwrap_or_default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UnwrittenParts::default()),
             Err(error) => Err(error),
         }
     }
 
-    fn parse(file: &[u8]) -> Option<Left> {
+    fn parse(file: &[u8]) -> Option<UnwrittenParts> {
         let word = |at: usize| {
             let bytes = file.get(at * 8..at * 8 + 8)?;
             Some(u64::from_le_bytes(bytes.try_into().ok()?))
@@ -275,20 +275,20 @@ impl Left {
         parts.sort_by_key(|(sequence, _)| *sequence);
         // Only parts that continue the recording without a gap are usable.
         let mut next = mark.map_or(1, |mark| mark.sequence + 1);
-        let mut lacking = Vec::new();
+        let mut missing = Vec::new();
         for (sequence, part) in parts {
             if sequence == next {
-                lacking.push(part);
+                missing.push(part);
                 next += 1;
             }
         }
-        Some(Left { mark, parts: lacking })
+        Some(UnwrittenParts { mark, parts: missing })
     }
 }
 
 /// Adds the parts in `half` to `parts`, up to the first damaged one.
 fn parts_of(mut half: &[u8], parts: &mut Vec<(u64, Part)>) {
-    while let Some((head, rest)) = half.split_first_chunk::<PART_HEAD>() {
+    while let Some((head, rest)) = half.split_first_chunk::<PART_HEADER_BYTES>() {
         let number =
             |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let length = (number(8) & !BEGINS_FILE) as usize;
@@ -302,7 +302,7 @@ fn parts_of(mut half: &[u8], parts: &mut Vec<(u64, Part)>) {
             _ => Part::Begin(bytes.to_vec()),
         };
         parts.push((sequence, part));
-        let size = (PART_HEAD + length).next_multiple_of(8);
+        let size = (PART_HEADER_BYTES + length).next_multiple_of(8);
         half = half.get(size..).unwrap_or_default();
     }
 }
@@ -319,21 +319,21 @@ mod tests {
     fn unwritten_parts_are_read_back_in_order() {
         let temporary = tempfile::tempdir().unwrap();
         let path = temporary.path().join("spool");
-        assert_eq!(Left::read(&path).unwrap(), Left::default());
+        assert_eq!(UnwrittenParts::read(&path).unwrap(), UnwrittenParts::default());
         let spool = Spool::create(&path).unwrap();
         spool.prepare();
         let mut writer = Writer::new(spool.clone());
         writer.append(1, true, b"header");
         writer.append(2, false, &[7; 13]);
         let all = vec![Part::Begin(b"header".to_vec()), records(7, 13)];
-        assert_eq!(Left::read(&path).unwrap(), Left { mark: None, parts: all });
+        assert_eq!(UnwrittenParts::read(&path).unwrap(), UnwrittenParts { mark: None, parts: all });
         let mark = Mark { file: 3, length: 99, sequence: 1 };
         spool.mark(mark);
-        let left = Left { mark: Some(mark), parts: vec![records(7, 13)] };
-        assert_eq!(Left::read(&path).unwrap(), left);
+        let left = UnwrittenParts { mark: Some(mark), parts: vec![records(7, 13)] };
+        assert_eq!(UnwrittenParts::read(&path).unwrap(), left);
         // If the process is killed, nothing unmaps the file, and its contents are the same.
         drop((writer, spool));
-        assert_eq!(Left::read(&path).unwrap(), left);
+        assert_eq!(UnwrittenParts::read(&path).unwrap(), left);
     }
 
     #[test]
@@ -348,7 +348,7 @@ mod tests {
         }
         let left = |sequence| {
             spool.mark(Mark { file: 1, length: 1, sequence });
-            Left::read(&path).unwrap().parts
+            UnwrittenParts::read(&path).unwrap().parts
         };
         assert_eq!(left(5), [records(6, third), records(7, third)]);
         assert!(left(1).is_empty(), "the next one is overwritten");
@@ -368,8 +368,12 @@ mod tests {
         for (at, parts) in [(HALVES_AT + 24 + 16, 1), (HALVES_AT + 24 + 8, 1), (0, 0), (8, 0)] {
             let mut bytes = whole.clone();
             bytes[at] ^= 1;
-            assert_eq!(Left::parse(&bytes).unwrap_or_default().parts.len(), parts, "{at}");
+            assert_eq!(
+                UnwrittenParts::parse(&bytes).unwrap_or_default().parts.len(),
+                parts,
+                "{at}"
+            );
         }
-        assert_eq!(Left::parse(&whole[..100]), None);
+        assert_eq!(UnwrittenParts::parse(&whole[..100]), None);
     }
 }

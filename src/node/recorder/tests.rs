@@ -8,25 +8,25 @@ use bytes::Bytes;
 
 use super::*;
 use crate::consensus::raft::Raft;
-use crate::consensus::{Config, Configuration, Proposal, Saved, SnapshotMark};
+use crate::consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
 use crate::record::{Ending, Reader, Replayed, replay};
 use crate::replica::Recorder as _;
-use crate::types::Ticket;
+use crate::types::RequestId;
 
 /// Only member of a group, and its recorder.
-struct Alone {
+struct SingleNode {
     core: Raft,
     now: Instant,
     recorder: Option<Recorder>,
 }
 
-impl Alone {
-    fn recorded_in(directory: &Path) -> Alone {
+impl SingleNode {
+    fn recorded_in(directory: &Path) -> SingleNode {
         let configuration =
             Configuration { voters: [NodeId(1)].into(), ..Configuration::default() };
-        let saved = Saved {
+        let saved = PersistedState {
             hard_state: Default::default(),
-            snapshot: SnapshotMark { configuration, ..Default::default() },
+            snapshot: SnapshotMetadata { configuration, ..Default::default() },
             log_start: Default::default(),
             configurations: Vec::new(),
             term_runs: Vec::new(),
@@ -42,13 +42,13 @@ impl Alone {
             ..Options::new(directory.to_owned(), ClusterId(9), NodeId(1))
         };
         let recorder = Recorder::start(&options).unwrap();
-        let mut alone = Alone { core, now, recorder: Some(recorder) };
-        alone.now = alone.core.next_deadline().unwrap();
-        alone.tell(Input::Elapsed);
-        alone
+        let mut node = SingleNode { core, now, recorder: Some(recorder) };
+        node.now = node.core.next_deadline().unwrap();
+        node.step(Input::Elapsed);
+        node
     }
 
-    fn tell(&mut self, input: Input<Raft>) {
+    fn step(&mut self, input: Input<Raft>) {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             self.now = self.now + Duration::from_millis(1);
@@ -71,7 +71,7 @@ impl Alone {
 
     fn put(&mut self) {
         let command = Bytes::from(vec![b'x'; 100]);
-        self.tell(Input::Propose(vec![Proposal { ticket: Ticket(1), command }]));
+        self.step(Input::Propose(vec![Proposal { ticket: RequestId(1), command }]));
     }
 
     fn end(mut self) {
@@ -91,14 +91,14 @@ fn replayed(directory: &Path) -> Vec<(Header, Replayed)> {
 
 #[test]
 fn the_oldest_files_are_deleted_and_the_rest_can_be_replayed() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("record");
-    let mut alone = Alone::recorded_in(&directory);
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path().join("record");
+    let mut node = SingleNode::recorded_in(&directory);
     for _ in 0..1_000 {
-        alone.put();
+        node.put();
     }
-    let steps = alone.recorder.as_ref().unwrap().steps;
-    alone.end();
+    let steps = node.recorder.as_ref().unwrap().steps;
+    node.end();
     let files = ring::files(&directory).unwrap();
     assert!(files.len() > 3 && files[0].0 > 1, "{files:?}");
     let bytes: u64 = files.iter().map(|(_, path)| path.metadata().unwrap().len()).sum();
@@ -137,35 +137,39 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn a_killed_process_is_recorded_up_to_its_last_step() {
-    let place = tempfile::tempdir().unwrap();
-    let mut alone = Alone::recorded_in(&place.path().join("record"));
+    let temporary = tempfile::tempdir().unwrap();
+    let mut node = SingleNode::recorded_in(&temporary.path().join("record"));
     for round in 0..50 {
-        alone.put();
-        let steps = alone.recorder.as_ref().unwrap().steps;
-        let killed = place.path().join(format!("killed-{round}"));
-        copy(&place.path().join("record"), &killed);
-        Alone::recorded_in(&killed).end();
+        node.put();
+        let steps = node.recorder.as_ref().unwrap().steps;
+        let killed = temporary.path().join(format!("killed-{round}"));
+        copy(&temporary.path().join("record"), &killed);
+        SingleNode::recorded_in(&killed).end();
         let replayed = replayed(&killed);
-        let life = replayed[0].0.life;
-        let (last, left) = replayed.iter().rfind(|(header, _)| header.life == life).unwrap();
+        let incarnation = replayed[0].0.life;
+        let (last, left) = replayed.iter().rfind(|(header, _)| header.life == incarnation).unwrap();
         assert_eq!(last.first_step + left.steps, steps, "round {round}: {left:?}");
-        assert_ne!(replayed.last().unwrap().0.life, life, "the next incarnation is recorded");
+        assert_ne!(
+            replayed.last().unwrap().0.life,
+            incarnation,
+            "the next incarnation is recorded"
+        );
         assert!(!killed.join(SPOOL).exists() && !killed.join(KILLED_SPOOL).exists());
     }
-    alone.end();
+    node.end();
 }
 
 #[test]
 fn a_panicking_core_is_recorded_up_to_the_failing_step() {
-    let place = tempfile::tempdir().unwrap();
-    let mut alone = Alone::recorded_in(place.path());
-    alone.put();
-    let impossible = Input::Persisted { seq: crate::types::Seq(999) };
+    let temporary = tempfile::tempdir().unwrap();
+    let mut node = SingleNode::recorded_in(temporary.path());
+    node.put();
+    let impossible = Input::Persisted { seq: crate::types::WriteId(999) };
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(move || {
-        alone.tell(impossible);
+        node.step(impossible);
     }));
     assert!(ended.is_err());
-    let [(_, replayed)] = &replayed(place.path())[..] else { panic!() };
+    let [(_, replayed)] = &replayed(temporary.path())[..] else { panic!() };
     assert!(matches!(&replayed.ending, Ending::Died { .. }), "{replayed:?}");
 }
 
@@ -173,24 +177,24 @@ fn a_panicking_core_is_recorded_up_to_the_failing_step() {
 /// shows how many are missing.
 #[test]
 fn a_disk_that_fails_leaves_a_gap_of_known_length() {
-    let place = tempfile::tempdir().unwrap();
-    let directory = place.path().join("record");
+    let temporary = tempfile::tempdir().unwrap();
+    let directory = temporary.path().join("record");
     // A directory cannot be created where a file exists.
     fs::write(&directory, "").unwrap();
-    let mut alone = Alone::recorded_in(&directory);
+    let mut node = SingleNode::recorded_in(&directory);
     let deadline = Clock::now() + Duration::from_secs(30);
     let mut steps_before = 0;
     while Clock::now() < deadline && !directory.is_dir() {
-        alone.put();
-        if alone.recorder.as_ref().is_some_and(|it| it.file.is_none()) && steps_before == 0 {
+        node.put();
+        if node.recorder.as_ref().is_some_and(|it| it.file.is_none()) && steps_before == 0 {
             fs::remove_file(&directory).unwrap();
-            steps_before = alone.recorder.as_ref().unwrap().steps;
+            steps_before = node.recorder.as_ref().unwrap().steps;
         }
         std::thread::yield_now();
     }
-    alone.put();
-    let steps = alone.recorder.as_ref().unwrap().steps;
-    alone.end();
+    node.put();
+    let steps = node.recorder.as_ref().unwrap().steps;
+    node.end();
     let replayed = replayed(&directory);
     let (first, _) = &replayed[0];
     assert!(first.first_step >= steps_before && steps_before > 0, "{first:?} {steps_before}");

@@ -10,15 +10,15 @@ use super::*;
 
 /// Monitored program that counts the scrapes.
 struct Program {
-    looks: Cell<i64>,
+    scrapes: Cell<i64>,
     gauge: IntGauge,
     ready: RefCell<Result<(), String>>,
 }
 
-impl Observed for Program {
+impl ProbeSource for Program {
     fn refresh(&self) {
-        self.looks.set(self.looks.get() + 1);
-        self.gauge.set(self.looks.get());
+        self.scrapes.set(self.scrapes.get() + 1);
+        self.gauge.set(self.scrapes.get());
     }
     fn ready(&self) -> Result<(), String> {
         self.ready.borrow().clone()
@@ -29,14 +29,17 @@ fn start(limits: HttpLimits) -> (HttpServer, Rc<Program>) {
     start_with(limits, None)
 }
 
-fn start_with(limits: HttpLimits, guest: Option<Rc<dyn Guest>>) -> (HttpServer, Rc<Program>) {
+fn start_with(
+    limits: HttpLimits,
+    routes: Option<Rc<dyn ExtraRoutes>>,
+) -> (HttpServer, Rc<Program>) {
     let registry = Rc::new(Registry::new("kvtest").unwrap());
     let gauge = registry.gauge("kvraft_looks", "How often it was scraped.").unwrap();
-    let program = Program { looks: Cell::new(0), gauge, ready: RefCell::new(Ok(())) };
+    let program = Program { scrapes: Cell::new(0), gauge, ready: RefCell::new(Ok(())) };
     let program = Rc::new(program);
-    let observed = Rc::clone(&program) as Rc<dyn Observed>;
+    let observed = Rc::clone(&program) as Rc<dyn ProbeSource>;
     let loopback = "127.0.0.1:0".parse().unwrap();
-    (HttpServer::start(loopback, limits, registry, observed, guest).unwrap(), program)
+    (HttpServer::start(loopback, limits, registry, observed, routes).unwrap(), program)
 }
 
 /// Sends `head` and returns everything that the server sends until it closes the connection.
@@ -77,7 +80,7 @@ fn each_scrape_refreshes_the_metrics() {
         let second = get(server.address(), "/metrics?ignored=1").await;
         assert!(second.contains("\nkvraft_looks 2\n"), "{second}");
         get(server.address(), "/health").await;
-        assert_eq!(program.looks.get(), 2, "only a scrape refreshes the metrics");
+        assert_eq!(program.scrapes.get(), 2, "only a scrape refreshes the metrics");
         server.stop().await;
     });
 }
@@ -212,28 +215,28 @@ fn the_server_stops_on_drop_and_listens_only_on_loopback() {
 }
 
 /// Extra route that responds with `bytes` bytes after a notification.
-struct Slow {
+struct SlowRoute {
     bytes: usize,
-    bell: Rc<tokio::sync::Notify>,
+    notify: Rc<tokio::sync::Notify>,
     arrived: Rc<Semaphore>,
 }
 
-impl Slow {
-    fn new(bytes: usize) -> Slow {
-        Slow { bytes, bell: Rc::default(), arrived: Rc::new(Semaphore::new(0)) }
+impl SlowRoute {
+    fn new(bytes: usize) -> SlowRoute {
+        SlowRoute { bytes, notify: Rc::default(), arrived: Rc::new(Semaphore::new(0)) }
     }
 }
 
-impl Guest for Slow {
+impl ExtraRoutes for SlowRoute {
     fn has(&self, path: &str) -> bool {
         path == "/slow"
     }
-    fn answer(&self, _: Request<Incoming>) -> LocalBoxFuture<'static, Response<GuestBody>> {
-        let (bell, bytes) = (Rc::clone(&self.bell), self.bytes);
+    fn answer(&self, _: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        let (notify, bytes) = (Rc::clone(&self.notify), self.bytes);
         self.arrived.add_permits(1);
         async move {
-            bell.notified().await;
-            Response::new(whole(Full::from(vec![b'x'; bytes])))
+            notify.notified().await;
+            Response::new(boxed_body(Full::from(vec![b'x'; bytes])))
         }
         .boxed_local()
     }
@@ -245,9 +248,9 @@ fn extra_routes_have_their_own_limit_and_no_deadline() {
         let short = Duration::from_millis(100);
         let limits =
             HttpLimits { connections: 1, guests: 2, conversation: short, ..HttpLimits::default() };
-        let guest = Slow::new(5);
-        let (bell, arrived) = (Rc::clone(&guest.bell), Rc::clone(&guest.arrived));
-        let (server, _program) = start_with(limits, Some(Rc::new(guest)));
+        let routes = SlowRoute::new(5);
+        let (notify, arrived) = (Rc::clone(&routes.notify), Rc::clone(&routes.arrived));
+        let (server, _program) = start_with(limits, Some(Rc::new(routes)));
         let address = server.address();
         let slow = || tokio::task::spawn_local(async move { get(address, "/slow").await });
         let (first, second) = (slow(), slow());
@@ -259,7 +262,7 @@ fn extra_routes_have_their_own_limit_and_no_deadline() {
         let mut silent = TcpStream::connect(address).await.unwrap();
         assert!(!until_closed(&mut silent).await.contains(" 200 "));
         assert!(get(address, "/health").await.contains(" 200 "));
-        bell.notify_waiters();
+        notify.notify_waiters();
         for answered in [first, second] {
             let answered = answered.await.unwrap();
             assert!(answered.starts_with("HTTP/1.1 200 ") && answered.ends_with("xxxxx"));
@@ -274,9 +277,9 @@ fn a_client_that_does_not_read_an_extra_route_is_disconnected() {
         let limits =
             HttpLimits { conversation: Duration::from_millis(100), ..HttpLimits::default() };
         // More than the buffers of any socket hold.
-        let guest = Slow::new(64 << 20);
-        guest.bell.notify_one();
-        let (server, _program) = start_with(limits, Some(Rc::new(guest)));
+        let routes = SlowRoute::new(64 << 20);
+        routes.notify.notify_one();
+        let (server, _program) = start_with(limits, Some(Rc::new(routes)));
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
         stream.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
         let cut = async {

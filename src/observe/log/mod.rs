@@ -3,7 +3,7 @@
 //! To find the cause of an event, operators compare the logs of several nodes. So each line names
 //! its node and the position in the cluster's history: term and commit index.
 //!
-//! - Code logs events with `tracing`. [`Lines`] adds the fields of the [`Standing`] (node, term,
+//! - Code logs events with `tracing`. [`LineFormatter`] adds the fields of the [`LogContext`] (node, term,
 //!   commit index), except those that the event already has.
 //! - The format is text for people or JSON, one object per line, with the same fields.
 //! - A log must not flood the disk, even if a client can trigger a message millions of times. So
@@ -13,9 +13,9 @@
 //! - Debug and trace lines are not limited, because an operator who enables them wants all of them.
 //!   Neither are the supervisor's lines, because each belongs to a requested action.
 
-mod limit;
-mod lines;
-mod words;
+mod formatter;
+mod json_to_text;
+mod rate_limit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,30 +25,30 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 
-pub use limit::{BURST, REFILL};
-pub use lines::Lines;
-pub use words::{in_words, readable};
+pub use formatter::LineFormatter;
+pub use json_to_text::{format_fields, to_text};
+pub use rate_limit::{BURST, REFILL};
 
 use crate::config::LogFormat;
 use crate::types::{LogIndex, NodeId, Term};
 
 /// Position of a node in its cluster's history, for its log lines. Clones share the same values.
 #[derive(Clone, Debug, Default)]
-pub struct Standing {
+pub struct LogContext {
     node: Option<NodeId>,
     /// Term and commit index. Zero if unknown.
     at: Arc<(AtomicU64, AtomicU64)>,
 }
 
-impl Standing {
+impl LogContext {
     /// Returns the log context of a program that is not a node.
-    pub fn nowhere() -> Standing {
-        Standing::default()
+    pub fn nowhere() -> LogContext {
+        LogContext::default()
     }
 
     /// Returns the log context of `node`, with term and commit index unknown.
-    pub fn of(node: NodeId) -> Standing {
-        Standing { node: Some(node), at: Arc::default() }
+    pub fn of(node: NodeId) -> LogContext {
+        LogContext { node: Some(node), at: Arc::default() }
     }
 
     /// Updates term and commit index.
@@ -58,7 +58,7 @@ impl Standing {
         self.at.1.store(commit_index.0, Ordering::Relaxed);
     }
 
-    fn is_of_a_node(&self) -> bool {
+    fn has_node(&self) -> bool {
         self.node.is_some()
     }
 
@@ -80,7 +80,7 @@ impl Standing {
 pub fn subscriber<W>(
     format: LogFormat,
     filter: EnvFilter,
-    standing: Standing,
+    context: LogContext,
     writer: W,
     colours: bool,
 ) -> impl Subscriber + Send + Sync
@@ -89,7 +89,7 @@ where
 {
     let lines = tracing_subscriber::fmt::layer()
         .with_ansi(colours && format == LogFormat::Text)
-        .event_format(Lines::new(format, standing))
+        .event_format(LineFormatter::new(format, context))
         .with_writer(writer);
     tracing_subscriber::registry().with(filter).with(lines)
 }

@@ -7,11 +7,11 @@ use super::*;
 
 /// Shared buffer that records what the subscriber writes.
 #[derive(Clone, Default)]
-struct Paper(Arc<Mutex<Vec<u8>>>);
+struct SharedBuffer(Arc<Mutex<Vec<u8>>>);
 
-struct Pen<'p>(MutexGuard<'p, Vec<u8>>);
+struct BufferWriter<'p>(MutexGuard<'p, Vec<u8>>);
 
-impl Write for Pen<'_> {
+impl Write for BufferWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.write(bytes)
     }
@@ -21,30 +21,30 @@ impl Write for Pen<'_> {
     }
 }
 
-impl<'p> MakeWriter<'p> for Paper {
-    type Writer = Pen<'p>;
+impl<'p> MakeWriter<'p> for SharedBuffer {
+    type Writer = BufferWriter<'p>;
 
-    fn make_writer(&'p self) -> Pen<'p> {
-        Pen(self.0.lock().unwrap())
+    fn make_writer(&'p self) -> BufferWriter<'p> {
+        BufferWriter(self.0.lock().unwrap())
     }
 }
 
-/// Returns the lines that are logged while `say` runs.
-fn written(format: LogFormat, standing: Standing, say: impl FnOnce()) -> Vec<String> {
-    let paper = Paper::default();
+/// Returns the lines that are logged while `log` runs.
+fn written(format: LogFormat, context: LogContext, log: impl FnOnce()) -> Vec<String> {
+    let buffer = SharedBuffer::default();
     let filter = EnvFilter::new("debug");
-    let subscriber = subscriber(format, filter, standing, paper.clone(), false);
-    tracing::subscriber::with_default(subscriber, say);
-    let bytes = paper.0.lock().unwrap();
+    let subscriber = subscriber(format, filter, context, buffer.clone(), false);
+    tracing::subscriber::with_default(subscriber, log);
+    let bytes = buffer.0.lock().unwrap();
     std::str::from_utf8(&bytes).unwrap().lines().map(str::to_owned).collect()
 }
 
 #[test]
 fn a_line_includes_the_node_term_and_commit_index() {
-    let standing = Standing::of(NodeId(2));
-    let lines = written(LogFormat::Text, standing.clone(), || {
+    let context = LogContext::of(NodeId(2));
+    let lines = written(LogFormat::Text, context.clone(), || {
         tracing::info!("starts");
-        standing.set(Term(3), LogIndex(17));
+        context.set(Term(3), LogIndex(17));
         tracing::warn!(peer = %NodeId(1), "not connected");
         tracing::info!(term = %Term(4), "stands for election");
     });
@@ -62,15 +62,15 @@ fn a_line_includes_the_node_term_and_commit_index() {
 
 #[test]
 fn lines_of_other_programs_have_no_node_fields() {
-    let lines = written(LogFormat::Text, Standing::nowhere(), || tracing::info!("here"));
+    let lines = written(LogFormat::Text, LogContext::nowhere(), || tracing::info!("here"));
     assert!(lines[0].ends_with("INFO here"), "{lines:?}");
 }
 
 #[test]
 fn json_has_the_same_fields_and_numbers_are_numbers() {
-    let standing = Standing::of(NodeId(2));
-    standing.set(Term(3), LogIndex(17));
-    let lines = written(LogFormat::Json, standing, || {
+    let context = LogContext::of(NodeId(2));
+    context.set(Term(3), LogIndex(17));
+    let lines = written(LogFormat::Json, context, || {
         let peer = NodeId(1);
         tracing::warn!(%peer, held_back = 5, why = "a \"quoted\"\nword", ok = true, "lost");
         tracing::info!("12");
@@ -89,11 +89,11 @@ fn json_has_the_same_fields_and_numbers_are_numbers() {
 
 #[test]
 fn node_warnings_are_rate_limited_but_debug_lines_are_not() {
-    let shout = || (0..1000).for_each(|_| tracing::warn!("again"));
-    let node = || Standing::of(NodeId(1));
-    let lines = written(LogFormat::Text, node(), shout);
+    let flood = || (0..1000).for_each(|_| tracing::warn!("again"));
+    let node = || LogContext::of(NodeId(1));
+    let lines = written(LogFormat::Text, node(), flood);
     assert!((BURST as usize..500).contains(&lines.len()), "{}", lines.len());
     let debug = || (0..1000).for_each(|_| tracing::debug!("again"));
     assert_eq!(written(LogFormat::Text, node(), debug).len(), 1000);
-    assert_eq!(written(LogFormat::Text, Standing::nowhere(), shout).len(), 1000);
+    assert_eq!(written(LogFormat::Text, LogContext::nowhere(), flood).len(), 1000);
 }

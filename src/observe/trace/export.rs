@@ -26,7 +26,7 @@ use crate::types::{NodeId, TraceContext};
 
 /// Role of a span in a call between programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum SpanRole {
     /// The program calls another one and waits for the response.
     Client,
     /// Another program called this one.
@@ -39,7 +39,7 @@ pub enum Side {
 #[derive(Clone, Debug)]
 pub struct Span {
     pub name: &'static str,
-    pub side: Side,
+    pub side: SpanRole,
     /// Parent span. `None` if the trace begins here.
     pub parent: Option<TraceContext>,
     pub own: TraceContext,
@@ -63,7 +63,7 @@ static EXPORTER: OnceLock<Exporter> = OnceLock::new();
 ///
 /// # Errors
 /// Returns a readable message if the exporter's settings are invalid.
-pub fn begin(service: &str, node: Option<NodeId>) -> Result<(), String> {
+pub fn init(service: &str, node: Option<NodeId>) -> Result<(), String> {
     let is_set = |name: &str| env::var_os(name).is_some_and(|value| !value.is_empty());
     let named = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
     let is_off = env::var("OTEL_SDK_DISABLED").is_ok_and(|it| it.eq_ignore_ascii_case("true"));
@@ -79,7 +79,7 @@ pub fn begin(service: &str, node: Option<NodeId>) -> Result<(), String> {
         // Tells the processes of one service apart.
         resource = resource.with_attribute(KeyValue::new("service.instance.id", node.to_string()));
     }
-    let (processor, alive) = converse(resource.build())?;
+    let (processor, alive) = spawn_exporter(resource.build())?;
     let scope = InstrumentationScope::builder("kvraft").with_version(crate::observe::VERSION);
     // Later calls in the same process change nothing.
     let _ = EXPORTER.set(Exporter { processor, scope: scope.build(), _alive: alive });
@@ -87,12 +87,12 @@ pub fn begin(service: &str, node: Option<NodeId>) -> Result<(), String> {
 }
 
 /// True if spans are exported.
-pub fn is_on() -> bool {
+pub fn is_enabled() -> bool {
     EXPORTER.get().is_some()
 }
 
 /// Queues `span` for export if it is sampled. It is dropped if the queue is full.
-pub fn tell(span: Span) {
+pub fn export_span(span: Span) {
     let Some(exporter) = EXPORTER.get().filter(|_| span.own.sampled) else { return };
     let attribute = |(name, value): (&'static str, u64)| {
         KeyValue::new(name, i64::try_from(value).unwrap_or(i64::MAX))
@@ -100,11 +100,11 @@ pub fn tell(span: Span) {
     exporter.processor.on_end(SpanData {
         span_context: context(span.own),
         parent_span_id: span.parent.map_or(SpanId::INVALID, |it| SpanId::from(it.span)),
-        parent_span_is_remote: span.side == Side::Server,
+        parent_span_is_remote: span.side == SpanRole::Server,
         span_kind: match span.side {
-            Side::Client => SpanKind::Client,
-            Side::Server => SpanKind::Server,
-            Side::Inside => SpanKind::Internal,
+            SpanRole::Client => SpanKind::Client,
+            SpanRole::Server => SpanKind::Server,
+            SpanRole::Inside => SpanKind::Internal,
         },
         name: span.name.into(),
         start_time: span.from,
@@ -118,10 +118,10 @@ pub fn tell(span: Span) {
     });
 }
 
-/// Waits for up to `patience` until the queued spans are sent. Later spans are dropped.
-pub fn end(patience: Duration) {
+/// Waits for up to `timeout` until the queued spans are sent. Later spans are dropped.
+pub fn shutdown(timeout: Duration) {
     if let Some(exporter) = EXPORTER.get()
-        && let Err(error) = exporter.processor.shutdown_with_timeout(patience)
+        && let Err(error) = exporter.processor.shutdown_with_timeout(timeout)
     {
         tracing::warn!(%error, "could not export all traces");
     }
@@ -133,7 +133,7 @@ fn context(of: TraceContext) -> SpanContext {
 }
 
 /// Starts the thread that talks to the collector.
-fn converse(resource: Resource) -> Result<(BatchSpanProcessor, oneshot::Sender<()>), String> {
+fn spawn_exporter(resource: Resource) -> Result<(BatchSpanProcessor, oneshot::Sender<()>), String> {
     let (alive, until) = oneshot::channel::<()>();
     let (begun, ready) = mpsc::sync_channel(1);
     let work = move || {

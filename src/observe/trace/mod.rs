@@ -40,11 +40,11 @@ pub fn current() -> Option<TraceContext> {
 
 /// Returns the trace context from a request's headers. An invalid one is ignored (W3C Trace
 /// Context, §4.3).
-pub fn of_headers(headers: &HeaderMap) -> Option<TraceContext> {
+pub fn from_headers(headers: &HeaderMap) -> Option<TraceContext> {
     headers.get("traceparent")?.to_str().ok()?.parse().ok()
 }
 
 /// Returns the trace context from the environment, for tools that run as part of a larger trace.
-pub fn of_environment() -> Option<TraceContext> {
+pub fn from_environment() -> Option<TraceContext> {
     std::env::var("TRACEPARENT").ok()?.parse().ok()
 }

@@ -106,7 +106,7 @@ mod tests {
 
     use super::*;
     use crate::kv::Operation;
-    use crate::types::Seq;
+    use crate::types::WriteId;
 
     const TERM: Term = Term(2);
 
@@ -147,7 +147,7 @@ mod tests {
             Entry { index: LogIndex(index), term, payload }
         };
         let persist = |truncate_from, entries| Persist::<()> {
-            seq: Seq(1),
+            seq: WriteId(1),
             snapshot: None,
             discard_log: false,
             hard_state: None,

@@ -8,16 +8,16 @@ use capnp::{Word, serialize};
 
 use crate::codec::CodecError;
 use crate::consensus::raft::{AppendResult, Message, ReadContext, SnapshotResult};
-use crate::consensus::{Chunk, Configuration, Entry, Payload};
+use crate::consensus::{Configuration, Entry, Payload, SnapshotChunk};
 use crate::replica::{
-    Consistency, LeaseAsk, MemberOrder, MemberRefusal, MemberResult, PeerMessage, Refused,
-    RepairVerdict, Request, Response,
+    Consistency, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, PeerMessage,
+    RefusalReason, RepairVerdict, Request, Response,
 };
-use crate::rpc::peer::{self, Batch};
-use crate::rpc::{Limits, client};
+use crate::rpc::peer_messages::{self, Batch};
+use crate::rpc::{Limits, client_messages};
 use crate::schema::{client_capnp, peer_capnp};
 use crate::types::{
-    ClusterId, LeaseId, LogIndex, NodeId, Random, Revision, Term, Ticket, TraceContext,
+    ClusterId, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term, TraceContext,
 };
 
 fn responses() -> Vec<Response> {
@@ -26,15 +26,15 @@ fn responses() -> Vec<Response> {
         Response::Written(Bytes::from_static(b"outcome")),
         Response::Answer(Bytes::new()),
         Response::Unknown("the node stopped".into()),
-        refused(Refused::NoLeader { leader: None }),
-        refused(Refused::NoLeader { leader: Some(NodeId(3)) }),
-        refused(Refused::Busy { retry_after_millis: 50 }),
-        refused(Refused::Invalid),
-        refused(Refused::NoSpace),
-        refused(Refused::TimedOut),
-        refused(Refused::Stopping),
-        refused(Refused::Disagreement),
-        refused(Refused::Repairing),
+        refused(RefusalReason::NoLeader { leader: None }),
+        refused(RefusalReason::NoLeader { leader: Some(NodeId(3)) }),
+        refused(RefusalReason::Busy { retry_after_millis: 50 }),
+        refused(RefusalReason::Invalid),
+        refused(RefusalReason::NoSpace),
+        refused(RefusalReason::TimedOut),
+        refused(RefusalReason::Stopping),
+        refused(RefusalReason::Disagreement),
+        refused(RefusalReason::Repairing),
         Response::Member(MemberResult::Done { node: NodeId(6) }),
         Response::Member(MemberResult::Refused(MemberRefusal::Unhealthy)),
         Response::Member(MemberResult::Refused(MemberRefusal::TooManyMembers)),
@@ -47,12 +47,15 @@ fn requests() -> Vec<Request> {
         Request::Write { command: Bytes::from_static(b"\0\xff") },
         read(Consistency::Linearizable),
         read(Consistency::Stale),
-        Request::Lease { id: LeaseId(u64::MAX), ask: LeaseAsk::KeepAlive },
-        Request::Lease { id: LeaseId(0), ask: LeaseAsk::TimeToLive },
-        Request::Member(MemberOrder::Add { address: "unix:/6".into(), learner: true }),
-        Request::Member(MemberOrder::Promote { node: NodeId(6) }),
-        Request::Member(MemberOrder::Remove { node: NodeId(5) }),
-        Request::Member(MemberOrder::Update { node: NodeId(4), address: "tcp:127.0.0.1:4".into() }),
+        Request::Lease { id: LeaseId(u64::MAX), ask: LeaseRequest::KeepAlive },
+        Request::Lease { id: LeaseId(0), ask: LeaseRequest::TimeToLive },
+        Request::Member(MemberRequest::Add { address: "unix:/6".into(), learner: true }),
+        Request::Member(MemberRequest::Promote { node: NodeId(6) }),
+        Request::Member(MemberRequest::Remove { node: NodeId(5) }),
+        Request::Member(MemberRequest::Update {
+            node: NodeId(4),
+            address: "tcp:127.0.0.1:4".into(),
+        }),
     ]
 }
 
@@ -122,7 +125,7 @@ fn consensus() -> Vec<Message> {
 fn batch() -> Batch {
     let mut messages: Vec<_> = consensus().into_iter().map(PeerMessage::Consensus).collect();
     messages.extend(requests().into_iter().map(|request| PeerMessage::Relay {
-        ticket: Ticket(5),
+        ticket: RequestId(5),
         term: Term(3),
         request,
         timeout: Duration::from_millis(1500),
@@ -130,7 +133,7 @@ fn batch() -> Batch {
     }));
     for applied in [None, Some((Term(3), LogIndex(12)))] {
         messages.extend(responses().into_iter().map(|response| {
-            let ticket = Ticket(u64::MAX);
+            let ticket = RequestId(u64::MAX);
             PeerMessage::RelayReply { ticket, response, applied }
         }));
     }
@@ -157,7 +160,7 @@ fn batch() -> Batch {
             index: LogIndex(11),
             term: Term(3),
             offset: 7,
-            chunk: Chunk { data: Bytes::from_static(b"part"), done: true },
+            chunk: SnapshotChunk { data: Bytes::from_static(b"part"), done: true },
         },
     ]);
     Batch { cluster: ClusterId(u64::MAX), from: NodeId(1), to: NodeId(2), messages }
@@ -166,7 +169,7 @@ fn batch() -> Batch {
 fn encode(batch: &Batch) -> Vec<u8> {
     let mut message = Builder::new_default();
     let route = (batch.cluster, batch.from, batch.to);
-    peer::write_batch(route, batch.messages.iter(), message.init_root());
+    peer_messages::write_batch(route, batch.messages.iter(), message.init_root());
     serialize::write_message_to_words(&message)
 }
 
@@ -174,14 +177,14 @@ fn decode(bytes: &[u8]) -> Result<Batch, CodecError> {
     let mut options = ReaderOptions::new();
     options.traversal_limit_in_words(Some(Limits::default().max_message_bytes / 8));
     let message = serialize::read_message(bytes, options)?;
-    peer::read_batch(message.get_root::<peer_capnp::batch::Reader<'_>>()?)
+    peer_messages::read_batch(message.get_root::<peer_capnp::batch::Reader<'_>>()?)
 }
 
 #[test]
 fn every_message_survives_the_wire() {
     let batch = batch();
     let bytes = encode(&batch);
-    let estimate: usize = batch.messages.iter().map(peer::size).sum();
+    let estimate: usize = batch.messages.iter().map(peer_messages::size).sum();
     assert!(estimate + 64 >= bytes.len(), "estimated {estimate}, took {}", bytes.len());
     assert_eq!(decode(&bytes), Ok(batch));
 }
@@ -218,11 +221,11 @@ fn implausible_numbers_and_node_zero_are_refused() {
 #[test]
 fn oversized_batches_and_requests_are_refused() {
     let reply = PeerMessage::Consensus(Message::RequestVoteReply { term: Term(1), granted: true });
-    let many = Batch { messages: vec![reply; peer::MAX_MESSAGES + 1], ..batch() };
+    let many = Batch { messages: vec![reply; peer_messages::MAX_MESSAGES + 1], ..batch() };
     assert!(decode(&encode(&many)).unwrap_err().to_string().contains("the limit is 4096"));
-    let command = Bytes::from(vec![0; client::MAX_REQUEST_BYTES + 1]);
+    let command = Bytes::from(vec![0; client_messages::MAX_REQUEST_BYTES + 1]);
     let relay = PeerMessage::Relay {
-        ticket: Ticket(1),
+        ticket: RequestId(1),
         term: Term(3),
         request: Request::Write { command },
         timeout: Duration::from_secs(1),
@@ -238,16 +241,16 @@ fn oversized_batches_and_requests_are_refused() {
 #[test]
 fn an_older_program_answers_a_relay() {
     let response = Response::Written(Bytes::from_static(b"outcome"));
-    let reply = PeerMessage::RelayReply { ticket: Ticket(7), response, applied: None };
+    let reply = PeerMessage::RelayReply { ticket: RequestId(7), response, applied: None };
     let batch = Batch { messages: vec![reply], ..batch() };
     let mut message = Builder::new_default();
     let route = (batch.cluster, batch.from, batch.to);
-    peer::write_batch(route, batch.messages.iter(), message.init_root());
+    peer_messages::write_batch(route, batch.messages.iter(), message.init_root());
     let canonical = message.into_reader().canonicalize().unwrap();
     let segments = [Word::words_to_bytes(&canonical)];
     assert!(segments[0].len() + 16 < encode(&batch).len(), "two fields are omitted");
     let message = Reader::new(SegmentArray::new(&segments), ReaderOptions::new());
-    assert_eq!(peer::read_batch(message.get_root().unwrap()), Ok(batch));
+    assert_eq!(peer_messages::read_batch(message.get_root().unwrap()), Ok(batch));
 }
 
 /// A program without support for leases reads a lease request as an empty query. It must refuse
@@ -255,8 +258,8 @@ fn an_older_program_answers_a_relay() {
 #[test]
 fn an_older_program_refuses_a_lease_request() {
     let mut message = Builder::new_default();
-    let question = Request::Lease { id: LeaseId(7), ask: LeaseAsk::KeepAlive };
-    client::write_request(&question, Duration::from_secs(1), None, message.init_root());
+    let question = Request::Lease { id: LeaseId(7), ask: LeaseRequest::KeepAlive };
+    client_messages::write_request(&question, Duration::from_secs(1), None, message.init_root());
     let request: client_capnp::request::Reader<'_> = message.get_root_as_reader().unwrap();
     let Ok(client_capnp::request::Read(read)) = request.which() else { panic!("not a read") };
     assert!(!read.get_stale());
@@ -270,11 +273,11 @@ fn request_timeouts_have_a_default_and_a_maximum() {
         let mut request = message.init_root::<client_capnp::request::Builder<'_>>();
         request.set_timeout_millis(millis);
         request.set_write(b"");
-        client::read_request(message.get_root_as_reader().unwrap()).unwrap().timeout
+        client_messages::read_request(message.get_root_as_reader().unwrap()).unwrap().timeout
     };
-    assert_eq!(timeout_of(0), client::DEFAULT_TIMEOUT);
+    assert_eq!(timeout_of(0), client_messages::DEFAULT_TIMEOUT);
     assert_eq!(timeout_of(20), Duration::from_millis(20));
-    assert_eq!(timeout_of(u32::MAX), client::MAX_TIMEOUT);
+    assert_eq!(timeout_of(u32::MAX), client_messages::MAX_TIMEOUT);
 }
 
 /// An invalid trace must not keep a request from being served.
@@ -285,7 +288,7 @@ fn an_invalid_trace_context_is_ignored() {
         let mut request = message.init_root::<client_capnp::request::Builder<'_>>();
         request.set_write(b"w");
         request.set_trace_parent(text);
-        let read = client::read_request(message.get_root_as_reader().unwrap()).unwrap();
+        let read = client_messages::read_request(message.get_root_as_reader().unwrap()).unwrap();
         assert_eq!((read.trace, read.request.is_write()), (None, true));
     }
 }
@@ -293,7 +296,7 @@ fn an_invalid_trace_context_is_ignored() {
 #[test]
 fn hello_survives_the_wire() {
     for leader in [None, Some(NodeId(2))] {
-        let hello = client::Hello {
+        let hello = client_messages::Hello {
             cluster: ClusterId(1),
             node: NodeId(2),
             leader,
@@ -304,7 +307,7 @@ fn hello_survives_the_wire() {
         };
         let mut message = Builder::new_default();
         hello.write(message.init_root());
-        let read = client::Hello::read(message.get_root_as_reader().unwrap()).unwrap();
+        let read = client_messages::Hello::read(message.get_root_as_reader().unwrap()).unwrap();
         assert_eq!(read, hello);
     }
 }
@@ -313,11 +316,11 @@ fn hello_survives_the_wire() {
 #[test]
 fn a_member_without_an_address_is_refused() {
     for address in ["", "somewhere", "unix:relative", &format!("unix:/{}", "x".repeat(1024))] {
-        let order = MemberOrder::Add { address: address.to_owned(), learner: false };
+        let order = MemberRequest::Add { address: address.to_owned(), learner: false };
         let mut message = Builder::new_default();
         let (request, time) = (Request::Member(order), Duration::from_secs(1));
-        client::write_request(&request, time, None, message.init_root());
+        client_messages::write_request(&request, time, None, message.init_root());
         let root = message.get_root_as_reader::<client_capnp::request::Reader<'_>>().unwrap();
-        assert!(client::read_request(root).is_err(), "{address}");
+        assert!(client_messages::read_request(root).is_err(), "{address}");
     }
 }

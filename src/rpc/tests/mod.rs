@@ -16,12 +16,12 @@ use crate::config::Address;
 use crate::schema::client_capnp::client;
 
 /// Long enough for every test on any machine. Only a failure waits for it.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn local<F: Future>(test: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        tokio::time::timeout(PATIENCE, test).await.expect("the test timed out")
+        tokio::time::timeout(TIMEOUT, test).await.expect("the test timed out")
     })
 }
 
@@ -137,7 +137,7 @@ fn a_tcp_listener_reports_its_assigned_port() {
         assert_eq!(error.source.kind(), std::io::ErrorKind::AddrInUse);
         // Connections of the first listener in TIME_WAIT are no obstacle.
         drop(listener);
-        listen_within(&address, PATIENCE).await.unwrap();
+        listen_within(&address, TIMEOUT).await.unwrap();
     });
 }
 
@@ -317,7 +317,7 @@ fn an_unused_connection_is_evicted() {
         let mut silent = connect(&fixture.address).await.unwrap();
         until(|| fixture.counters.open.get() == 1).await;
         tokio::time::pause();
-        tokio::time::advance(crate::connections::SILENCE).await;
+        tokio::time::advance(crate::connections::FIRST_REQUEST_GRACE).await;
         tokio::time::resume();
         let stream = connect(&fixture.address).await.unwrap();
         let (client, _connection) = Connection::open::<client::Client>(stream, Limits::default());

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::{Instant, NodeId};
 
 /// Rule that this module checks.
@@ -21,15 +21,15 @@ pub static RULE: Rule = Rule {
 };
 
 /// Time limit: one or two election timeouts on the slowest clock.
-const BOUND: Duration = Duration::from_millis(1_500);
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// Checks a node that still believes that it leads. Another node has led a newer term since
 /// `since`.
-pub fn leads_since(id: NodeId, since: Instant, now: Instant) -> Checked {
-    if now.since(since) <= BOUND {
+pub fn leads_since(id: NodeId, since: Instant, now: Instant) -> PropertyResult {
+    if now.since(since) <= STEP_DOWN_TIMEOUT {
         return Ok(());
     }
-    RULE.broken(format!(
+    RULE.violated(format!(
         "node {id} still acts as leader, but another node has led a newer term for {:?}",
         now.since(since)
     ))

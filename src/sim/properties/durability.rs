@@ -13,8 +13,8 @@
 
 use std::collections::BTreeMap;
 
-use super::mirror::{Chain, Mirror, Tail};
-use super::{Broken, Checked, Rule};
+use super::log_model::{Chain, LogModel, Tail};
+use super::{PropertyResult, PropertyViolation, Rule};
 use crate::consensus::Persist;
 use crate::consensus::raft::HardState;
 use crate::types::{LogIndex, NodeId, Term};
@@ -32,8 +32,8 @@ pub struct Promises(BTreeMap<NodeId, (LogIndex, Chain)>);
 
 impl Promises {
     /// Records that a node acknowledged all entries up to `index` to a leader.
-    pub fn promised(&mut self, id: NodeId, mirror: &Mirror, index: LogIndex) {
-        let Some(chain) = mirror.held.chain(index) else { return };
+    pub fn promised(&mut self, id: NodeId, model: &LogModel, index: LogIndex) {
+        let Some(chain) = model.held.chain(index) else { return };
         let promise = self.0.entry(id).or_insert((index, chain));
         if index > promise.0 {
             *promise = (index, chain);
@@ -42,11 +42,11 @@ impl Promises {
 
     /// Updates a node's promise before a write. A new leader may remove entries, which revokes the
     /// promise for them.
-    pub fn asked(&mut self, id: NodeId, mirror: &Mirror, persist: &Persist<HardState>) {
+    pub fn asked(&mut self, id: NodeId, model: &LogModel, persist: &Persist<HardState>) {
         let Some(from) = persist.truncate_from else { return };
         if self.0.get(&id).is_some_and(|promise| promise.0 >= from) {
             let left = from.previous();
-            match mirror.held.chain(left) {
+            match model.held.chain(left) {
                 Some(chain) => drop(self.0.insert(id, (left, chain))),
                 None => drop(self.0.remove(&id)),
             }
@@ -55,8 +55,8 @@ impl Promises {
 
     /// Updates a node's promise after a repair that left a log ending with `tail`. The repair may
     /// have removed uncommitted entries, which revokes the promise for them.
-    pub fn repaired(&mut self, id: NodeId, mirror: &mut Mirror, tail: Tail) {
-        mirror.cut(tail);
+    pub fn repaired(&mut self, id: NodeId, model: &mut LogModel, tail: Tail) {
+        model.cut(tail);
         if self.0.get(&id).is_some_and(|promise| promise.0 > tail.index) {
             self.0.remove(&id);
         }
@@ -68,13 +68,13 @@ impl Promises {
     }
 
     /// Checks that a restarted node still has the entries that it acknowledged.
-    pub fn survived(&self, id: NodeId, mirror: &Mirror) -> Checked {
+    pub fn survived(&self, id: NodeId, model: &LogModel) -> PropertyResult {
         match self.0.get(&id) {
-            Some((index, _)) if mirror.held.is_covered(*index) => Ok(()),
-            Some((index, chain)) if mirror.held.chain(*index) != Some(*chain) => {
-                RULE.broken(format!(
+            Some((index, _)) if model.held.is_covered(*index) => Ok(()),
+            Some((index, chain)) if model.held.chain(*index) != Some(*chain) => {
+                RULE.violated(format!(
                     "node {id} acknowledged entry {index}, but after a crash its log ends with {}",
-                    mirror.held.tail().index
+                    model.held.tail().index
                 ))
             }
             _ => Ok(()),
@@ -85,12 +85,12 @@ impl Promises {
 /// Checks the log that a node found after a crash. Returns the number of lost writes.
 pub fn recovered(
     id: NodeId,
-    mirror: &mut Mirror,
+    model: &mut LogModel,
     tail: Tail,
     hard: &HardState,
-) -> Result<usize, Broken> {
-    let durable = (mirror.durable.tail(), mirror.durable.hard.clone());
-    let lost = mirror.recover(|log| {
+) -> Result<usize, PropertyViolation> {
+    let durable = (model.durable.tail(), model.durable.hard.clone());
+    let lost = model.recover(|log| {
         // A node's term is never lower than that of its last entry.
         let own = match log.hard.term < log.tail().term {
             true => HardState { term: log.tail().term, voted_for: None },
@@ -98,7 +98,7 @@ pub fn recovered(
         };
         log.tail() == tail && own == *hard
     });
-    lost.ok_or_else(|| Broken {
+    lost.ok_or_else(|| PropertyViolation {
         rule: &RULE,
         how: format!(
             "node {id} restarted with last entry {} of term {}, in term {} with {}; its durable \
@@ -121,12 +121,17 @@ fn vote(hard: &HardState) -> String {
 }
 
 /// Checks that a node's term and vote are on its disk before it sends the vote.
-pub fn vote_is_durable(id: NodeId, mirror: &Mirror, term: Term, candidate: NodeId) -> Checked {
-    let hard = &mirror.durable.hard;
+pub fn vote_is_durable(
+    id: NodeId,
+    model: &LogModel,
+    term: Term,
+    candidate: NodeId,
+) -> PropertyResult {
+    let hard = &model.durable.hard;
     if hard.term > term || (hard.term == term && hard.voted_for == Some(candidate)) {
         return Ok(());
     }
-    RULE.broken(format!(
+    RULE.violated(format!(
         "node {id} votes for node {candidate} in term {term}, but its disk has term {} and {}",
         hard.term,
         vote(hard)
@@ -134,12 +139,12 @@ pub fn vote_is_durable(id: NodeId, mirror: &Mirror, term: Term, candidate: NodeI
 }
 
 /// Checks that a node's entries are on its disk before it acknowledges them.
-pub fn entry_is_durable(id: NodeId, mirror: &Mirror, index: LogIndex) -> Checked {
+pub fn entry_is_durable(id: NodeId, model: &LogModel, index: LogIndex) -> PropertyResult {
     // The acknowledgement may be an old one, for entries that another leader has replaced since.
-    let durable = mirror.durable.tail().index;
-    let replaced = mirror.held.tail().index < index;
+    let durable = model.durable.tail().index;
+    let replaced = model.held.tail().index < index;
     if durable >= index || replaced {
         return Ok(());
     }
-    RULE.broken(format!("node {id} acknowledges entry {index}, but its disk ends with {durable}"))
+    RULE.violated(format!("node {id} acknowledges entry {index}, but its disk ends with {durable}"))
 }

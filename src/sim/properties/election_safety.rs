@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::{NodeId, Term};
 
 /// At most one leader per term.
@@ -35,18 +35,18 @@ pub struct ElectionSafety {
 
 impl ElectionSafety {
     /// Checks that a new leader is the only one of its term.
-    pub fn leads(&mut self, id: NodeId, term: Term) -> Checked {
+    pub fn leads(&mut self, id: NodeId, term: Term) -> PropertyResult {
         match *self.leaders.entry(term).or_insert(id) {
             first if first == id => Ok(()),
-            first => RULE.broken(format!("nodes {first} and {id} both lead term {term}")),
+            first => RULE.violated(format!("nodes {first} and {id} both lead term {term}")),
         }
     }
 
     /// Checks that a node votes for only one candidate per term.
-    pub fn votes(&mut self, id: NodeId, term: Term, candidate: NodeId) -> Checked {
+    pub fn votes(&mut self, id: NodeId, term: Term, candidate: NodeId) -> PropertyResult {
         match *self.votes.entry((term, id)).or_insert(candidate) {
             first if first == candidate => Ok(()),
-            first => ONE_VOTE.broken(format!(
+            first => ONE_VOTE.violated(format!(
                 "node {id} voted for node {first} in term {term}, and now for node {candidate}"
             )),
         }

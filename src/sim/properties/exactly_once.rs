@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checked, Rule};
-use crate::kv::{Command, Effect, Outcome, SessionId};
+use super::{PropertyResult, Rule};
+use crate::kv::{Command, OperationResult, Outcome, SessionId};
 use crate::types::LogIndex;
 
 /// Rule that this module checks.
@@ -29,11 +29,16 @@ pub struct ExactlyOnce {
 
 impl ExactlyOnce {
     /// Checks a command when the first node applies it.
-    pub fn applied(&mut self, index: LogIndex, command: &[u8], outcome: &Outcome) -> Checked {
+    pub fn applied(
+        &mut self,
+        index: LogIndex,
+        command: &[u8],
+        outcome: &Outcome,
+    ) -> PropertyResult {
         let Ok(Command { session: Some(stamp), .. }) = Command::decode(command) else {
             return Ok(());
         };
-        if matches!(outcome.effect, Effect::Refused(_)) {
+        if matches!(outcome.effect, OperationResult::Refused(_)) {
             return Ok(());
         }
         let key = (stamp.id, stamp.sequence);
@@ -45,7 +50,7 @@ impl ExactlyOnce {
         if before == outcome {
             return Ok(());
         }
-        RULE.broken(format!(
+        RULE.violated(format!(
             "command {} of session {:x} took effect at index {first} (revision {}), and again at \
              index {index} (revision {})",
             stamp.sequence, stamp.id.0, before.revision, outcome.revision

@@ -4,7 +4,7 @@
 //! how long something may take, and states what must fail. A cluster that refuses every request for
 //! a minute violates no other property.
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
@@ -14,6 +14,6 @@ pub static RULE: Rule = Rule {
 };
 
 /// Reports an expectation that did not come true.
-pub fn disappointed(how: impl Into<String>) -> Checked {
-    RULE.broken(how)
+pub fn unmet(how: impl Into<String>) -> PropertyResult {
+    RULE.violated(how)
 }

@@ -4,8 +4,8 @@
 //! Why it matters: all other logs are made equal to the leader's. A leader that changed existing
 //! entries could revoke one that it has already counted as committed.
 
-use super::mirror::Mirror;
-use super::{Checked, Rule};
+use super::log_model::LogModel;
+use super::{PropertyResult, Rule};
 use crate::consensus::Persist;
 use crate::consensus::raft::HardState;
 use crate::types::NodeId;
@@ -19,12 +19,13 @@ pub static RULE: Rule = Rule {
 
 /// Checks that a leader's write removes no entries. A write that raises the term is exempt: its
 /// node has just stopped leading.
-pub fn check(id: NodeId, mirror: &Mirror, persist: &Persist<HardState>) -> Checked {
-    let Some(term) = mirror.leads else { return Ok(()) };
-    let now = persist.hard_state.as_ref().map_or(mirror.held.hard.term, |hard| hard.term);
+pub fn check(id: NodeId, model: &LogModel, persist: &Persist<HardState>) -> PropertyResult {
+    let Some(term) = model.leads else { return Ok(()) };
+    let now = persist.hard_state.as_ref().map_or(model.held.hard.term, |hard| hard.term);
     match persist.truncate_from {
-        Some(from) if now <= term => RULE
-            .broken(format!("node {id} leads term {term} and removes its entries from {from} on")),
+        Some(from) if now <= term => RULE.violated(format!(
+            "node {id} leads term {term} and removes its entries from {from} on"
+        )),
         _ => Ok(()),
     }
 }

@@ -9,9 +9,9 @@
 //! applied it. That is the term of the committing leader or a later one, which only weakens the
 //! check.
 
-use super::mirror::Mirror;
+use super::log_model::LogModel;
 use super::state_machine_safety::Committed;
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::{NodeId, Term};
 
 /// Rule that this module checks.
@@ -23,19 +23,19 @@ pub static RULE: Rule = Rule {
 };
 
 /// Checks that the new leader of `term` has every entry committed before that term.
-pub fn check(id: NodeId, term: Term, mirror: &Mirror, committed: &Committed) -> Checked {
+pub fn check(id: NodeId, term: Term, model: &LogModel, committed: &Committed) -> PropertyResult {
     let Some((index, chain)) = committed.before(term) else { return Ok(()) };
-    match mirror.held.chain(index) {
-        None if mirror.held.is_covered(index) => Ok(()),
+    match model.held.chain(index) {
+        None if model.held.is_covered(index) => Ok(()),
         Some(own) if own == chain => Ok(()),
         own => {
             let first = committed.first_to_apply(index);
             let first = first.map(|id| format!(" and applied by node {id}")).unwrap_or_default();
-            let had = match own.and_then(|_| mirror.held.term(index)) {
+            let had = match own.and_then(|_| model.held.term(index)) {
                 Some(other) => format!("has an entry {index} of term {other} instead of the one"),
                 None => format!("lacks entry {index}"),
             };
-            RULE.broken(format!(
+            RULE.violated(format!(
                 "node {id} leads term {term} and {had} that was committed{first}; as leader it \
                  will overwrite the other logs with its own"
             ))

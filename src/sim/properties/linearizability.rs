@@ -12,9 +12,9 @@
 
 use std::fmt::Display;
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::Revision;
-use crate::verify::linearizable::Verdict;
+use crate::verify::linearizable::SearchVerdict;
 use crate::verify::register::{self, History};
 
 /// Rule that this module checks.
@@ -35,22 +35,25 @@ pub fn answer_is_fresh(
     seen: Revision,
     revision: Revision,
     changes: bool,
-) -> Checked {
+) -> PropertyResult {
     if revision > seen || (revision == seen && !changes) {
         return Ok(());
     }
-    RULE.broken(format!(
+    RULE.violated(format!(
         "{what} is answered as of revision {revision}; revision {seen} had been acknowledged \
          before it was called"
     ))
 }
 
 /// Checks the history of one key. Returns false if the search exceeded its budget.
-pub fn history_is_linearizable(key: &str, history: &History) -> Result<bool, super::Broken> {
+pub fn history_is_linearizable(
+    key: &str,
+    history: &History,
+) -> Result<bool, super::PropertyViolation> {
     match register::check(history, BUDGET) {
-        Verdict::Linearizable => Ok(true),
-        Verdict::Undecided => Ok(false),
-        Verdict::Violated { stuck } => {
+        SearchVerdict::Linearizable => Ok(true),
+        SearchVerdict::Undecided => Ok(false),
+        SearchVerdict::Violated { stuck } => {
             let how = match history.get(stuck) {
                 Some(operation) => format!(
                     "no order explains the {} operations on {key}: the search cannot get past \
@@ -61,7 +64,7 @@ pub fn history_is_linearizable(key: &str, history: &History) -> Result<bool, sup
                 ),
                 None => format!("no order explains the operations on {key}"),
             };
-            RULE.broken(how).map(|()| true)
+            RULE.violated(how).map(|()| true)
         }
     }
 }

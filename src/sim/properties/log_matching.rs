@@ -9,8 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use super::mirror::{Chain, Mirror};
-use super::{Checked, Rule};
+use super::log_model::{Chain, LogModel};
+use super::{PropertyResult, Rule};
 use crate::consensus::Persist;
 use crate::consensus::raft::HardState;
 use crate::types::{LogIndex, NodeId, Term};
@@ -28,17 +28,17 @@ pub static RULE: Rule = Rule {
 /// entry.
 pub fn follows_snapshot(
     id: NodeId,
-    mirror: &Mirror,
+    model: &LogModel,
     persist: &Persist<HardState>,
     chain: Option<Chain>,
-) -> Checked {
+) -> PropertyResult {
     let Some(mark) = persist.snapshot.as_ref().filter(|_| !persist.discard_log) else {
         return Ok(());
     };
-    if mirror.held.is_covered(mark.index) || mirror.held.chain(mark.index) == chain {
+    if model.held.is_covered(mark.index) || model.held.chain(mark.index) == chain {
         return Ok(());
     }
-    RULE.broken(format!(
+    RULE.violated(format!(
         "node {id} keeps its log after a snapshot of entry {} of term {}, but does not have that \
          entry",
         mark.index, mark.term
@@ -54,14 +54,14 @@ impl LogMatching {
     pub fn appended(
         &mut self,
         id: NodeId,
-        mirror: &Mirror,
+        model: &LogModel,
         persist: &Persist<HardState>,
-    ) -> Checked {
+    ) -> PropertyResult {
         for entry in &persist.entries {
-            let Some(chain) = mirror.held.chain(entry.index) else { continue };
+            let Some(chain) = model.held.chain(entry.index) else { continue };
             let first = self.0.entry((entry.index, entry.term)).or_insert((chain, id));
             if first.0 != chain {
-                return RULE.broken(format!(
+                return RULE.violated(format!(
                     "nodes {} and {id} both have an entry {} of term {}, but differ there or \
                      before it",
                     first.1, entry.index, entry.term

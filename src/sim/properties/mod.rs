@@ -15,7 +15,7 @@
 //!
 //! # Rules and harm
 //! Some rules (a vote is durable before it is sent) can be violated for a long time without harm. A
-//! normal run ([`strict`](super::Setting::strict)) checks the rule itself and finds a violation at
+//! normal run ([`strict`](super::RunSettings::strict)) checks the rule itself and finds a violation at
 //! once. A run with a deliberately enabled bug checks only for harm, because it is meant to show
 //! the harm that the bug does.
 
@@ -28,7 +28,7 @@ pub mod leader_append_only;
 pub mod leader_completeness;
 pub mod linearizability;
 pub mod log_matching;
-pub mod mirror;
+pub mod log_model;
 pub mod pre_vote;
 pub mod progress;
 pub mod replica_equality;
@@ -43,7 +43,7 @@ use crate::consensus::{Configuration, Payload, Status};
 use crate::replica::Observation;
 use crate::types::{LogIndex, NodeId, Term};
 
-use mirror::{Mirror, Tail};
+use log_model::{LogModel, Tail};
 
 /// Description of a property, for reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,18 +57,18 @@ pub struct Rule {
 
 /// Violation of a property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct PropertyViolation {
     pub rule: &'static Rule,
     /// Description of the violation, with the nodes involved.
     pub how: String,
 }
 
 /// Result of a check.
-pub type Checked = Result<(), Broken>;
+pub type PropertyResult = Result<(), PropertyViolation>;
 
 impl Rule {
-    fn broken(&'static self, how: impl Into<String>) -> Checked {
-        Err(Broken { rule: self, how: how.into() })
+    fn violated(&'static self, how: impl Into<String>) -> PropertyResult {
+        Err(PropertyViolation { rule: self, how: how.into() })
     }
 }
 
@@ -76,7 +76,7 @@ impl Rule {
 #[derive(Debug)]
 pub struct Properties {
     strict: bool,
-    mirrors: BTreeMap<NodeId, Mirror>,
+    logs: BTreeMap<NodeId, LogModel>,
     election_safety: election_safety::ElectionSafety,
     log_matching: log_matching::LogMatching,
     committed: state_machine_safety::Committed,
@@ -91,7 +91,7 @@ impl Properties {
     pub fn new(strict: bool) -> Properties {
         Properties {
             strict,
-            mirrors: BTreeMap::new(),
+            logs: BTreeMap::new(),
             election_safety: Default::default(),
             log_matching: Default::default(),
             committed: Default::default(),
@@ -104,12 +104,12 @@ impl Properties {
     /// Adds a founding member, whose log has one entry.
     pub fn created(&mut self, id: NodeId, initial: &Configuration) {
         let payload = Payload::Configuration(initial.clone());
-        self.mirrors.insert(id, Mirror::born(&payload));
+        self.logs.insert(id, LogModel::born(&payload));
     }
 
     /// Adds a node that will join, with an empty log.
     pub fn created_empty(&mut self, id: NodeId) {
-        self.mirrors.insert(id, Mirror::default());
+        self.logs.insert(id, LogModel::default());
     }
 
     /// Resets a node that restarts with an empty log, as if it had never promised anything.
@@ -119,8 +119,8 @@ impl Properties {
     }
 
     /// Checks a leader that tells another node to start an election.
-    pub fn hands_over(&mut self, id: NodeId, to: NodeId) -> Checked {
-        match (self.mirrors.get(&id), self.mirrors.get(&to)) {
+    pub fn hands_over(&mut self, id: NodeId, to: NodeId) -> PropertyResult {
+        match (self.logs.get(&id), self.logs.get(&to)) {
             (Some(leader), Some(target)) => transfer::hands_over((id, leader), (to, target)),
             _ => Ok(()),
         }
@@ -129,54 +129,54 @@ impl Properties {
     /// Checks the state of a node that starts for the first time or after a crash. `repaired` is
     /// true if its peers have repaired its log. Returns the number of requested writes that the
     /// node lost.
-    pub fn started(&mut self, status: &Status, repaired: bool) -> Result<usize, Broken> {
-        let Some(mirror) = self.mirrors.get_mut(&status.id) else { return Ok(0) };
+    pub fn started(&mut self, status: &Status, repaired: bool) -> Result<usize, PropertyViolation> {
+        let Some(model) = self.logs.get_mut(&status.id) else { return Ok(0) };
         let hard = HardState { term: status.term, voted_for: status.voted_for };
         let tail = Tail { index: status.last_index, term: status.last_term };
         let covered = status.snapshot_index;
         if let Some(chain) = self.committed.chain(covered)
             && repaired
             && covered == tail.index
-            && mirror.durable.chain(covered) != Some(chain)
+            && model.durable.chain(covered) != Some(chain)
         {
             // A snapshot has replaced the log.
-            mirror.replace(tail, chain);
+            model.replace(tail, chain);
             self.durability.forget(status.id);
-        } else if repaired && mirror.held.tail().index > tail.index {
-            self.committed.is_not_cut(status.id, mirror, tail)?;
-            self.durability.repaired(status.id, mirror, tail);
+        } else if repaired && model.held.tail().index > tail.index {
+            self.committed.is_not_cut(status.id, model, tail)?;
+            self.durability.repaired(status.id, model, tail);
         }
-        let lost = durability::recovered(status.id, mirror, tail, &hard)?;
-        mirror.applied = status.applied_index;
+        let lost = durability::recovered(status.id, model, tail, &hard)?;
+        model.applied = status.applied_index;
         self.committed.starts_from(status.id, status.applied_index);
-        self.durability.survived(status.id, mirror)?;
+        self.durability.survived(status.id, model)?;
         Ok(lost)
     }
 
     /// Checks a change in a node's log or state machine.
-    pub fn observe(&mut self, id: NodeId, observation: &Observation<Raft>) -> Checked {
-        let Some(mirror) = self.mirrors.get_mut(&id) else { return Ok(()) };
+    pub fn observe(&mut self, id: NodeId, observation: &Observation<Raft>) -> PropertyResult {
+        let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
         match observation {
             Observation::Asked(persist) => {
-                leader_append_only::check(id, mirror, persist)?;
-                self.durability.asked(id, mirror, persist);
+                leader_append_only::check(id, model, persist)?;
+                self.durability.asked(id, model, persist);
                 self.committed.is_not_removed(id, persist)?;
                 let snapshot = persist.snapshot.as_ref().map(|mark| mark.index);
                 let chain = snapshot.and_then(|index| self.committed.chain(index));
-                log_matching::follows_snapshot(id, mirror, persist, chain)?;
-                mirror.asked(persist, chain);
-                self.log_matching.appended(id, mirror, persist)
+                log_matching::follows_snapshot(id, model, persist, chain)?;
+                model.asked(persist, chain);
+                self.log_matching.appended(id, model, persist)
             }
             Observation::Durable(seq) => {
-                mirror.durable(*seq);
+                model.durable(*seq);
                 Ok(())
             }
             Observation::ReadLog { .. }
             | Observation::SnapshotSaved { .. }
             | Observation::Compacted { .. } => Ok(()),
-            Observation::Installed { index } => self.committed.installed(id, mirror, *index),
+            Observation::Installed { index } => self.committed.installed(id, model, *index),
             Observation::Applied { index, term, payload, outcome } => {
-                let new = self.committed.applied(id, mirror, (*index, *term), payload)?;
+                let new = self.committed.applied(id, model, (*index, *term), payload)?;
                 match (new, payload, outcome) {
                     (true, Payload::Command(command), Some(outcome)) => {
                         self.exactly_once.applied(*index, command, outcome)
@@ -188,20 +188,20 @@ impl Properties {
     }
 
     /// Checks a message that a node sends.
-    pub fn sends(&mut self, id: NodeId, to: NodeId, message: &Message) -> Checked {
-        let Some(mirror) = self.mirrors.get(&id) else { return Ok(()) };
+    pub fn sends(&mut self, id: NodeId, to: NodeId, message: &Message) -> PropertyResult {
+        let Some(model) = self.logs.get(&id) else { return Ok(()) };
         match message {
             Message::RequestVoteReply { term, granted: true } => {
                 if self.strict {
-                    durability::vote_is_durable(id, mirror, *term, to)?;
+                    durability::vote_is_durable(id, model, *term, to)?;
                 }
                 self.election_safety.votes(id, *term, to)
             }
             Message::AppendEntriesReply { result: AppendResult::Matched(index), .. } => {
                 if self.strict {
-                    durability::entry_is_durable(id, mirror, *index)?;
+                    durability::entry_is_durable(id, model, *index)?;
                 }
-                self.durability.promised(id, mirror, *index);
+                self.durability.promised(id, model, *index);
                 Ok(())
             }
             _ => Ok(()),
@@ -209,22 +209,22 @@ impl Properties {
     }
 
     /// Checks a new leader.
-    pub fn leads(&mut self, id: NodeId, term: Term) -> Checked {
+    pub fn leads(&mut self, id: NodeId, term: Term) -> PropertyResult {
         self.election_safety.leads(id, term)?;
-        let Some(mirror) = self.mirrors.get_mut(&id) else { return Ok(()) };
-        mirror.leads = Some(term);
-        leader_completeness::check(id, term, mirror, &self.committed)
+        let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
+        model.leads = Some(term);
+        leader_completeness::check(id, term, model, &self.committed)
     }
 
     /// Records that a node stopped leading or went down.
     pub fn follows(&mut self, id: NodeId) {
-        if let Some(mirror) = self.mirrors.get_mut(&id) {
-            mirror.leads = None;
+        if let Some(model) = self.logs.get_mut(&id) {
+            model.leads = None;
         }
     }
 
     /// Checks the state hash of a node that has applied everything up to `index`.
-    pub fn state(&mut self, id: NodeId, index: LogIndex, hash: u128) -> Checked {
+    pub fn state(&mut self, id: NodeId, index: LogIndex, hash: u128) -> PropertyResult {
         self.replica_equality.state(id, index, hash)
     }
 
@@ -239,7 +239,7 @@ impl Properties {
     }
 
     /// Returns the model of a node's log.
-    pub fn mirror(&self, id: NodeId) -> Option<&Mirror> {
-        self.mirrors.get(&id)
+    pub fn mirror(&self, id: NodeId) -> Option<&LogModel> {
+        self.logs.get(&id)
     }
 }

@@ -3,7 +3,7 @@
 //! Why it matters: a server that comes back from a partition has not heard from a leader for a long
 //! time. If its question alone raised terms, it would depose a leader that works well.
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::NodeId;
 
 /// Rule that this module checks.
@@ -14,6 +14,6 @@ pub static RULE: Rule = Rule {
 };
 
 /// Reports that the leader `id` stepped down because of a pre-vote from `from`.
-pub fn deposes(id: NodeId, from: NodeId) -> Checked {
-    RULE.broken(format!("node {id} steps down as leader because node {from} asks for a pre-vote"))
+pub fn deposes(id: NodeId, from: NodeId) -> PropertyResult {
+    RULE.violated(format!("node {id} steps down as leader because node {from} asks for a pre-vote"))
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checked, Rule};
+use super::{PropertyResult, Rule};
 use crate::types::{LogIndex, NodeId};
 
 /// Rule that this module checks.
@@ -22,10 +22,10 @@ pub struct ReplicaEquality(BTreeMap<LogIndex, (u128, NodeId)>);
 
 impl ReplicaEquality {
     /// Checks the state hash of a node that has applied everything up to `index`.
-    pub fn state(&mut self, id: NodeId, index: LogIndex, hash: u128) -> Checked {
+    pub fn state(&mut self, id: NodeId, index: LogIndex, hash: u128) -> PropertyResult {
         match *self.0.entry(index).or_insert((hash, id)) {
             (first, _) if first == hash => Ok(()),
-            (_, other) => RULE.broken(format!(
+            (_, other) => RULE.violated(format!(
                 "nodes {other} and {id} have both applied everything up to entry {index}, but \
                  their states differ"
             )),

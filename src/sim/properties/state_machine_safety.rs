@@ -5,8 +5,8 @@
 //!
 //! This module also keeps the entries known to be committed: those that any node has applied.
 
-use super::mirror::{Chain, Mirror, Tail};
-use super::{Broken, Checked, Rule};
+use super::log_model::{Chain, LogModel, Tail};
+use super::{PropertyResult, PropertyViolation, Rule};
 use crate::consensus::raft::HardState;
 use crate::consensus::{Payload, Persist};
 use crate::types::{LogIndex, NodeId, Term};
@@ -20,7 +20,7 @@ pub static RULE: Rule = Rule {
 };
 
 /// Committed entries are permanent.
-pub static FOR_EVER: Rule = Rule {
+pub static COMMITTED_ENTRIES_STAY: Rule = Rule {
     name: "committed entries stay",
     section: "paper, §5.3 and §5.4",
     says: "an entry that a server has applied is never removed from its log",
@@ -40,33 +40,33 @@ impl Committed {
     pub fn applied(
         &mut self,
         id: NodeId,
-        mirror: &mut Mirror,
+        model: &mut LogModel,
         (index, term): (LogIndex, Term),
         payload: &Payload,
-    ) -> Result<bool, Broken> {
-        let place = index.0.saturating_sub(1) as usize;
-        let before = match place {
+    ) -> Result<bool, PropertyViolation> {
+        let offset = index.0.saturating_sub(1) as usize;
+        let before = match offset {
             0 => Chain::default(),
-            _ => self.entries.get(place - 1).map(|entry| entry.0).unwrap_or_default(),
+            _ => self.entries.get(offset - 1).map(|entry| entry.0).unwrap_or_default(),
         };
         let chain = before.then(index, term, payload);
-        mirror.applied = index;
+        model.applied = index;
         self.applied.insert(id, index);
-        match self.entries.get(place) {
+        match self.entries.get(offset) {
             Some((first, _, _)) if *first == chain => Ok(false),
             Some((_, other, _)) => RULE
-                .broken(format!(
+                .violated(format!(
                     "at index {index}, node {other} applied a different entry from node {id}, \
                      whose entry has term {term}"
                 ))
                 .map(|()| false),
-            None if place > self.entries.len() => RULE
-                .broken(format!(
+            None if offset > self.entries.len() => RULE
+                .violated(format!(
                     "node {id} applied entry {index} before any node applied the preceding ones"
                 ))
                 .map(|()| false),
             None => {
-                self.entries.push((chain, id, mirror.held.hard.term));
+                self.entries.push((chain, id, model.held.hard.term));
                 Ok(true)
             }
         }
@@ -79,17 +79,22 @@ impl Committed {
 
     /// Checks a snapshot that a node has installed: it must cover only entries that some node has
     /// applied, and must not take the state machine back.
-    pub fn installed(&mut self, id: NodeId, mirror: &mut Mirror, index: LogIndex) -> Checked {
-        let before = std::mem::replace(&mut mirror.applied, index);
+    pub fn installed(
+        &mut self,
+        id: NodeId,
+        model: &mut LogModel,
+        index: LogIndex,
+    ) -> PropertyResult {
+        let before = std::mem::replace(&mut model.applied, index);
         self.applied.insert(id, index);
         if index < before {
-            return RULE.broken(format!(
+            return RULE.violated(format!(
                 "node {id} had applied everything up to {before}, but rolls its state back to \
                  {index}"
             ));
         }
         if index > self.last() {
-            return RULE.broken(format!(
+            return RULE.violated(format!(
                 "node {id} installs a snapshot of {index}, but no node has applied more than {}",
                 self.last()
             ));
@@ -106,10 +111,10 @@ impl Committed {
     }
 
     /// Checks that a write removes no entry that the node has applied.
-    pub fn is_not_removed(&self, id: NodeId, persist: &Persist<HardState>) -> Checked {
+    pub fn is_not_removed(&self, id: NodeId, persist: &Persist<HardState>) -> PropertyResult {
         let applied = self.applied.get(&id).copied().unwrap_or_default();
         match persist.truncate_from {
-            Some(from) if from <= applied => FOR_EVER.broken(format!(
+            Some(from) if from <= applied => COMMITTED_ENTRIES_STAY.violated(format!(
                 "node {id} removes its entries from {from} on, but had applied up to {applied}"
             )),
             _ => Ok(()),
@@ -117,12 +122,14 @@ impl Committed {
     }
 
     /// Checks that a repair removed no committed entry.
-    pub fn is_not_cut(&self, id: NodeId, mirror: &Mirror, tail: Tail) -> Checked {
+    pub fn is_not_cut(&self, id: NodeId, model: &LogModel, tail: Tail) -> PropertyResult {
         let cut = tail.index.next();
-        match (self.chain(cut), mirror.durable.chain(cut)) {
-            (Some(committed), Some(own)) if committed == own => FOR_EVER.broken(format!(
-                "a repair cut the log of node {id} before entry {cut}, which was committed"
-            )),
+        match (self.chain(cut), model.durable.chain(cut)) {
+            (Some(committed), Some(own)) if committed == own => {
+                COMMITTED_ENTRIES_STAY.violated(format!(
+                    "a repair cut the log of node {id} before entry {cut}, which was committed"
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -141,7 +148,7 @@ impl Committed {
     /// latest 10,000 entries.
     pub fn before(&self, term: Term) -> Option<(LogIndex, Chain)> {
         let entries = self.entries.iter().enumerate().rev();
-        let (place, entry) = entries.take(10_000).find(|(_, entry)| entry.2 < term)?;
-        Some((LogIndex(place as u64 + 1), entry.0))
+        let (offset, entry) = entries.take(10_000).find(|(_, entry)| entry.2 < term)?;
+        Some((LogIndex(offset as u64 + 1), entry.0))
     }
 }

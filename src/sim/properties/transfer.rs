@@ -4,8 +4,8 @@
 //! Why it matters: a server that lacks entries cannot win the election. It only raises the term,
 //! and the cluster is without a leader for longer than after a crash of the old one.
 
-use super::mirror::Mirror;
-use super::{Checked, Rule};
+use super::log_model::LogModel;
+use super::{PropertyResult, Rule};
 use crate::types::NodeId;
 
 /// Rule that this module checks.
@@ -17,7 +17,10 @@ pub static RULE: Rule = Rule {
 };
 
 /// Checks a leader that tells `to` to start an election.
-pub fn hands_over((id, leader): (NodeId, &Mirror), (to, target): (NodeId, &Mirror)) -> Checked {
+pub fn hands_over(
+    (id, leader): (NodeId, &LogModel),
+    (to, target): (NodeId, &LogModel),
+) -> PropertyResult {
     // There are two exceptions. A removed leader leaves in any case and names the most advanced
     // server. And the target may have followed a newer leader meanwhile, which removed entries from
     // it.
@@ -28,7 +31,7 @@ pub fn hands_over((id, leader): (NodeId, &Mirror), (to, target): (NodeId, &Mirro
     if theirs >= ours || target.held.is_covered(ours) {
         return Ok(());
     }
-    RULE.broken(format!(
+    RULE.violated(format!(
         "node {id}, whose log ends with {ours}, transfers leadership to node {to}, whose log ends \
          with {theirs}"
     ))

@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::super::tests::{IDENTITY, command, durable, entries, members};
 use super::*;
-use crate::storage::{LogEvent, LogOptions, SegmentLog, Trouble};
-use crate::types::{LogIndex, Seq};
+use crate::storage::{DiskFaultPolicy, LogEvent, LogOptions, SegmentLog};
+use crate::types::{LogIndex, WriteId};
 
-type Moment = crate::types::Instant;
+type LogInstant = crate::types::Instant;
 
 /// Opens a disk, and returns a receiver for the calls of its waker.
 fn disk(directory: &Path, durability: Durability) -> (FileDisk, Receiver<()>) {
@@ -25,7 +25,7 @@ fn disk(directory: &Path, durability: Durability) -> (FileDisk, Receiver<()>) {
 }
 
 /// Waits for the waker.
-fn woken(receiver: &Receiver<()>) {
+fn wait_for_waker(receiver: &Receiver<()>) {
     receiver.recv_timeout(Duration::from_secs(20)).expect("the disk calls its waker");
 }
 
@@ -40,9 +40,9 @@ fn append(log: &mut SegmentLog<FileDisk>, wakes: &Receiver<()>, first: u64, coun
         log.flush();
     }
     let mut reached = None;
-    while reached != Some(Seq(count)) {
-        woken(wakes);
-        reached = durable(&log.poll(Moment::from_millis(1)).unwrap()).or(reached);
+    while reached != Some(WriteId(count)) {
+        wait_for_waker(wakes);
+        reached = durable(&log.poll(LogInstant::from_millis(1)).unwrap()).or(reached);
     }
 }
 
@@ -70,8 +70,8 @@ fn a_log_on_a_real_disk_is_recovered_intact() {
         log.read(LogIndex(250), LogIndex(301), usize::MAX);
         let mut read = Vec::new();
         while read.is_empty() {
-            woken(&wakes);
-            for event in log.poll(Moment::default()).unwrap() {
+            wait_for_waker(&wakes);
+            for event in log.poll(LogInstant::default()).unwrap() {
                 if let LogEvent::Read { entries, .. } = event {
                     read = entries;
                 }
@@ -174,7 +174,7 @@ fn errors_say_what_where_and_why() {
     let done: Vec<_> = std::iter::from_fn(|| files.complete()).collect();
     assert_eq!(done.iter().map(|completion| completion.id).collect::<Vec<_>>(), ids);
     assert_eq!(done[1].result, Ok(Outcome::Files(vec![(file(), 8)])));
-    woken(&wakes);
+    wait_for_waker(&wakes);
 }
 
 #[test]
@@ -245,9 +245,9 @@ fn injected_faults_fail_operations_until_they_are_cleared() {
     let (mut disk, _wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
     let read = Operation::Read { file: file("f"), offset: 0, length: 8 };
-    let ailment = disk.ailment();
+    let injector = disk.fault_injector();
 
-    ailment.set(Trouble { full: true, ..Trouble::default() });
+    injector.set(DiskFaultPolicy { full: true, ..DiskFaultPolicy::default() });
     let longer = Operation::Allocate { file: file("f"), size: 16 };
     for refused in [
         write(&mut disk, b"12345678", false),
@@ -258,14 +258,14 @@ fn injected_faults_fail_operations_until_they_are_cleared() {
     }
     disk.execute(read.clone()).unwrap();
 
-    ailment.set(Trouble { read_errors: 1.0, ..Trouble::default() });
+    injector.set(DiskFaultPolicy { read_errors: 1.0, ..DiskFaultPolicy::default() });
     assert_eq!(disk.execute(read.clone()).unwrap_err().kind, DiskErrorKind::Other);
     write(&mut disk, b"12345678", true).unwrap();
 
-    ailment.set(Trouble { write_errors: 1.0, ..Trouble::default() });
+    injector.set(DiskFaultPolicy { write_errors: 1.0, ..DiskFaultPolicy::default() });
     assert_eq!(write(&mut disk, b"abcdefgh", true).unwrap_err().kind, DiskErrorKind::Other);
 
-    ailment.set(Trouble::default());
+    injector.set(DiskFaultPolicy::default());
     assert_eq!(disk.execute(read).unwrap().into_bytes(), "12345678");
     disk.execute(longer).unwrap();
     write(&mut disk, b"abcdefgh", true).unwrap();
@@ -276,14 +276,14 @@ fn an_injected_sync_error_occurs_once_and_loses_the_writes() {
     let directory = tempfile::tempdir().unwrap();
     let (mut disk, _wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
-    let trouble = Trouble { sync_error: true, ..Trouble::default() };
-    disk.ailment().set(trouble.clone());
+    let policy = DiskFaultPolicy { sync_error: true, ..DiskFaultPolicy::default() };
+    disk.fault_injector().set(policy.clone());
     assert_eq!(write(&mut disk, b"12345678", true).unwrap_err().kind, DiskErrorKind::SyncFailed);
     let read = Operation::Read { file: file("f"), offset: 0, length: 8 };
     assert_eq!(&disk.execute(read).unwrap().into_bytes()[..], [0; 8]);
     disk.execute(Operation::Sync { file: file("f") }).unwrap();
     // Setting the same fault again does not repeat the failure.
-    disk.ailment().set(trouble);
+    disk.fault_injector().set(policy);
     write(&mut disk, b"12345678", true).unwrap();
 }
 
@@ -294,15 +294,15 @@ fn unsynced_writes_are_lost_or_torn_and_keep_their_order() {
     let (mut files, _wakes) = disk(&path, Durability::Fsync);
     files.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
     let on_disk = || std::fs::read(path.join("f")).unwrap();
-    let trouble = Trouble { lose_unsynced: true, ..Trouble::default() };
-    files.ailment().set(trouble.clone());
+    let policy = DiskFaultPolicy { lose_unsynced: true, ..DiskFaultPolicy::default() };
+    files.fault_injector().set(policy.clone());
     write(&mut files, b"12345678", false).unwrap();
     assert_eq!(on_disk(), [0; 8]);
-    files.ailment().set(Trouble { torn: true, ..trouble });
+    files.fault_injector().set(DiskFaultPolicy { torn: true, ..policy });
     write(&mut files, b"abcdefgh", false).unwrap();
     assert_eq!(on_disk(), b"abcd\0\0\0\0");
     // Without faults, new writes come after those that were held back.
-    files.ailment().set(Trouble::default());
+    files.fault_injector().set(DiskFaultPolicy::default());
     write(&mut files, b"x", false).unwrap();
     assert_eq!(on_disk(), b"xbcdefgh");
 }
@@ -312,20 +312,24 @@ fn an_injected_delay_lasts_until_it_is_cleared() {
     let directory = tempfile::tempdir().unwrap();
     let (mut disk, wakes) = disk(&directory.path().join("log"), Durability::Fsync);
     disk.execute(Operation::Create { file: file("f"), size: 8 }).unwrap();
-    woken(&wakes);
-    let ailment = disk.ailment();
-    ailment.set(Trouble { delay_millis: 20, jitter_millis: 5, ..Trouble::default() });
+    wait_for_waker(&wakes);
+    let injector = disk.fault_injector();
+    injector.set(DiskFaultPolicy {
+        delay_millis: 20,
+        jitter_millis: 5,
+        ..DiskFaultPolicy::default()
+    });
     let begin = std::time::Instant::now();
     write(&mut disk, b"1", true).unwrap();
     assert!(begin.elapsed() >= Duration::from_millis(15));
-    woken(&wakes);
+    wait_for_waker(&wakes);
     // The delay is longer than the test may take, unless the fault is removed.
-    ailment.set(Trouble { delay_millis: 60_000, ..Trouble::default() });
+    injector.set(DiskFaultPolicy { delay_millis: 60_000, ..DiskFaultPolicy::default() });
     disk.submit(Operation::Sync { file: file("f") });
-    ailment.set(Trouble::default());
-    woken(&wakes);
+    injector.set(DiskFaultPolicy::default());
+    wait_for_waker(&wakes);
     assert!(disk.complete().unwrap().result.is_ok());
-    ailment.set(Trouble { delay_millis: 60_000, ..Trouble::default() });
+    injector.set(DiskFaultPolicy { delay_millis: 60_000, ..DiskFaultPolicy::default() });
     disk.submit(Operation::Sync { file: file("f") });
     drop(disk);
 }

@@ -11,30 +11,30 @@ use bytes::Bytes;
 use rustix::fs::{FallocateFlags, SeekFrom};
 
 use super::super::disk::{
-    Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, Times,
+    Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
-use super::{Ailment, describe, list_files};
+use super::{DiskFaultInjector, describe, list_files};
 use crate::config::Durability;
 use crate::types::Random;
 
 /// Maximum number of files that are kept open.
-const OPEN_FILES: usize = 8;
+const MAX_OPEN_FILES: usize = 8;
 
 /// Failure of a sync or of any other system call.
-enum Failure {
+enum IoFailure {
     Io(io::Error),
     Sync(io::Error),
 }
 
-impl From<io::Error> for Failure {
-    fn from(error: io::Error) -> Failure {
-        Failure::Io(error)
+impl From<io::Error> for IoFailure {
+    fn from(error: io::Error) -> IoFailure {
+        IoFailure::Io(error)
     }
 }
 
-impl From<rustix::io::Errno> for Failure {
-    fn from(error: rustix::io::Errno) -> Failure {
-        Failure::Io(error.into())
+impl From<rustix::io::Errno> for IoFailure {
+    fn from(error: rustix::io::Errno) -> IoFailure {
+        IoFailure::Io(error.into())
     }
 }
 
@@ -44,7 +44,7 @@ pub(super) struct Worker {
     /// Handle of the directory, which is locked.
     pub(super) handle: File,
     pub(super) durability: Durability,
-    pub(super) ailment: Ailment,
+    pub(super) injector: DiskFaultInjector,
     /// Source of randomness for injected faults.
     pub(super) random: Random,
     /// Open files, the most recently used last.
@@ -56,13 +56,13 @@ pub(super) struct Worker {
 impl Worker {
     /// Performs one operation.
     pub(super) fn perform(&mut self, id: OperationId, operation: Operation) -> Completion {
-        let mut times = Times::default();
+        let mut times = WriteTimings::default();
         let result = self.try_perform(&operation, &mut times).map_err(|failure| {
             let path = operation.file().map(|file| self.directory.join(file));
             let file = path.as_deref().unwrap_or(&self.directory).display().to_string();
             match failure {
-                Failure::Io(error) => describe(&error, operation.action(), file),
-                Failure::Sync(error) => DiskError {
+                IoFailure::Io(error) => describe(&error, operation.action(), file),
+                IoFailure::Sync(error) => DiskError {
                     kind: DiskErrorKind::SyncFailed,
                     ..describe(&error, "sync".to_owned(), file)
                 },
@@ -76,16 +76,16 @@ impl Worker {
     fn try_perform(
         &mut self,
         operation: &Operation,
-        times: &mut Times,
-    ) -> Result<Outcome, Failure> {
+        times: &mut WriteTimings,
+    ) -> Result<Outcome, IoFailure> {
         // A synced write is delayed between write and sync, because a slow disk mainly holds data
         // that is written but not synced yet.
         let syncs =
             matches!(operation, Operation::Write { sync: true, .. } | Operation::Sync { .. });
         if !syncs {
-            self.ailment.wait(&mut self.random);
+            self.injector.wait(&mut self.random);
         }
-        self.ailment.fails(operation, &mut self.random)?;
+        self.injector.fails(operation, &mut self.random)?;
         match operation {
             Operation::List => return Ok(Outcome::Files(list_files(&self.directory)?)),
             Operation::Read { file, offset, length } => {
@@ -112,7 +112,7 @@ impl Worker {
             Operation::Sync { file } => times.sync = self.sync(file)?,
             Operation::SyncDirectory => {
                 if self.durability != Durability::None {
-                    self.handle.sync_all().map_err(Failure::Sync)?;
+                    self.handle.sync_all().map_err(IoFailure::Sync)?;
                 }
             }
             Operation::Rename { from, to } => {
@@ -143,7 +143,7 @@ impl Worker {
             std::fs::remove_file(&path)?;
             return Err(error);
         }
-        self.remember(name, file);
+        self.cache_handle(name, file);
         Ok(())
     }
 
@@ -154,21 +154,21 @@ impl Worker {
             None => {
                 let path = self.directory.join(name);
                 let file = OpenOptions::new().read(true).write(true).open(path)?;
-                self.remember(name, file);
+                self.cache_handle(name, file);
             }
         }
         self.open.last().map(|(_, file)| file).ok_or_else(|| ErrorKind::NotFound.into())
     }
 
-    fn remember(&mut self, name: &str, file: File) {
-        if self.open.len() >= OPEN_FILES {
+    fn cache_handle(&mut self, name: &str, file: File) {
+        if self.open.len() >= MAX_OPEN_FILES {
             self.open.remove(0);
         }
         self.open.push((name.to_owned(), file));
     }
 
     fn write(&mut self, name: &str, offset: u64, bytes: &Bytes) -> io::Result<()> {
-        let (holds_back, torn) = self.ailment.holds_back();
+        let (holds_back, torn) = self.injector.holds_back();
         if torn {
             self.file(name)?.write_all_at(&bytes[..bytes.len() / 2], offset)?;
         }
@@ -178,12 +178,12 @@ impl Worker {
             return Ok(());
         }
         // Earlier writes that were held back must come first.
-        self.let_go(name)?;
+        self.flush_held(name)?;
         self.file(name)?.write_all_at(bytes, offset)
     }
 
     /// Writes the bytes that were held back.
-    fn let_go(&mut self, name: &str) -> io::Result<()> {
+    fn flush_held(&mut self, name: &str) -> io::Result<()> {
         if let Some(held) = self.held.get(name).cloned() {
             for (offset, bytes) in &held {
                 self.file(name)?.write_all_at(bytes, *offset)?;
@@ -195,20 +195,20 @@ impl Worker {
 
     /// Syncs a file and returns the duration, or `None` if the configured durability has no syncs.
     /// The duration includes injected delays, so that metrics show a slow disk.
-    fn sync(&mut self, name: &str) -> Result<Option<Duration>, Failure> {
+    fn sync(&mut self, name: &str) -> Result<Option<Duration>, IoFailure> {
         let start = Instant::now();
-        self.ailment.wait(&mut self.random);
-        if self.ailment.fails_sync() {
+        self.injector.wait(&mut self.random);
+        if self.injector.fails_sync() {
             self.held.remove(name);
             let error = io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error());
-            return Err(Failure::Sync(error));
+            return Err(IoFailure::Sync(error));
         }
-        self.let_go(name)?;
+        self.flush_held(name)?;
         if self.durability == Durability::None {
             return Ok(None);
         }
         let file = self.file(name)?;
-        file.sync_data().map_err(Failure::Sync)?;
+        file.sync_data().map_err(IoFailure::Sync)?;
         Ok(Some(start.elapsed()))
     }
 
@@ -240,7 +240,7 @@ impl Worker {
         Ok(buffer)
     }
 
-    fn find_data(&mut self, name: &str, offset: u64) -> Result<u64, Failure> {
+    fn find_data(&mut self, name: &str, offset: u64) -> Result<u64, IoFailure> {
         if self.held.contains_key(name) {
             return Ok(offset);
         }

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 
 use super::*;
-use crate::museum::{Bug, Bugs};
+use crate::known_bugs::{Bug, EnabledBug};
 use crate::storage::format::*;
 
 /// Returns offset, length, kind and index of each record in a segment, without the zeros behind
@@ -167,7 +167,7 @@ fn the_corruption_cut_bug_truncates_durable_entries() {
     let (name, _, end) = &segments[segments.len() - 1];
     assert!(disk.flip_bit(name, end - MARK_LEN - 30, 3));
     assert!(matches!(open(&disk), Err(LogError::Corrupt { .. })));
-    let options = LogOptions { bugs: Bugs::only(Bug::CorruptionCut), ..tiny() };
+    let options = LogOptions { bugs: EnabledBug::only(Bug::CorruptionCut), ..tiny() };
     let (_, recovered) = SegmentLog::open(disk.handle(), IDENTITY, options).unwrap();
     assert!(recovered.last_index < LogIndex(25), "{}", recovered.last_index);
 }

@@ -21,7 +21,7 @@ fn fill(log: &mut SegmentLog<MemoryDisk>, bytes: usize, now: Instant) -> u64 {
         log.append(&persist);
         count += 1;
         let events = settle(log, now).unwrap();
-        assert_eq!(durable(&events), Some(Seq(count)), "there was room for it");
+        assert_eq!(durable(&events), Some(WriteId(count)), "there was room for it");
     }
     count
 }
@@ -57,7 +57,7 @@ fn writes_within_the_reported_room_fit_and_others_wait() {
         disk.set_capacity(None);
         let retry = log.next_deadline().expect("another attempt");
         let events = settle(&mut log, retry).unwrap();
-        assert_eq!(durable(&events), Some(Seq(count + 30)));
+        assert_eq!(durable(&events), Some(WriteId(count + 30)));
         assert!(!log.status().full);
         assert_eq!(read_all(&mut log, retry, 1000).unwrap(), read);
         drop(log);
@@ -98,9 +98,9 @@ fn a_refused_write_is_written_again() {
     assert!(log.status().full);
     assert_eq!(log.room(), 0);
     let mut now = at(10);
-    let mut reached = Seq(0);
+    let mut reached = WriteId(0);
     // Every attempt gets a little further, through several segment changes.
-    while reached < Seq(40) {
+    while reached < WriteId(40) {
         now = log.next_deadline().expect("another attempt");
         assert!(now <= at(200_000), "stuck at {reached}");
         disk.set_writes_full(false);
@@ -143,7 +143,7 @@ fn a_write_larger_than_a_segment_gets_a_larger_segment() {
     log.append(&one(1, 2, 10));
     log.append(&entries(2, (3..=12).map(|i| command(i, 1, vec![5; 900])).collect()));
     log.append(&one(3, 13, 10));
-    assert_eq!(durable(&settle(&mut log, at(1)).unwrap()), Some(Seq(3)));
+    assert_eq!(durable(&settle(&mut log, at(1)).unwrap()), Some(WriteId(3)));
     let read = read_all(&mut log, at(1), 2000).unwrap();
     disk.crash(Crash::LoseUnsynced);
     let (mut log, _) = opened(&disk);
@@ -184,7 +184,7 @@ fn queued_writes_share_one_sync() {
         log.append(&one(seq, seq + 1, 100));
         log.flush();
     }
-    assert_eq!(durable(&settle(&mut log, at(0)).unwrap()), Some(Seq(100)));
+    assert_eq!(durable(&settle(&mut log, at(0)).unwrap()), Some(WriteId(100)));
     let status = log.status();
     assert_eq!((status.groups, status.persists), (2, 100), "the first alone, the rest together");
     assert_eq!(status.pending_bytes, 0);

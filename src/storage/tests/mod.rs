@@ -6,16 +6,16 @@ use bytes::Bytes;
 
 use super::*;
 use crate::consensus::{Configuration, Entry, Payload, Persist, ToBytes};
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term};
+use crate::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 
+mod crash_model;
 mod damage;
 mod format;
 mod full;
-mod heal;
-mod life;
 mod model;
 mod power_cut;
 mod reads;
+mod repair;
 mod snapshots;
 mod versions;
 
@@ -42,7 +42,7 @@ fn tiny() -> LogOptions {
         zero_ahead_bytes: 256,
         index_spacing_bytes: 600,
         idle_mark_after: Duration::from_millis(100),
-        bugs: crate::museum::Bugs::none(),
+        bugs: crate::known_bugs::EnabledBug::none(),
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn command(index: u64, term: u64, payload: impl Into<Vec<u8>>) -> Ent
 
 pub(super) fn entries(seq: u64, entries: Vec<Entry>) -> Persist<Hard> {
     Persist {
-        seq: Seq(seq),
+        seq: WriteId(seq),
         snapshot: None,
         discard_log: false,
         hard_state: None,
@@ -98,7 +98,7 @@ fn settle(log: &mut SegmentLog<MemoryDisk>, now: Instant) -> Result<Vec<LogEvent
 }
 
 /// Returns the last write reported durable.
-pub(super) fn durable(events: &[LogEvent]) -> Option<Seq> {
+pub(super) fn durable(events: &[LogEvent]) -> Option<WriteId> {
     let seqs = events.iter().filter_map(|event| match event {
         LogEvent::Durable(seq) => Some(*seq),
         _ => None,

@@ -1,10 +1,10 @@
 //! Durability compared with a model: random writes, a crash at every step, and every kind of loss.
 //!
-//! [`life`](super::life) contains the model.
+//! [`crash_model`](super::crash_model) contains the model.
 
 use proptest::prelude::*;
 
-use super::life::*;
+use super::crash_model::*;
 use super::*;
 
 fn snapshot() -> impl Strategy<Value = Snapshot> {

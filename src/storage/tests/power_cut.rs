@@ -6,9 +6,9 @@
 //! replace the power failure with a single error: each sync in turn fails, and each request for
 //! space in turn is refused.
 
-use super::life::*;
+use super::crash_model::*;
 use super::*;
-use crate::museum::{Bug, Bugs};
+use crate::known_bugs::{Bug, EnabledBug};
 
 fn workload() -> Vec<Action> {
     let write = |i: u64| Action {
@@ -49,8 +49,8 @@ fn the_checker_notices_when_syncs_are_taken_out() {
     assert!(error.unwrap_err().contains("was durable"));
 }
 
-fn with(bug: Bug) -> impl Fn(&mut Trial) {
-    move |trial| trial.options.bugs = Bugs::only(bug)
+fn with(bug: Bug) -> impl Fn(&mut CrashTest) {
+    move |trial| trial.options.bugs = EnabledBug::only(bug)
 }
 
 #[test]
@@ -67,33 +67,33 @@ fn the_checker_notices_a_log_compacted_past_its_snapshot() {
 
 /// Runs the workload and makes one sync fail after `syncs` successful ones. Returns `None` if there
 /// are not so many.
-fn sync_fails_after(syncs: u64, trial: &Trial) -> Option<Result<(), String>> {
+fn sync_fails_after(syncs: u64, trial: &CrashTest) -> Option<Result<(), String>> {
     let disk = new_disk();
     let (mut log, _) = trial.open(&disk).unwrap();
     disk.set_stepped(true);
     disk.fail_one_sync_after(syncs);
-    let mut life = Life::new(State::first());
-    let ran = life.run(&mut log, &workload());
+    let mut run = ModelRun::new(State::first());
+    let ran = run.run(&mut log, &workload());
     if disk.failure_is_due() {
         return None;
     }
     Some(match ran {
-        Ok(()) if trial.options.bugs == Bugs::none() => Err("the log continued".to_owned()),
-        Err(error) if log.poll(life.now) != Err(error.clone()) => {
+        Ok(()) if trial.options.bugs == EnabledBug::none() => Err("the log continued".to_owned()),
+        Err(error) if log.poll(run.now) != Err(error.clone()) => {
             Err("the error cleared".to_owned())
         }
         _ => {
             drop(log);
             disk.crash(Crash::LoseUnsynced);
             disk.set_stepped(false);
-            trial.go_on(&disk, &life, &workload(), syncs)
+            trial.recover_and_continue(&disk, &run, &workload(), syncs)
         }
     })
 }
 
 #[test]
 fn any_failed_sync_is_fatal_and_loses_nothing_durable() {
-    let trial = Trial::new(Crash::LoseUnsynced);
+    let trial = CrashTest::new(Crash::LoseUnsynced);
     let mut count = 0;
     while let Some(result) = sync_fails_after(count, &trial) {
         assert_eq!(result, Ok(()), "sync {count}");
@@ -104,8 +104,8 @@ fn any_failed_sync_is_fatal_and_loses_nothing_durable() {
 
 #[test]
 fn the_checker_notices_a_retried_sync() {
-    let mut trial = Trial::new(Crash::LoseUnsynced);
-    trial.options.bugs = Bugs::only(Bug::SyncRetried);
+    let mut trial = CrashTest::new(Crash::LoseUnsynced);
+    trial.options.bugs = EnabledBug::only(Bug::SyncRetried);
     let lost = (0..).map_while(|syncs| sync_fails_after(syncs, &trial));
     let lost: Vec<String> = lost.filter_map(Result::err).collect();
     // Later groups were written, which proves that the lost write had been taken for durable.
@@ -114,24 +114,24 @@ fn the_checker_notices_a_retried_sync() {
 
 #[test]
 fn a_briefly_full_disk_only_delays_writes() {
-    let trial = Trial::new(Crash::LoseUnsynced);
+    let trial = CrashTest::new(Crash::LoseUnsynced);
     let mut seen = std::collections::BTreeSet::new();
     for requests in 0.. {
         let disk = new_disk();
         disk.refuse_space_once_after(requests);
         let (mut log, _) = trial.open(&disk).unwrap();
         disk.set_stepped(true);
-        let mut life = Life::new(State::first());
-        life.run(&mut log, &workload()).unwrap();
-        assert_eq!(life.durable as usize, life.states.len() - 1, "all was written: {requests}");
-        seen.extend(life.seen.iter().copied());
+        let mut run = ModelRun::new(State::first());
+        run.run(&mut log, &workload()).unwrap();
+        assert_eq!(run.durable as usize, run.states.len() - 1, "all was written: {requests}");
+        seen.extend(run.seen.iter().copied());
         let done = disk.failure_is_due();
         drop(log);
         disk.crash(Crash::LoseUnsynced);
         disk.set_stepped(false);
         disk.refuse_space_once_after(u64::MAX);
-        let gone_on = trial.go_on(&disk, &life, &workload(), requests);
-        assert_eq!(gone_on, Ok(()), "request {requests}");
+        let continued = trial.recover_and_continue(&disk, &run, &workload(), requests);
+        assert_eq!(continued, Ok(()), "request {requests}");
         if done {
             assert!(requests > 20, "{requests}");
             break;

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::consensus::{Chunk, SnapshotMark};
+use crate::consensus::{SnapshotChunk, SnapshotMetadata};
 use crate::storage::snapshot_format::*;
 
 fn now() -> Instant {
     Instant::from_millis(1)
 }
 
-pub(super) fn mark(index: u64, term: u64) -> SnapshotMark {
-    SnapshotMark { index: LogIndex(index), term: Term(term), configuration: members(3) }
+pub(super) fn mark(index: u64, term: u64) -> SnapshotMetadata {
+    SnapshotMetadata { index: LogIndex(index), term: Term(term), configuration: members(3) }
 }
 
-pub(super) fn marked(seq: u64, snapshot: SnapshotMark, discard_log: bool) -> Persist<Hard> {
+pub(super) fn marked(seq: u64, snapshot: SnapshotMetadata, discard_log: bool) -> Persist<Hard> {
     Persist { snapshot: Some(snapshot), discard_log, ..entries(seq, Vec::new()) }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn parts(index: u64) -> Vec<Vec<u8>> {
 }
 
 /// Takes a snapshot, and returns the last event about it.
-pub(super) fn take(log: &mut SegmentLog<MemoryDisk>, mark: &SnapshotMark) -> Option<LogEvent> {
+pub(super) fn take(log: &mut SegmentLog<MemoryDisk>, mark: &SnapshotMetadata) -> Option<LogEvent> {
     log.snapshot_begin(mark.clone());
     for part in parts(mark.index.0) {
         log.snapshot_write(&part.into());
@@ -40,7 +40,7 @@ pub(super) fn take(log: &mut SegmentLog<MemoryDisk>, mark: &SnapshotMark) -> Opt
 pub(super) fn load(
     log: &mut SegmentLog<MemoryDisk>,
     index: u64,
-) -> Result<(SnapshotMark, Vec<u8>), LogError> {
+) -> Result<(SnapshotMetadata, Vec<u8>), LogError> {
     let mut state = Vec::new();
     let mark = log.load_snapshot(LogIndex(index), &mut |part| {
         state.extend_from_slice(part);
@@ -57,7 +57,7 @@ fn with_snapshot() -> (MemoryDisk, SegmentLog<MemoryDisk>) {
     let event = take(&mut log, &mark(20, 1));
     assert_eq!(event, Some(LogEvent::SnapshotSaved { index: LogIndex(20) }));
     log.append(&marked(1, mark(20, 1), false));
-    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(Seq(1)));
+    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(WriteId(1)));
     (disk, log)
 }
 
@@ -136,7 +136,7 @@ fn compaction_keeps_uncovered_entries_and_survives_a_restart() {
     assert_eq!(read_rest(&mut log), rest);
     assert_eq!(load(&mut log, 20).unwrap().1, parts(20).concat());
     log.append(&entries(1, vec![command(26, 2, "on")]));
-    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(Seq(1)));
+    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(WriteId(1)));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn a_received_snapshot_replaces_the_log() {
         log.read(LogIndex(2), LogIndex(9), 100);
         let events = settle(&mut log, now()).unwrap();
         assert!(!events.iter().any(|e| matches!(e, LogEvent::Read { .. })), "{events:?}");
-        assert_eq!(durable(&events), Some(Seq(2)));
+        assert_eq!(durable(&events), Some(WriteId(2)));
         assert_eq!(read_rest(&mut log), vec![command(21, 1, "next")]);
         drop(log);
         disk.crash(Crash::LoseUnsynced);
@@ -246,21 +246,21 @@ fn a_received_snapshot_replaces_the_log() {
 fn out_of_order_chunks_are_answered_with_the_current_offset() {
     let (_, mut leader) = with_snapshot();
     let (disk, mut log) = joiner();
-    let chunk = |data: &'static [u8]| Chunk { data: data.into(), done: false };
-    let said = |log: &mut SegmentLog<MemoryDisk>, index, term, offset, data| {
+    let chunk = |data: &'static [u8]| SnapshotChunk { data: data.into(), done: false };
+    let send = |log: &mut SegmentLog<MemoryDisk>, index, term, offset, data| {
         log.receive_snapshot(LogIndex(index), Term(term), offset, chunk(data));
         match settle(log, now()).unwrap().as_slice() {
             [LogEvent::SnapshotWritten { index, bytes }] => (index.0, *bytes),
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(said(&mut log, 20, 1, 7, b"early"), (20, 0));
-    assert_eq!(said(&mut log, 20, 1, 0, b"begin"), (20, 5));
-    assert_eq!(said(&mut log, 20, 1, 9, b"gap"), (20, 5));
-    assert_eq!(said(&mut log, 20, 1, 3, b"again"), (20, 5));
-    assert_eq!(said(&mut log, 30, 1, 5, b"other"), (30, 0));
-    assert_eq!(said(&mut log, 20, 1, 5, b"fits"), (20, 9));
-    assert_eq!(said(&mut log, 20, 1, 0, b"anew"), (20, 4));
+    assert_eq!(send(&mut log, 20, 1, 7, b"early"), (20, 0));
+    assert_eq!(send(&mut log, 20, 1, 0, b"begin"), (20, 5));
+    assert_eq!(send(&mut log, 20, 1, 9, b"gap"), (20, 5));
+    assert_eq!(send(&mut log, 20, 1, 3, b"again"), (20, 5));
+    assert_eq!(send(&mut log, 30, 1, 5, b"other"), (30, 0));
+    assert_eq!(send(&mut log, 20, 1, 5, b"fits"), (20, 9));
+    assert_eq!(send(&mut log, 20, 1, 0, b"anew"), (20, 4));
     assert_eq!(disk.files()[RECEIVING_FILE], b"anew");
     let event = copy(&mut leader, &mut log, 20, 200);
     assert_eq!(event, LogEvent::SnapshotReceived { snapshot: mark(20, 1) });
@@ -275,7 +275,7 @@ fn a_mismatched_or_damaged_snapshot_is_rejected() {
     let file = leader.disk_mut().files().remove(&snapshot_name(LogIndex(20), Term(1))).unwrap();
     let (disk, mut log) = joiner();
     let mut rejected = |index, term, data: &[u8]| {
-        let chunk = Chunk { data: Bytes::copy_from_slice(data), done: true };
+        let chunk = SnapshotChunk { data: Bytes::copy_from_slice(data), done: true };
         log.receive_snapshot(LogIndex(index), Term(term), 0, chunk);
         match settle(&mut log, now()).unwrap().pop() {
             Some(LogEvent::SnapshotRejected { why, .. }) => why,
@@ -289,8 +289,9 @@ fn a_mismatched_or_damaged_snapshot_is_rejected() {
     let foreign = Identity { cluster: ClusterId(0xbad), ..IDENTITY };
     let (_, header) = SnapshotEncoder::begin(foreign.cluster, &mark(20, 1));
     assert!(rejected(20, 1, &header).contains("cluster bad"));
-    let nobodys = SnapshotMark { configuration: Configuration::default(), ..mark(20, 1) };
-    let (_, header) = SnapshotEncoder::begin(IDENTITY.cluster, &nobodys);
+    let without_voters =
+        SnapshotMetadata { configuration: Configuration::default(), ..mark(20, 1) };
+    let (_, header) = SnapshotEncoder::begin(IDENTITY.cluster, &without_voters);
     assert!(rejected(20, 1, &header).contains("no voters"));
     for length in 0..file.len() {
         rejected(20, 1, &file[..length]);
@@ -378,7 +379,12 @@ fn orphans_and_unfinished_files_are_deleted_at_the_start() {
     let (disk, mut log) = with_snapshot();
     take(&mut log, &mark(22, 1));
     log.snapshot_begin(mark(24, 1));
-    log.receive_snapshot(LogIndex(50), Term(2), 0, Chunk { data: "half".into(), done: false });
+    log.receive_snapshot(
+        LogIndex(50),
+        Term(2),
+        0,
+        SnapshotChunk { data: "half".into(), done: false },
+    );
     settle(&mut log, now()).unwrap();
     drop(log);
     let files = disk.files();
@@ -400,15 +406,15 @@ fn old_snapshots_are_deleted_unless_retained() {
         settle(&mut log, now()).unwrap();
     }
     take(&mut log, &mark(25, 1));
-    let there = |log: &SegmentLog<MemoryDisk>| -> Vec<u64> {
+    let on_disk = |log: &SegmentLog<MemoryDisk>| -> Vec<u64> {
         log.snapshots().iter().map(|(index, _)| index.0).collect()
     };
     log.retain_snapshots(&BTreeSet::from([LogIndex(20)]));
     settle(&mut log, now()).unwrap();
-    assert_eq!(there(&log), [20, 24, 25], "25 is not marked yet");
+    assert_eq!(on_disk(&log), [20, 24, 25], "25 is not marked yet");
     log.retain_snapshots(&BTreeSet::new());
     settle(&mut log, now()).unwrap();
-    assert_eq!(there(&log), [24, 25]);
+    assert_eq!(on_disk(&log), [24, 25]);
     let files = disk.files();
     assert_eq!(files.keys().filter(|name| name.ends_with(".snap")).count(), 2);
 }
@@ -450,7 +456,7 @@ fn a_full_disk_aborts_the_snapshot_but_not_the_log() {
         assert!(!disk.files().contains_key(RECEIVING_FILE));
     }
     log.append(&entries(2, vec![command(26, 1, "on")]));
-    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(Seq(2)));
+    assert_eq!(durable(&settle(&mut log, now()).unwrap()), Some(WriteId(2)));
     disk.set_capacity(None);
     assert_eq!(take(&mut log, &mark(24, 1)), Some(LogEvent::SnapshotSaved { index: LogIndex(24) }));
 }

@@ -3,7 +3,7 @@
 
 use super::snapshots::{mark, marked, read_rest, take};
 use super::*;
-use crate::consensus::SnapshotMark;
+use crate::consensus::SnapshotMetadata;
 use crate::storage::format::*;
 use crate::storage::snapshot_format::SnapshotEncoder;
 
@@ -79,7 +79,7 @@ fn a_version_1_log_is_read_and_continues_in_a_new_segment() {
 
 #[test]
 fn a_golden_snapshot() {
-    let mark = SnapshotMark {
+    let mark = SnapshotMetadata {
         index: LogIndex(42),
         term: Term(5),
         configuration: Configuration::default(),

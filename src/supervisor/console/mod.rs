@@ -13,17 +13,17 @@
 //!
 //! So every request needs a `Host` that refers to this machine. The page and its scripts contain no
 //! data and are served without further checks. All other requests need the token and must not come
-//! from another origin (`door`). The token is in the cluster's directory. `kvctl console` puts it
+//! from another origin (`auth`). The token is in the cluster's directory. `kvctl console` puts it
 //! after the `#` of the URL, where it appears in no log and no `Referer`.
 //!
 //! # Requests and updates
 //!
-//! Actions use the same code and safety checks as the command line (`deeds`). Updates are pushed as
+//! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed as
 //! they happen (`stream`). A page that does not read them is disconnected after a while, and until
 //! then it costs only a few buffered frames.
 
-mod deeds;
-mod door;
+mod actions;
+mod auth;
 mod page;
 mod stream;
 
@@ -41,10 +41,10 @@ use hyper::header::{
 use hyper::{Method, Request, Response, StatusCode};
 use serde::Serialize;
 
-use super::daemon::Daemon;
-use crate::observe::{Guest, GuestBody};
+use super::daemon::Supervisor;
+use crate::observe::{ExtraRoutes, RouteBody};
 
-pub use door::{Token, TokenError};
+pub use auth::{Token, TokenError};
 
 /// Path prefix of the console.
 const PREFIX: &str = "/console";
@@ -59,24 +59,24 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
 
 /// Console. See the [module](self).
 pub(super) struct Console {
-    daemon: Rc<Daemon>,
-    states: Rc<stream::States>,
+    supervisor: Rc<Supervisor>,
+    states: Rc<stream::StatePublisher>,
     token: Token,
 }
 
 impl Console {
-    pub fn new(daemon: Rc<Daemon>, token: Token) -> Console {
-        Console { states: stream::States::new(daemon.clone()), daemon, token }
+    pub fn new(supervisor: Rc<Supervisor>, token: Token) -> Console {
+        Console { states: stream::StatePublisher::new(supervisor.clone()), supervisor, token }
     }
 
-    async fn answer_to(
-        daemon: Rc<Daemon>,
-        states: Rc<stream::States>,
+    async fn handle(
+        supervisor: Rc<Supervisor>,
+        states: Rc<stream::StatePublisher>,
         token: Token,
         request: Request<Incoming>,
-    ) -> Response<GuestBody> {
-        if let Err(refusal) = door::is_for_this_machine(request.headers()) {
-            return say(StatusCode::FORBIDDEN, refusal);
+    ) -> Response<RouteBody> {
+        if let Err(refusal) = auth::check_host(request.headers()) {
+            return error_response(StatusCode::FORBIDDEN, refusal);
         }
         let path = request.uri().path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
         let method = request.method().clone();
@@ -86,46 +86,46 @@ impl Console {
                 _ => not_allowed("GET, HEAD"),
             };
         }
-        if let Err(refusal) = door::is_from_own_page(request.headers()) {
-            return say(StatusCode::FORBIDDEN, refusal);
+        if let Err(refusal) = auth::check_origin(request.headers()) {
+            return error_response(StatusCode::FORBIDDEN, refusal);
         }
-        if !token.is_shown_in(request.headers()) {
+        if !token.is_presented_in(request.headers()) {
             let how = "the console's token is required: open the page with `kvctl console`";
-            return say(StatusCode::UNAUTHORIZED, how);
+            return error_response(StatusCode::UNAUTHORIZED, how);
         }
         match (path.as_str(), method) {
             ("/stream", Method::GET) => stream::begin(states),
-            ("/history", Method::GET) => stream::history(&daemon, request.uri().query()),
+            ("/history", Method::GET) => stream::history(&supervisor, request.uri().query()),
             ("/throughput", Method::GET) => {
-                json(StatusCode::OK, &daemon.throughput.borrow().after(0))
+                json(StatusCode::OK, &supervisor.throughput.borrow().after(0))
             }
-            ("/act", Method::POST) => deeds::act(daemon, request).await,
-            ("/fault", Method::POST) => deeds::inject(daemon, request).await,
-            ("/heal", Method::POST) => deeds::heal(daemon, request).await,
+            ("/act", Method::POST) => actions::act(supervisor, request).await,
+            ("/fault", Method::POST) => actions::inject(supervisor, request).await,
+            ("/heal", Method::POST) => actions::heal(supervisor, request).await,
             ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
             ("/act" | "/fault" | "/heal", _) => not_allowed("POST"),
-            _ => say(StatusCode::NOT_FOUND, "the console has no such path"),
+            _ => error_response(StatusCode::NOT_FOUND, "the console has no such path"),
         }
     }
 }
 
-impl Guest for Console {
+impl ExtraRoutes for Console {
     fn has(&self, path: &str) -> bool {
         path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
-    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<GuestBody>> {
-        let (daemon, states) = (self.daemon.clone(), self.states.clone());
-        Console::answer_to(daemon, states, self.token.clone(), request).boxed_local()
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        let (supervisor, states) = (self.supervisor.clone(), self.states.clone());
+        Console::handle(supervisor, states, self.token.clone(), request).boxed_local()
     }
 }
 
-fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<GuestBody> {
+fn reply(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<RouteBody> {
     let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
-    dressed(status, kind, body)
+    with_headers(status, kind, body)
 }
 
-fn dressed(status: StatusCode, kind: &'static str, body: GuestBody) -> Response<GuestBody> {
+fn with_headers(status: StatusCode, kind: &'static str, body: RouteBody) -> Response<RouteBody> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     let headers = [
@@ -141,28 +141,29 @@ fn dressed(status: StatusCode, kind: &'static str, body: GuestBody) -> Response<
     response
 }
 
-fn json(status: StatusCode, value: &impl Serialize) -> Response<GuestBody> {
+fn json(status: StatusCode, value: &impl Serialize) -> Response<RouteBody> {
     match serde_json::to_vec(value) {
         Ok(text) => reply(status, JSON, text),
-        Err(error) => say(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+        Err(error) => error_response(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }
 }
 
 /// Response to a request that was refused.
 #[derive(Serialize)]
-struct Refusal<'w> {
+struct RefusalBody<'w> {
     refused: &'w str,
     /// True if the request would succeed with `yes`.
     may_insist: bool,
 }
 
-fn say(status: StatusCode, why: &str) -> Response<GuestBody> {
-    let text = serde_json::to_vec(&Refusal { refused: why, may_insist: false }).unwrap_or_default();
+fn error_response(status: StatusCode, why: &str) -> Response<RouteBody> {
+    let text =
+        serde_json::to_vec(&RefusalBody { refused: why, may_insist: false }).unwrap_or_default();
     reply(status, JSON, text)
 }
 
-fn not_allowed(methods: &'static str) -> Response<GuestBody> {
-    let mut response = say(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
+fn not_allowed(methods: &'static str) -> Response<RouteBody> {
+    let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response
 }

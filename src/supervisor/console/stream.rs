@@ -20,118 +20,118 @@ use hyper::{Response, StatusCode};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
-use super::deeds::Told;
-use super::{dressed, json, say};
+use super::actions::WithText;
+use super::{error_response, json, with_headers};
 use crate::chaos::Fault;
 use crate::control::{ClusterStatus, Event, unix_millis};
-use crate::observe::GuestBody;
-use crate::supervisor::chaos::Ended;
-use crate::supervisor::daemon::Daemon;
+use crate::observe::RouteBody;
+use crate::supervisor::chaos::EndedFault;
+use crate::supervisor::daemon::Supervisor;
 
 /// Minimum interval between two states.
-const PACE: Duration = Duration::from_millis(250);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Minimum interval in slow motion. From 20x on, it is shorter than the delay of a message, so that
 /// the page shows each step.
-const SLOW_PACE: Duration = Duration::from_millis(100);
+const SLOW_MOTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Interval at which the state is sent without changes, so that the page knows that the connection
 /// works.
-const SILENCE: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maximum number of events in one frame.
 const MAX_EVENTS: usize = 200;
 
 /// Number of frames buffered between a page's task and its socket.
-const ROOM: usize = 4;
+const BUFFERED_FRAMES: usize = 4;
 
 #[derive(Serialize)]
-struct State {
+struct StateUpdate {
     /// Unix time in milliseconds.
     now: u64,
     cluster: ClusterStatus,
     /// Active faults.
-    faults: Vec<Told<Fault>>,
+    faults: Vec<WithText<Fault>>,
     /// Recently ended faults.
-    ended: Vec<Told<Ended>>,
+    ended: Vec<WithText<EndedFault>>,
 }
 
 /// Shared state updates for all pages. They are produced only while a page is connected.
-pub struct States {
-    daemon: Rc<Daemon>,
+pub struct StatePublisher {
+    supervisor: Rc<Supervisor>,
     latest: watch::Sender<Bytes>,
     /// True while a task produces updates.
-    made: Cell<bool>,
+    is_publishing: Cell<bool>,
 }
 
-impl States {
-    pub fn new(daemon: Rc<Daemon>) -> Rc<States> {
+impl StatePublisher {
+    pub fn new(supervisor: Rc<Supervisor>) -> Rc<StatePublisher> {
         let latest = watch::Sender::new(Bytes::new());
-        Rc::new(States { daemon, latest, made: Cell::new(false) })
+        Rc::new(StatePublisher { supervisor, latest, is_publishing: Cell::new(false) })
     }
 
     /// Returns a receiver with a current state and all later ones.
-    fn follow(self: &Rc<Self>) -> watch::Receiver<Bytes> {
+    fn subscribe(self: &Rc<Self>) -> watch::Receiver<Bytes> {
         let states = self.latest.subscribe();
         // The state that was sent last may be seconds old.
-        self.make();
-        if !self.made.replace(true) {
-            let news = self.daemon.news();
-            tokio::task::spawn_local(self.clone().keep_making(news));
+        self.publish();
+        if !self.is_publishing.replace(true) {
+            let updates = self.supervisor.updates();
+            tokio::task::spawn_local(self.clone().publish_loop(updates));
         }
         states
     }
 
-    fn make(&self) {
-        self.latest.send_replace(frame("state", &state(&self.daemon)));
+    fn publish(&self) {
+        self.latest.send_replace(frame("state", &state(&self.supervisor)));
     }
 
-    async fn keep_making(self: Rc<Self>, mut news: watch::Receiver<u64>) {
-        let real_time = self.daemon.config.timings.slow.is_real_time();
-        let pace = if real_time { PACE } else { SLOW_PACE };
+    async fn publish_loop(self: Rc<Self>, mut updates: watch::Receiver<u64>) {
+        let real_time = self.supervisor.config.timings.slow.is_real_time();
+        let interval = if real_time { UPDATE_INTERVAL } else { SLOW_MOTION_INTERVAL };
         loop {
-            tokio::time::sleep(pace).await;
+            tokio::time::sleep(interval).await;
             // Send a state even without news: only sending reveals that a page is gone.
-            let _ = tokio::time::timeout(SILENCE, news.changed()).await;
+            let _ = tokio::time::timeout(KEEP_ALIVE_INTERVAL, updates.changed()).await;
             if self.latest.receiver_count() == 0 {
-                self.made.set(false);
+                self.is_publishing.set(false);
                 return;
             }
-            news.borrow_and_update();
-            self.make();
+            updates.borrow_and_update();
+            self.publish();
         }
     }
 }
 
 /// Begins to send updates.
-pub fn begin(states: Rc<States>) -> Response<GuestBody> {
-    let (frames, taken) = mpsc::channel(ROOM);
+pub fn begin(states: Rc<StatePublisher>) -> Response<RouteBody> {
+    let (frames, receiver) = mpsc::channel(BUFFERED_FRAMES);
     tokio::task::spawn_local(send(states, frames));
-    let frames = futures::stream::unfold(taken, |mut taken| async move {
-        let bytes: Bytes = taken.recv().await?;
-        Some((Ok(Frame::data(bytes)), taken))
+    let frames = futures::stream::unfold(receiver, |mut receiver| async move {
+        let bytes: Bytes = receiver.recv().await?;
+        Some((Ok(Frame::data(bytes)), receiver))
     });
-    dressed(StatusCode::OK, "text/event-stream", StreamBody::new(frames).boxed_unsync())
+    with_headers(StatusCode::OK, "text/event-stream", StreamBody::new(frames).boxed_unsync())
 }
 
 /// Returns events before the one in `query`: `before=SEQUENCE`.
-pub fn history(daemon: &Daemon, query: Option<&str>) -> Response<GuestBody> {
+pub fn history(supervisor: &Supervisor, query: Option<&str>) -> Response<RouteBody> {
     let before = query.and_then(|query| query.strip_prefix("before=")?.parse::<u64>().ok());
     match before {
         Some(before) => {
-            json(StatusCode::OK, &daemon.inner.borrow().events.before(before, MAX_EVENTS))
+            json(StatusCode::OK, &supervisor.inner.borrow().events.before(before, MAX_EVENTS))
         }
-        None => say(StatusCode::BAD_REQUEST, "the query must be before=SEQUENCE"),
+        None => error_response(StatusCode::BAD_REQUEST, "the query must be before=SEQUENCE"),
     }
 }
 
 /// Sends updates until the page disconnects. A slow page misses states, but no events.
-async fn send(states: Rc<States>, frames: mpsc::Sender<Bytes>) {
-    let mut followed = states.follow();
+async fn send(states: Rc<StatePublisher>, frames: mpsc::Sender<Bytes>) {
+    let mut followed = states.subscribe();
     let mut last = 0;
     loop {
         let state = followed.borrow_and_update().clone();
-        let events: Vec<Event> = states.daemon.inner.borrow().events.after(last, MAX_EVENTS);
+        let events: Vec<Event> = states.supervisor.inner.borrow().events.after(last, MAX_EVENTS);
         last = events.last().map_or(last, |event| event.sequence);
         if !events.is_empty() && frames.send(frame("history", &events)).await.is_err() {
             return;
@@ -142,10 +142,10 @@ async fn send(states: Rc<States>, frames: mpsc::Sender<Bytes>) {
     }
 }
 
-fn state(daemon: &Daemon) -> State {
-    let faults = daemon.faults().iter().map(Fault::shown).map(Told::from).collect();
-    let ended = daemon.inner.borrow().ended.iter().cloned().map(Told::from).collect();
-    State { now: unix_millis(), cluster: daemon.status(), faults, ended }
+fn state(supervisor: &Supervisor) -> StateUpdate {
+    let faults = supervisor.faults().iter().map(Fault::shown).map(WithText::from).collect();
+    let ended = supervisor.inner.borrow().ended.iter().cloned().map(WithText::from).collect();
+    StateUpdate { now: unix_millis(), cluster: supervisor.status(), faults, ended }
 }
 
 fn frame(name: &str, data: &impl Serialize) -> Bytes {

@@ -5,19 +5,19 @@ use std::io;
 use super::ports::{self, Ports};
 use super::{LaunchError, failed, name_of};
 use crate::config::{
-    ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, Slow, Timings,
+    ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
     Transport, create_file,
 };
 
 /// Requested settings. `None` keeps the setting of an existing cluster, and means the default for a
 /// new one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RequestedSettings {
     pub nodes: Option<u32>,
     pub transport: Option<Transport>,
     pub durability: Option<Durability>,
     pub record: Option<bool>,
-    pub slow: Option<Slow>,
+    pub slow: Option<SlowMotion>,
     pub log_format: Option<LogFormat>,
     /// Ports. They can also be changed for an existing cluster while it is down.
     pub ports: Ports,
@@ -31,17 +31,17 @@ pub const DEFAULT_NODES: u32 = 5;
 pub fn create(
     home: &Home,
     config: &ClusterConfig,
-    wanted: &Wanted,
+    requested: &RequestedSettings,
 ) -> Result<(ClusterConfig, bool), LaunchError> {
     let directory = home.cluster(&config.name);
     let path = directory.cluster_toml();
-    let slow = wanted.slow.unwrap_or(config.timings.slow);
+    let slow = requested.slow.unwrap_or(config.timings.slow);
     let new = ClusterConfig {
-        nodes: wanted.nodes.unwrap_or(config.nodes),
-        transport: wanted.transport.unwrap_or(config.transport),
-        durability: wanted.durability.unwrap_or(config.durability),
-        record: wanted.record.unwrap_or(config.record),
-        log_format: wanted.log_format.unwrap_or(config.log_format),
+        nodes: requested.nodes.unwrap_or(config.nodes),
+        transport: requested.transport.unwrap_or(config.transport),
+        durability: requested.durability.unwrap_or(config.durability),
+        record: requested.record.unwrap_or(config.record),
+        log_format: requested.log_format.unwrap_or(config.log_format),
         timings: Timings { slow, ..config.timings.clone() },
         ..config.clone()
     };
@@ -49,7 +49,7 @@ pub fn create(
     if !path.exists() {
         new.validate().map_err(|message| ConfigError::wrong(&path, message))?;
         directory.create()?;
-        ports::choose_for_new(&directory, &new, &wanted.ports)?;
+        ports::choose_for_new(&directory, &new, &requested.ports)?;
         match create_file(&path, new.to_commented_toml().as_bytes()) {
             Ok(()) => return Ok((new, true)),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -57,15 +57,15 @@ pub fn create(
         }
     }
     let existing = ClusterConfig::read(&path)?;
-    check_wanted(&existing, wanted, &directory)?;
-    ports::choose(&directory, &existing, &wanted.ports)?;
+    check_requested(&existing, requested, &directory)?;
+    ports::choose(&directory, &existing, &requested.ports)?;
     Ok((existing, false))
 }
 
 /// Refuses requested settings that differ from those of the existing cluster.
-fn check_wanted(
+fn check_requested(
     existing: &ClusterConfig,
-    wanted: &Wanted,
+    requested: &RequestedSettings,
     directory: &ClusterDirectory,
 ) -> Result<(), LaunchError> {
     // After the directory was renamed, the file may still contain the old name.
@@ -78,17 +78,17 @@ fn check_wanted(
         );
         Err(LaunchError::Differs { name, what, existing, asked, advice })
     };
-    if let Some(nodes) = wanted.nodes.filter(|nodes| *nodes != existing.nodes) {
+    if let Some(nodes) = requested.nodes.filter(|nodes| *nodes != existing.nodes) {
         let how = "omit -n to use it as it is, add and remove nodes with `kvctl member add` \
                    and `kvctl member remove`"
             .to_owned();
         return differs("-n", existing.nodes.to_string(), nodes.to_string(), how);
     }
-    if let Some(transport) = wanted.transport.filter(|it| *it != existing.transport) {
+    if let Some(transport) = requested.transport.filter(|it| *it != existing.transport) {
         let how = "omit --transport to use it as it is".to_owned();
         return differs("--transport", existing.transport.to_string(), transport.to_string(), how);
     }
-    if let Some(durability) = wanted.durability.filter(|it| *it != existing.durability) {
+    if let Some(durability) = requested.durability.filter(|it| *it != existing.durability) {
         let how = format!(
             "omit --durability to use it as it is, edit {} while it is down",
             directory.cluster_toml().display()
@@ -96,14 +96,14 @@ fn check_wanted(
         let (existing, asked) = (existing.durability.to_string(), durability.to_string());
         return differs("--durability", existing, asked, how);
     }
-    if let Some(record) = wanted.record.filter(|it| *it != existing.record) {
+    if let Some(record) = requested.record.filter(|it| *it != existing.record) {
         let how = format!(
             "set `record = {record}` in {} while it is down",
             directory.cluster_toml().display()
         );
         return differs("record =", existing.record.to_string(), record.to_string(), how);
     }
-    if let Some(slow) = wanted.slow.filter(|it| *it != existing.timings.slow) {
+    if let Some(slow) = requested.slow.filter(|it| *it != existing.timings.slow) {
         let how = format!(
             "set `slow = {}` in {} while it is down",
             slow.0,
@@ -111,7 +111,7 @@ fn check_wanted(
         );
         return differs("--slow", existing.timings.slow.to_string(), slow.to_string(), how);
     }
-    if let Some(format) = wanted.log_format.filter(|it| *it != existing.log_format) {
+    if let Some(format) = requested.log_format.filter(|it| *it != existing.log_format) {
         let how = format!(
             "set `log_format = \"{format}\"` in {} while it is down",
             directory.cluster_toml().display()

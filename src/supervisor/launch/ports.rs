@@ -14,7 +14,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{LaunchError, failed, has_nodes, known_as, name_of, port_holder};
+use super::{LaunchError, failed, has_nodes, name_of, port_holder, recorded_directory};
 use crate::config::{
     Address, ClusterConfig, ClusterDirectory, ConfigError, MAX_NODES, Transport, read_toml,
     replace_file,
@@ -205,8 +205,8 @@ impl Ports {
     }
 
     /// Returns all ports chosen for `nodes` and the supervisor.
-    pub fn all(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<Chosen> {
-        let console = self.of_supervisor().map(|address| Chosen {
+    pub fn all(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<ChosenPort> {
+        let console = self.of_supervisor().map(|address| ChosenPort {
             address,
             key: "console",
             what: "the console".to_owned(),
@@ -214,7 +214,7 @@ impl Ports {
         let of_node = |node| {
             PortUse::ALL.into_iter().filter_map(move |what| {
                 let (address, key) = (self.of(what, node)?, what.key());
-                Some(Chosen { address, key, what: format!("{} of node {node}", what.as_str()) })
+                Some(ChosenPort { address, key, what: format!("{} of node {node}", what.as_str()) })
             })
         };
         console.into_iter().chain(nodes.flat_map(of_node)).collect()
@@ -268,7 +268,7 @@ impl Ports {
                 return Err(format!("ports: `{key}` starts at {list} and goes beyond port 65535"));
             }
         }
-        for Chosen { address, what, .. } in self.all((1..=u64::from(nodes)).map(NodeId)) {
+        for ChosenPort { address, what, .. } in self.all((1..=u64::from(nodes)).map(NodeId)) {
             if let Some(other) = taken.insert(address, what.clone()) {
                 return Err(format!(
                     "ports: port {} would be used for both {other} and {what}: leave room between \
@@ -315,7 +315,7 @@ fn write(
 }
 
 fn check_free(ports: &Ports, config: &ClusterConfig) -> Result<(), LaunchError> {
-    for Chosen { address, key, what } in ports.all(config.node_ids()) {
+    for ChosenPort { address, key, what } in ports.all(config.node_ids()) {
         if is_taken(address) {
             let (port, who) = (address.port(), port_holder::holder(address));
             return Err(LaunchError::PortTaken { port, what, who, key });
@@ -393,19 +393,19 @@ pub fn apply(directory: &ClusterDirectory) -> Result<(), LaunchError> {
     if has_nodes(directory)? {
         return Ok(());
     }
-    let known = known_as(directory);
+    let known = recorded_directory(directory);
     let mut state = match StateFile::read(&known)? {
         Some(state) => state,
         // The supervisor reports this error.
         None if directory.nodes().exists() => return Ok(()),
         None => StateFile { mode: Mode::Down, ..StateFile::new(&config, &known)? },
     };
-    ports.put_into(&mut state)?;
+    ports.apply_to(&mut state)?;
     Ok(state.write(&directory.supervisor_json())?)
 }
 
 impl Ports {
-    fn put_into(&self, state: &mut StateFile) -> Result<(), LaunchError> {
+    fn apply_to(&self, state: &mut StateFile) -> Result<(), LaunchError> {
         let live: Vec<NodeId> = state.live().map(|(id, _)| id).collect();
         let chosen = self.all(live.iter().copied()).into_iter().map(|it| it.address);
         let chosen: BTreeSet<SocketAddr> = chosen.collect();
@@ -442,7 +442,7 @@ impl Ports {
 
 /// Chosen port with its purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chosen {
+pub struct ChosenPort {
     pub address: SocketAddr,
     /// Key in `ports.toml`. The option of `kvctl cluster up` is `--<key>-port`.
     pub key: &'static str,

@@ -27,7 +27,7 @@ pub fn remove(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> 
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
                 kept.push(directory.to_owned());
             }
-            removed => gone_is_fine(removed)?,
+            removed => ignore_not_found(removed)?,
         }
     }
     Ok(kept)
@@ -55,11 +55,11 @@ fn empty(directory: &Path, last: Option<&str>) -> io::Result<Vec<PathBuf>> {
 pub fn remove_entry(path: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
         true => remove(path, None),
-        false => gone_is_fine(fs::remove_file(path)).map(|()| Vec::new()),
+        false => ignore_not_found(fs::remove_file(path)).map(|()| Vec::new()),
     }
 }
 
-fn gone_is_fine(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,

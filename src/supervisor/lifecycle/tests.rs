@@ -9,39 +9,42 @@ fn at(millis: u64) -> Instant {
 /// Returns a node that runs and responds.
 fn running() -> Lifecycle {
     let mut node = Lifecycle::new(Supervision::default(), 0, None);
-    assert_eq!(node.up(), [Do::Spawn(Reason::Up)]);
+    assert_eq!(node.up(), [LifecycleAction::Spawn(StartReason::Up)]);
     assert_eq!(node.state(), State::Starting);
-    node.spawned(7, Reason::Up);
+    node.spawned(7, StartReason::Up);
     node.answered();
     assert_eq!(node.state(), State::Running);
     node
 }
 
-/// Returns the signals and starts in `todo`, without the events.
-fn deeds(todo: Vec<Do>) -> Vec<Do> {
-    todo.into_iter().filter(|deed| !matches!(deed, Do::Tell { .. })).collect()
+/// Returns the signals and starts in `actions`, without the events.
+fn without_events(actions: Vec<LifecycleAction>) -> Vec<LifecycleAction> {
+    actions.into_iter().filter(|action| !matches!(action, LifecycleAction::Tell { .. })).collect()
 }
 
-fn dies(node: &mut Lifecycle, now: u64) -> Vec<Do> {
-    deeds(node.exited(at(now), Exit::Code(1), "oops"))
+fn crash(node: &mut Lifecycle, now: u64) -> Vec<LifecycleAction> {
+    without_events(node.exited(at(now), Exit::Code(1), "oops"))
 }
 
 #[test]
 fn restarts_back_off_after_the_first_and_stop_at_the_fifth_crash() {
     let mut node = running();
-    assert_eq!(dies(&mut node, 1000), [Do::Spawn(Reason::Died)]);
+    assert_eq!(crash(&mut node, 1000), [LifecycleAction::Spawn(StartReason::Died)]);
     let mut now = 1000;
     for delay in [100, 200, 400] {
-        node.spawned(8, Reason::Died);
-        assert_eq!(dies(&mut node, now), []);
+        node.spawned(8, StartReason::Died);
+        assert_eq!(crash(&mut node, now), []);
         assert_eq!(node.state(), State::BackingOff);
         assert_eq!(node.next_start(), Some(at(now + delay)));
         assert_eq!(node.elapsed(at(now + delay - 1)), []);
         now += delay;
-        assert_eq!(deeds(node.elapsed(at(now))), [Do::Spawn(Reason::Died)]);
+        assert_eq!(
+            without_events(node.elapsed(at(now))),
+            [LifecycleAction::Spawn(StartReason::Died)]
+        );
     }
-    node.spawned(9, Reason::Died);
-    assert_eq!(dies(&mut node, now), []);
+    node.spawned(9, StartReason::Died);
+    assert_eq!(crash(&mut node, now), []);
     assert_eq!(node.state(), State::CrashLooping);
     assert_eq!(node.restarts(), 4);
     assert_eq!(node.next_deadline(), None, "only an operator can restart it now");
@@ -50,17 +53,24 @@ fn restarts_back_off_after_the_first_and_stop_at_the_fifth_crash() {
         "5 crashes within 30s; the last: it exited unexpectedly (exit code 1): oops"
     );
     // A start by an operator resets the count of crashes.
-    assert_eq!(deeds(node.act(at(now), Action::Start, GRACE).unwrap()), [Do::Spawn(Reason::Asked)]);
-    node.spawned(10, Reason::Asked);
-    assert_eq!(dies(&mut node, now), [Do::Spawn(Reason::Died)]);
+    assert_eq!(
+        without_events(node.act(at(now), Action::Start, GRACE).unwrap()),
+        [LifecycleAction::Spawn(StartReason::Asked)]
+    );
+    node.spawned(10, StartReason::Asked);
+    assert_eq!(crash(&mut node, now), [LifecycleAction::Spawn(StartReason::Died)]);
 }
 
 #[test]
 fn old_crashes_do_not_count() {
     let mut node = running();
     for n in 0..20 {
-        assert_eq!(dies(&mut node, n * 30_001), [Do::Spawn(Reason::Died)], "death {n}");
-        node.spawned(8, Reason::Died);
+        assert_eq!(
+            crash(&mut node, n * 30_001),
+            [LifecycleAction::Spawn(StartReason::Died)],
+            "death {n}"
+        );
+        node.spawned(8, StartReason::Died);
     }
 }
 
@@ -76,11 +86,11 @@ fn the_backoff_is_capped() {
 fn requested_kills_do_not_count_as_crashes() {
     let mut node = running();
     for n in 0..20 {
-        let todo = node.act(at(n), Action::Kill, GRACE).unwrap();
-        assert_eq!(deeds(todo), [Do::Send(Signal::Kill)]);
-        let todo = node.exited(at(n), Exit::Signal(9), "");
-        assert_eq!(deeds(todo), [Do::Spawn(Reason::Killed)]);
-        node.spawned(8, Reason::Killed);
+        let actions = node.act(at(n), Action::Kill, GRACE).unwrap();
+        assert_eq!(without_events(actions), [LifecycleAction::Send(Signal::Kill)]);
+        let actions = node.exited(at(n), Exit::Signal(9), "");
+        assert_eq!(without_events(actions), [LifecycleAction::Spawn(StartReason::Killed)]);
+        node.spawned(8, StartReason::Killed);
     }
     assert_eq!(node.restarts(), 0);
     assert_eq!(node.last_exit(), Some("signal 9 (SIGKILL)"));
@@ -93,12 +103,12 @@ fn requested_kills_do_not_count_as_crashes() {
 #[test]
 fn a_stopped_node_stays_down_until_it_is_started() {
     let mut node = running();
-    let todo = node.act(at(0), Action::Stop, GRACE).unwrap();
-    assert_eq!(todo, [Do::Send(Signal::Terminate)]);
+    let actions = node.act(at(0), Action::Stop, GRACE).unwrap();
+    assert_eq!(actions, [LifecycleAction::Send(Signal::Terminate)]);
     assert!(node.stays_down());
     assert_eq!(node.elapsed(at(4_999)), []);
-    let todo = node.exited(at(5), Exit::Code(0), "");
-    assert_eq!(deeds(todo), []);
+    let actions = node.exited(at(5), Exit::Code(0), "");
+    assert_eq!(without_events(actions), []);
     assert_eq!(node.state(), State::Stopped);
     assert_eq!(node.elapsed(at(1_000_000)), []);
     assert!(node.act(at(6), Action::Stop, GRACE).unwrap().is_empty(), "it is stopped");
@@ -106,7 +116,10 @@ fn a_stopped_node_stays_down_until_it_is_started() {
         node.act(at(6), Action::Kill, GRACE).unwrap_err(),
         "it has no process to kill now: it is stopped"
     );
-    assert_eq!(deeds(node.act(at(7), Action::Start, GRACE).unwrap()), [Do::Spawn(Reason::Asked)]);
+    assert_eq!(
+        without_events(node.act(at(7), Action::Start, GRACE).unwrap()),
+        [LifecycleAction::Spawn(StartReason::Asked)]
+    );
     assert!(!node.stays_down());
 }
 
@@ -114,15 +127,15 @@ fn a_stopped_node_stays_down_until_it_is_started() {
 fn a_node_that_does_not_stop_is_killed_once_after_the_grace_period() {
     let mut node = running();
     node.act(at(0), Action::Stop, GRACE).unwrap();
-    assert_eq!(node.elapsed(at(5_000)), [Do::Send(Signal::Kill)]);
+    assert_eq!(node.elapsed(at(5_000)), [LifecycleAction::Send(Signal::Kill)]);
     assert_eq!(node.elapsed(at(6_000)), []);
-    let todo = node.exited(at(6_000), Exit::Signal(9), "");
-    let told = Do::Tell {
+    let actions = node.exited(at(6_000), Exit::Signal(9), "");
+    let expected = LifecycleAction::Tell {
         kind: "node-stopped",
         detail: "killed because it did not exit within 5s".into(),
     };
-    assert_eq!(todo, [told]);
-    assert_eq!(node.out_of_patience(), Some(GRACE));
+    assert_eq!(actions, [expected]);
+    assert_eq!(node.expired_grace(), Some(GRACE));
 }
 
 #[test]
@@ -130,21 +143,24 @@ fn the_last_of_overlapping_starts_and_stops_wins() {
     let mut node = running();
     node.act(at(0), Action::Stop, GRACE).unwrap();
     node.act(at(1), Action::Start, GRACE).unwrap();
-    assert_eq!(deeds(node.exited(at(2), Exit::Code(0), "")), [Do::Spawn(Reason::Asked)]);
+    assert_eq!(
+        without_events(node.exited(at(2), Exit::Code(0), "")),
+        [LifecycleAction::Spawn(StartReason::Asked)]
+    );
 
     let mut node = running();
     node.act(at(0), Action::Restart, GRACE).unwrap();
     node.act(at(1), Action::Stop, GRACE).unwrap();
-    assert_eq!(deeds(node.exited(at(2), Exit::Code(0), "")), []);
+    assert_eq!(without_events(node.exited(at(2), Exit::Code(0), "")), []);
     assert_eq!(node.state(), State::Stopped);
 }
 
 #[test]
 fn a_stop_cancels_a_pending_start() {
     let mut node = running();
-    dies(&mut node, 0);
-    node.spawned(8, Reason::Died);
-    dies(&mut node, 0);
+    crash(&mut node, 0);
+    node.spawned(8, StartReason::Died);
+    crash(&mut node, 0);
     assert_eq!(node.state(), State::BackingOff);
     node.act(at(1), Action::Stop, GRACE).unwrap();
     assert_eq!(node.state(), State::Stopped);
@@ -163,8 +179,8 @@ fn a_stop_cancels_a_pending_start() {
 #[test]
 fn a_node_that_refuses_to_run_is_not_restarted() {
     let mut node = running();
-    let todo = node.exited(at(0), Exit::Code(EXIT_REFUSED), "log/1.seg is corrupt\n");
-    assert_eq!(deeds(todo), []);
+    let actions = node.exited(at(0), Exit::Code(EXIT_REFUSED), "log/1.seg is corrupt\n");
+    assert_eq!(without_events(actions), []);
     assert_eq!(node.state(), State::CrashLooping);
     assert_eq!(node.problem(), Some("it refuses to run: log/1.seg is corrupt"));
 }
@@ -173,26 +189,32 @@ fn a_node_that_refuses_to_run_is_not_restarted() {
 fn a_failed_spawn_is_retried_unless_the_error_is_permanent() {
     let mut node = Lifecycle::new(Supervision::default(), 0, None);
     node.up();
-    assert_eq!(deeds(node.spawn_failed(at(0), "no memory", false)), [Do::Spawn(Reason::Died)]);
-    assert_eq!(deeds(node.spawn_failed(at(0), "no such file", true)), []);
+    assert_eq!(
+        without_events(node.spawn_failed(at(0), "no memory", false)),
+        [LifecycleAction::Spawn(StartReason::Died)]
+    );
+    assert_eq!(without_events(node.spawn_failed(at(0), "no such file", true)), []);
     assert_eq!(node.state(), State::CrashLooping);
 }
 
 #[test]
 fn a_paused_node_is_not_unresponsive_and_stopping_wakes_it() {
     let mut node = running();
-    let todo = node.act(at(0), Action::Pause, GRACE).unwrap();
-    assert_eq!(deeds(todo), [Do::Send(Signal::Pause)]);
+    let actions = node.act(at(0), Action::Pause, GRACE).unwrap();
+    assert_eq!(without_events(actions), [LifecycleAction::Send(Signal::Pause)]);
     assert_eq!(node.silent(Duration::from_secs(2)), []);
     assert_eq!(node.state(), State::Paused);
-    let todo = node.act(at(1), Action::Stop, GRACE).unwrap();
-    assert_eq!(todo, [Do::Send(Signal::Terminate), Do::Send(Signal::Continue)]);
+    let actions = node.act(at(1), Action::Stop, GRACE).unwrap();
+    assert_eq!(
+        actions,
+        [LifecycleAction::Send(Signal::Terminate), LifecycleAction::Send(Signal::Continue)]
+    );
 
     let mut node = running();
     node.act(at(0), Action::Pause, GRACE).unwrap();
     assert_eq!(
-        deeds(node.act(at(1), Action::Resume, GRACE).unwrap()),
-        [Do::Send(Signal::Continue)]
+        without_events(node.act(at(1), Action::Resume, GRACE).unwrap()),
+        [LifecycleAction::Send(Signal::Continue)]
     );
     assert_eq!(node.state(), State::Running);
     assert!(node.act(at(2), Action::Resume, GRACE).unwrap().is_empty());
@@ -201,7 +223,7 @@ fn a_paused_node_is_not_unresponsive_and_stopping_wakes_it() {
 #[test]
 fn an_unresponsive_node_is_reported_but_not_killed() {
     let mut node = running();
-    assert_eq!(deeds(node.silent(Duration::from_secs(2))), []);
+    assert_eq!(without_events(node.silent(Duration::from_secs(2))), []);
     assert_eq!(node.state(), State::Unresponsive);
     assert_eq!(node.next_deadline(), None);
     node.answered();

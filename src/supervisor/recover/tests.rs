@@ -6,7 +6,7 @@ use crate::consensus::raft::HardState;
 use crate::storage::{FileDisk, SegmentLog};
 
 /// Returns a log that consists of runs of entries, each with a term and a length.
-fn held(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> Held {
+fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> LogSummary {
     let mut term_runs = Vec::new();
     let mut last = 0;
     for (term, entries) in runs {
@@ -15,7 +15,7 @@ fn held(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> Held {
     }
     let last_term = term_runs.last().map_or(Term(0), |(_, term)| *term);
     let ids = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect();
-    Held {
+    LogSummary {
         hard_state: HardState { term: last_term, voted_for: None },
         last_index: LogIndex(last),
         last_term,
@@ -41,18 +41,18 @@ fn cluster(nodes: u32) -> (tempfile::TempDir, ClusterDirectory, ClusterConfig, S
     (temporary, directory, config, state)
 }
 
-fn judged(nodes: u32, logs: Vec<(u64, Held)>, keep: bool) -> Result<Plan, String> {
+fn plan_for(nodes: u32, logs: Vec<(u64, LogSummary)>, keep: bool) -> Result<RecoveryPlan, String> {
     let (_temporary, _, _, state) = cluster(nodes);
     let looked: Vec<_> = logs.into_iter().map(|(id, held)| (NodeId(id), Ok(held))).collect();
-    judge(&looked, &state, keep).map(|(plan, _)| plan).map_err(|error| error.to_string())
+    derive_plan(&looked, &state, keep).map(|(plan, _)| plan).map_err(|error| error.to_string())
 }
 
 #[test]
 fn the_later_term_wins_over_the_longer_log_and_lost_entries_are_reported() {
     let all = [1, 2, 3, 4, 5];
-    let long = held(&[(1, 10), (2, 20)], &all, &[]);
-    let later = held(&[(1, 10), (3, 5)], &all, &[]);
-    let plan = judged(5, vec![(1, long), (2, later)], false).unwrap();
+    let long = log_summary(&[(1, 10), (2, 20)], &all, &[]);
+    let later = log_summary(&[(1, 10), (3, 5)], &all, &[]);
+    let plan = plan_for(5, vec![(1, long), (2, later)], false).unwrap();
     assert_eq!((plan.chosen, plan.term, plan.index), (NodeId(2), Term(4), LogIndex(16)));
     assert_eq!(plan.survivors[0].goes, Some((LogIndex(11), LogIndex(30))));
     assert_eq!(plan.survivors[1].goes, None);
@@ -67,17 +67,19 @@ fn the_later_term_wins_over_the_longer_log_and_lost_entries_are_reported() {
 #[test]
 fn a_shorter_log_of_the_same_term_loses_no_entries() {
     let all = [1, 2, 3, 4, 5];
-    let logs =
-        vec![(1, held(&[(1, 9), (2, 5)], &all, &[])), (2, held(&[(1, 9), (2, 4)], &all, &[]))];
-    let plan = judged(5, logs, true).unwrap();
+    let logs = vec![
+        (1, log_summary(&[(1, 9), (2, 5)], &all, &[])),
+        (2, log_summary(&[(1, 9), (2, 4)], &all, &[])),
+    ];
+    let plan = plan_for(5, logs, true).unwrap();
     assert_eq!((plan.chosen, plan.survivors[1].goes), (NodeId(1), None));
     assert_eq!(plan.voters_after, [1, 2].map(NodeId));
 }
 
 #[test]
 fn the_plan_reports_whether_acknowledged_writes_may_be_lost() {
-    let one = |voters: &[u64], outgoing: &[u64]| held(&[(1, 5)], voters, outgoing);
-    let plan = |nodes, logs| judged(nodes, logs, false);
+    let one = |voters: &[u64], outgoing: &[u64]| log_summary(&[(1, 5)], voters, outgoing);
+    let plan = |nodes, logs| plan_for(nodes, logs, false);
     // Any three of four voters include one of the two survivors.
     let four = plan(4, vec![(1, one(&[1, 2, 3, 4], &[])), (2, one(&[1, 2, 3, 4], &[]))]).unwrap();
     assert!(!four.acknowledged_may_be_lost);
@@ -89,7 +91,7 @@ fn the_plan_reports_whether_acknowledged_writes_may_be_lost() {
     assert!(!joint.acknowledged_may_be_lost, "the old majority is here");
     let majority = plan(3, vec![(1, one(&[1, 2, 3], &[])), (2, one(&[1, 2, 3], &[]))]);
     assert!(majority.unwrap_err().contains("a majority of the voters is among the survivors"));
-    let nothing = plan(3, vec![(3, held(&[], &[], &[]))]).unwrap_err();
+    let nothing = plan(3, vec![(3, log_summary(&[], &[], &[]))]).unwrap_err();
     assert!(nothing.contains("has an empty log"), "{nothing}");
 }
 
@@ -134,7 +136,7 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     assert!(matches!(twice, RecoverError::Running), "the plan must hold the lock: {twice}");
     assert_eq!(contents(directory.path()), before);
 
-    let Recovered { backup, index } = recovery.carry_out().unwrap();
+    let RecoveryResult { backup, index } = recovery.carry_out().unwrap();
     assert_eq!(index, LogIndex(2));
     let kept = backup.join("nodes/2/log");
     let original = |path: &Path| before.iter().find(|(it, _)| it == path).unwrap().1.clone();
@@ -146,6 +148,6 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     let live: Vec<NodeId> = state.live().map(|(id, _)| id).collect();
     assert_eq!(live, [NodeId(2)]);
     let identity = Identity { cluster: config.id, node: NodeId(2) };
-    let held = offline::look(&directory.node(NodeId(2)).log_directory(), identity).unwrap();
+    let held = offline_log::inspect(&directory.node(NodeId(2)).log_directory(), identity).unwrap();
     assert_eq!(held.configuration.voters, [NodeId(2)].into());
 }

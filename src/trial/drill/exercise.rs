@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::chaos::{LinkWish, Links, NodeFault, Who, Wish};
+use crate::chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
 use crate::link::Policy;
-use crate::storage::Trouble;
+use crate::storage::DiskFaultPolicy;
 
 /// Remedy for a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,16 +26,16 @@ pub struct Exercise {
     /// Advice on the repair, shown after the drill.
     pub lesson: &'static str,
     /// Returns the fault to inject. The argument is a follower, for faults that affect one.
-    pub wish: fn(Who) -> Wish,
+    pub wish: fn(NodeSelector) -> FaultSpec,
 }
 
-fn on(who: Who, fault: NodeFault) -> Wish {
-    Wish::Node { nodes: vec![who], fault }
+fn node_fault(who: NodeSelector, fault: NodeFault) -> FaultSpec {
+    FaultSpec::Node { nodes: vec![who], fault }
 }
 
-fn of_leader(policy: Policy) -> Wish {
-    let (from, to) = (Who::Leader, Who::All);
-    Wish::Link { links: Links::These(vec![LinkWish { from, to, both: true }]), policy }
+fn leader_link_fault(policy: Policy) -> FaultSpec {
+    let (from, to) = (NodeSelector::Leader, NodeSelector::All);
+    FaultSpec::Link { links: Links::These(vec![LinkSelector { from, to, both: true }]), policy }
 }
 
 /// All exercises.
@@ -45,7 +45,7 @@ pub const EXERCISES: &[Exercise] = &[
         what: "a follower was killed and did not come back",
         remedy: Remedy::Node,
         lesson: "kvctl node start N: nobody notices a dead follower until the next one dies",
-        wish: |follower| on(follower, NodeFault::Kill),
+        wish: |follower| node_fault(follower, NodeFault::Kill),
     },
     Exercise {
         name: "dead-leader",
@@ -53,14 +53,14 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N: the other nodes elected a leader within a second, but now \
                  tolerate one failure fewer",
-        wish: |_| on(Who::Leader, NodeFault::Kill),
+        wish: |_| node_fault(NodeSelector::Leader, NodeFault::Kill),
     },
     Exercise {
         name: "frozen-leader",
         what: "the leader's process was paused, with its sockets open",
         remedy: Remedy::Node,
         lesson: "kvctl node resume N: a process can be alive without doing any work",
-        wish: |_| on(Who::Leader, NodeFault::Pause),
+        wish: |_| node_fault(NodeSelector::Leader, NodeFault::Pause),
     },
     Exercise {
         name: "lost-majority",
@@ -68,7 +68,7 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N, until a majority runs: as long as the disks are intact, this \
                  is an outage without data loss. kvctl cluster recover would have lost writes",
-        wish: |_| on(Who::Majority, NodeFault::Kill),
+        wish: |_| node_fault(NodeSelector::Majority, NodeFault::Kill),
     },
     Exercise {
         name: "rotten-log",
@@ -76,35 +76,40 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Node,
         lesson: "kvctl node start N: the node fetches the lost data from its peers before it \
                  rejoins",
-        wish: |follower| on(follower, NodeFault::Corrupt { segment: None }),
+        wish: |follower| node_fault(follower, NodeFault::Corrupt { segment: None }),
     },
     Exercise {
         name: "cut-off-leader",
         what: "the network cut the leader off",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); the majority kept working",
-        wish: |_| Wish::Isolate { nodes: vec![Who::Leader] },
+        wish: |_| FaultSpec::Isolate { nodes: vec![NodeSelector::Leader] },
     },
     Exercise {
         name: "deaf-leader",
         what: "the followers' messages did not reach the leader",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); a one-way link is useless",
-        wish: |_| Wish::OneWay { from: vec![Who::Followers], to: vec![Who::Leader] },
+        wish: |_| FaultSpec::OneWay {
+            from: vec![NodeSelector::Followers],
+            to: vec![NodeSelector::Leader],
+        },
     },
     Exercise {
         name: "slow-network",
         what: "messages to and from the leader took a fifth of a second longer",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal); its delay slows every write",
-        wish: |_| of_leader(Policy { delay: Duration::from_millis(100), ..Policy::default() }),
+        wish: |_| {
+            leader_link_fault(Policy { delay: Duration::from_millis(100), ..Policy::default() })
+        },
     },
     Exercise {
         name: "lossy-network",
         what: "every third message to and from the leader was lost",
         remedy: Remedy::Heal,
         lesson: "repair the network (here: kvctl chaos heal)",
-        wish: |_| of_leader(Policy { loss: 0.33, ..Policy::default() }),
+        wish: |_| leader_link_fault(Policy { loss: 0.33, ..Policy::default() }),
     },
     Exercise {
         name: "full-disk",
@@ -112,7 +117,12 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Heal,
         lesson: "free disk space (here: kvctl chaos heal); kvctl leader transfer lets another node \
                  lead meanwhile",
-        wish: |_| on(Who::Leader, NodeFault::Disk(Trouble { full: true, ..Trouble::default() })),
+        wish: |_| {
+            node_fault(
+                NodeSelector::Leader,
+                NodeFault::Disk(DiskFaultPolicy { full: true, ..DiskFaultPolicy::default() }),
+            )
+        },
     },
     Exercise {
         name: "slow-disks",
@@ -120,7 +130,13 @@ pub const EXERCISES: &[Exercise] = &[
         remedy: Remedy::Heal,
         lesson: "repair the disks (here: kvctl chaos heal)",
         wish: |_| {
-            on(Who::All, NodeFault::Disk(Trouble { delay_millis: 100, ..Trouble::default() }))
+            node_fault(
+                NodeSelector::All,
+                NodeFault::Disk(DiskFaultPolicy {
+                    delay_millis: 100,
+                    ..DiskFaultPolicy::default()
+                }),
+            )
         },
     },
 ];
@@ -133,18 +149,24 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::{FaultId, Injection, View};
+    use crate::chaos::{ClusterView, FaultId, Injection};
     use crate::types::NodeId;
 
     #[test]
     fn every_exercise_can_be_injected_and_is_hidden() {
         let all: std::collections::BTreeSet<_> = (1..=5).map(NodeId).collect();
-        let view = View { voters: all.clone(), all, leader: Some(NodeId(2)), ..View::default() };
+        let view = ClusterView {
+            voters: all.clone(),
+            all,
+            leader: Some(NodeId(2)),
+            ..ClusterView::default()
+        };
         for it in EXERCISES {
             assert_eq!(exercise(it.name).map(|found| found.what), Some(it.what));
-            let wish = (it.wish)(Who::Node(NodeId(4)));
+            let spec = (it.wish)(NodeSelector::Node(NodeId(4)));
             let by = "a drill".to_owned();
-            let injection = Injection { wish, flap: None, duration_millis: None, by, blind: true };
+            let injection =
+                Injection { wish: spec, flap: None, duration_millis: None, by, blind: true };
             let fault = injection.begin(FaultId(1), &view, 0).unwrap();
             let shown = fault.shown();
             assert_eq!(shown.to_string(), "something");

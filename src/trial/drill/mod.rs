@@ -14,8 +14,8 @@
 //!   acknowledged write may be lost, which a check of the history verifies.
 //! - *Needless actions*: actions that repaired nothing. Under pressure, people restart things.
 
-pub mod deeds;
 pub mod exercise;
+pub mod operator_actions;
 
 use std::io::Write;
 use std::time::Duration;
@@ -23,29 +23,29 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::deeds::{Deed, deed};
 use self::exercise::Exercise;
-use super::nemesis::{Injury, heal_all_of};
-use super::run::{Setup, Trial, TrialError};
+use self::operator_actions::{OperatorAction, action_from_event};
+use super::nemesis::{InjectedFault, heal_all_of};
+use super::run::{Trial, TrialError, TrialOptions};
 use super::workload::Workload;
-use crate::chaos::{Fault, FaultId, Injection, Who};
+use crate::chaos::{Fault, FaultId, Injection, NodeSelector};
 use crate::config::Address;
 use crate::control::{ControlError, Event, State, SupervisorClient};
 use crate::supervisor::launch::{self, Until};
 use crate::types::{NodeId, Random};
 
 /// Time limit for the cluster to become ready before a drill, and for a supervisor to respond.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Owner of the drill's faults.
-const BY: &str = "a drill";
+const FAULT_OWNER: &str = "a drill";
 /// Polling interval.
-const GLANCE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time by which the fault may outlast the drill's time limit. It then ends by itself, if nothing
 /// else has ended it.
 const MARGIN: Duration = Duration::from_secs(30);
 
 /// Settings of a drill.
-pub struct Plan {
+pub struct DrillOptions {
     pub exercise: &'static Exercise,
     pub seed: u64,
     /// Latest start of the fault after the start of the drill.
@@ -60,18 +60,18 @@ pub struct Plan {
 
 /// Drill in progress.
 pub struct Drill {
-    plan: Plan,
+    plan: DrillOptions,
     trial: Trial,
     /// Connection to the supervisor. `None` after it failed to respond.
     supervisor: Option<SupervisorClient>,
     fault: Fault,
     /// Start of the fault, in nanoseconds of the trial.
-    on_tape: u64,
+    fault_start_nanos: u64,
     begun: Instant,
     /// Sequence number of the last event processed.
-    seen: u64,
+    last_sequence: u64,
     noticed: Option<Duration>,
-    deeds: Vec<Deed>,
+    actions: Vec<OperatorAction>,
 }
 
 /// Result of a drill. Times are measured from the start of the fault.
@@ -86,15 +86,15 @@ pub struct Score {
     pub noticed_seconds: Option<f64>,
     /// `None` if the fault was not repaired in time.
     pub mended_seconds: Option<f64>,
-    pub deeds: Vec<Deed>,
+    pub deeds: Vec<OperatorAction>,
     pub needless: usize,
 }
 
 impl Drill {
     /// Starts a drill, and returns when the fault has begun. Must run on a `LocalSet`.
-    pub async fn begin(mut plan: Plan) -> Result<Drill, TrialError> {
-        may_begin(&SupervisorClient::connect(&plan.supervisor).await?).await?;
-        let trial = Trial::start(Setup {
+    pub async fn begin(mut plan: DrillOptions) -> Result<Drill, TrialError> {
+        check_preconditions(&SupervisorClient::connect(&plan.supervisor).await?).await?;
+        let trial = Trial::start(TrialOptions {
             seed: plan.seed,
             workload: Workload { clients: 5, rate: 100, ..Workload::default() },
             faults: Vec::new(),
@@ -107,7 +107,7 @@ impl Drill {
         let least = Duration::from_millis(100).min(plan.within);
         sleep(random.duration(least..plan.within + Duration::from_millis(1))).await;
         let ask = async |it: &SupervisorClient| Ok((it.status().await?, last_event(it).await?));
-        let (supervisor, (status, before)) = persist(&plan.supervisor, ask).await?;
+        let (supervisor, (status, before)) = request_with_retries(&plan.supervisor, ask).await?;
         let nodes = status.nodes.iter().filter(|node| node.state == State::Running);
         let followers: Vec<NodeId> =
             nodes.map(|node| node.node).filter(|node| Some(*node) != status.leader).collect();
@@ -117,36 +117,47 @@ impl Drill {
         }
         let follower = followers[random.below(followers.len() as u64) as usize];
         let injection = Injection {
-            wish: (plan.exercise.wish)(Who::Node(follower)),
+            wish: (plan.exercise.wish)(NodeSelector::Node(follower)),
             flap: None,
             duration_millis: Some((plan.patience + MARGIN).as_millis() as u64),
-            by: BY.to_owned(),
+            by: FAULT_OWNER.to_owned(),
             blind: true,
         };
         let (supervisor, fault) = match supervisor.inject(&injection, plan.yes).await {
             Ok(injected) => (supervisor, injected.fault),
             // The fault may have begun, because the supervisor records a fault before it acts.
             Err(ControlError::Broken { .. } | ControlError::Timeout { .. }) => {
-                let ask = async |it: &SupervisorClient| unanswered(it, before).await;
-                let (supervisor, fault) = persist(&plan.supervisor, ask).await?;
+                let ask = async |it: &SupervisorClient| find_unconfirmed_fault(it, before).await;
+                let (supervisor, fault) = request_with_retries(&plan.supervisor, ask).await?;
                 let why = || "the supervisor exited before the fault began".to_owned();
                 (supervisor, fault.ok_or_else(|| TrialError::NotNow(why()))?)
             }
             Err(error) => return Err(error.into()),
         };
-        let (begun, on_tape) = (Instant::now(), trial.elapsed().as_nanos() as u64);
-        let seen = match began(&supervisor, before, fault.id).await {
+        let (begun, fault_start_nanos) = (Instant::now(), trial.elapsed().as_nanos() as u64);
+        let seen = match fault_start_sequence(&supervisor, before, fault.id).await {
             Ok(seen) => seen,
             // The fault is active from here on, so the drill continues even if its supervisor has
             // exited.
             Err(_) => {
-                let ask = async |it: &SupervisorClient| began(it, before, fault.id).await;
-                persist(&plan.supervisor, ask).await?.1
+                let ask =
+                    async |it: &SupervisorClient| fault_start_sequence(it, before, fault.id).await;
+                request_with_retries(&plan.supervisor, ask).await?.1
             }
         };
-        let (noticed, deeds) = (None, Vec::new());
+        let (noticed, actions) = (None, Vec::new());
         let supervisor = Some(supervisor);
-        Ok(Drill { plan, trial, supervisor, fault, on_tape, begun, seen, noticed, deeds })
+        Ok(Drill {
+            plan,
+            trial,
+            supervisor,
+            fault,
+            fault_start_nanos,
+            begun,
+            last_sequence: seen,
+            noticed,
+            actions,
+        })
     }
 
     /// Records that the operator has noticed the fault.
@@ -160,7 +171,7 @@ impl Drill {
     pub async fn watch(&mut self) -> bool {
         let end = self.begun + self.plan.patience;
         loop {
-            match self.look().await {
+            match self.poll().await {
                 Ok(true) => return true,
                 Ok(false) => {}
                 Err(_) => self.supervisor = None,
@@ -168,37 +179,37 @@ impl Drill {
             if Instant::now() >= end {
                 return false;
             }
-            sleep_until((Instant::now() + GLANCE).min(end)).await;
+            sleep_until((Instant::now() + POLL_INTERVAL).min(end)).await;
         }
     }
 
     /// Records the operator's actions since the last call. Returns true if the fault is repaired.
-    async fn look(&mut self) -> Result<bool, ControlError> {
+    async fn poll(&mut self) -> Result<bool, ControlError> {
         let supervisor = match self.supervisor.take() {
             Some(supervisor) => supervisor,
             None => SupervisorClient::connect(&self.plan.supervisor).await?,
         };
         let over = supervisor.faults().await?.iter().all(|it| it.id != self.fault.id);
-        let mended = over && supervisor.status().await?.ready;
-        let events = supervisor.events(self.seen, 1000, Duration::ZERO).await?;
+        let repaired = over && supervisor.status().await?.ready;
+        let events = supervisor.events(self.last_sequence, 1000, Duration::ZERO).await?;
         self.supervisor = Some(supervisor);
         for event in &events {
-            self.seen = self.seen.max(event.sequence);
-            if let Some(deed) = deed(event, &self.fault, self.plan.exercise.remedy) {
+            self.last_sequence = self.last_sequence.max(event.sequence);
+            if let Some(action) = action_from_event(event, &self.fault, self.plan.exercise.remedy) {
                 self.notice();
-                self.deeds.push(deed);
+                self.actions.push(action);
             }
         }
-        Ok(mended)
+        Ok(repaired)
     }
 
     /// Ends the drill and heals the fault if it is still active. The caller must finish the trial
     /// and check it, together with the returned fault.
-    pub async fn end(self, mended: bool) -> (Score, Trial, Injury) {
+    pub async fn end(self, repaired: bool) -> (Score, Trial, InjectedFault) {
         let took = self.begun.elapsed();
         // The fault may have ended already. If it cannot be healed, it ends by itself.
-        let _ = call_off(&self.plan.supervisor).await;
-        let needless = self.deeds.iter().filter(|deed| !deed.helped).count();
+        let _ = cancel(&self.plan.supervisor).await;
+        let needless = self.actions.iter().filter(|action| !action.helped).count();
         let Exercise { name, what, lesson, .. } = self.plan.exercise;
         let score = Score {
             exercise: name,
@@ -206,38 +217,38 @@ impl Drill {
             fault: self.fault.to_string(),
             lesson,
             noticed_seconds: self.noticed.map(|time| time.as_secs_f64()),
-            mended_seconds: mended.then_some(took.as_secs_f64()),
-            deeds: self.deeds,
+            mended_seconds: repaired.then_some(took.as_secs_f64()),
+            deeds: self.actions,
             needless,
         };
-        let injury = Injury {
+        let injected_fault = InjectedFault {
             kind: (*name).to_owned(),
             what: score.fault.clone(),
             id: Some(self.fault.id),
-            begun: self.on_tape,
-            ended: self.on_tape + took.as_nanos() as u64,
+            begun: self.fault_start_nanos,
+            ended: self.fault_start_nanos + took.as_nanos() as u64,
             refused: None,
         };
-        (score, self.trial, injury)
+        (score, self.trial, injected_fault)
     }
 }
 
 /// Ends the faults of all drills, if there are any.
-pub async fn call_off(supervisor: &Address) -> Result<(), ControlError> {
-    heal_all_of(supervisor, BY).await
+pub async fn cancel(supervisor: &Address) -> Result<(), ControlError> {
+    heal_all_of(supervisor, FAULT_OWNER).await
 }
 
 /// Checks that the cluster is healthy, as a drill requires.
 ///
 /// # Errors
 /// [`TrialError::NotNow`] contains the reason if it is not.
-pub async fn may_begin(supervisor: &SupervisorClient) -> Result<(), TrialError> {
-    let in_force = supervisor.faults().await?.len();
-    if in_force > 0 {
-        let why = format!("faults already active: {in_force}; end them: kvctl chaos heal");
+pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), TrialError> {
+    let active = supervisor.faults().await?.len();
+    if active > 0 {
+        let why = format!("faults already active: {active}; end them: kvctl chaos heal");
         return Err(TrialError::NotNow(why));
     }
-    launch::wait(supervisor, Until::Ready, PATIENCE, |_| {})
+    launch::wait(supervisor, Until::Ready, TIMEOUT, |_| {})
         .await
         .map_err(|error| TrialError::NotNow(error.to_string()))?;
     Ok(())
@@ -245,11 +256,11 @@ pub async fn may_begin(supervisor: &SupervisorClient) -> Result<(), TrialError> 
 
 /// Sends a request to the current supervisor, again and again until one responds or the time limit
 /// is reached.
-async fn persist<T>(
+async fn request_with_retries<T>(
     address: &Address,
     ask: impl AsyncFn(&SupervisorClient) -> Result<T, ControlError>,
 ) -> Result<(SupervisorClient, T), ControlError> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let once = async || {
         let supervisor = SupervisorClient::connect(address).await?;
         let answer = ask(&supervisor).await?;
@@ -257,7 +268,7 @@ async fn persist<T>(
     };
     loop {
         match once().await {
-            Err(_) if Instant::now() < end => sleep(GLANCE).await,
+            Err(_) if Instant::now() < end => sleep(POLL_INTERVAL).await,
             done => return done,
         }
     }
@@ -265,19 +276,19 @@ async fn persist<T>(
 
 /// Returns the drill's fault if it began although its injection was not confirmed. The fault may
 /// have ended since.
-async fn unanswered(
+async fn find_unconfirmed_fault(
     supervisor: &SupervisorClient,
     before: u64,
 ) -> Result<Option<Fault>, ControlError> {
-    let in_force = supervisor.faults().await?;
+    let active = supervisor.faults().await?;
     let ended = supervisor.events(before, 1000, Duration::ZERO).await?.into_iter();
     let ended = ended.filter(|event| event.kind == "fault-ended").filter_map(|event| event.fault);
-    Ok(in_force.into_iter().chain(ended.map(|fault| *fault)).find(|fault| fault.by == BY))
+    Ok(active.into_iter().chain(ended.map(|fault| *fault)).find(|fault| fault.by == FAULT_OWNER))
 }
 
 /// Returns the sequence number of the event that reports the start of a fault. The events up to
 /// there result from the fault and not from the operator.
-async fn began(
+async fn fault_start_sequence(
     supervisor: &SupervisorClient,
     before: u64,
     id: FaultId,

@@ -7,38 +7,47 @@
 
 use bytes::Bytes;
 
-use super::keys::{Keys, Living, life};
-use crate::trial::wish::Wish;
-use crate::trial::workload::Kind;
+use super::keys::{KeyPool, LiveLease, random_ttl};
+use crate::trial::planned_operation::PlannedOperation;
+use crate::trial::workload::WorkloadKind;
 use crate::types::Random;
 use crate::verify::history::Call;
 
 /// Upper limit for the keep-alives of a lease.
-const RENEWALS: u64 = 20;
+const MAX_RENEWALS: u64 = 20;
 
-pub(super) fn wish(keys: &mut Keys, random: &mut Random, fresh: Bytes) -> Wish {
-    let new = keys.lease();
-    let slot = keys.draw(Kind::Lease, random);
-    let place = random.below(slot.keys.len() as u64) as usize;
-    let one = |call| Wish::of(Kind::Lease, &slot.keys[place], call);
-    let all = |id, call| Wish { kind: Kind::Lease, keys: slot.keys.clone(), lease: Some(id), call };
-    let Some(living) = &mut slot.living else {
-        let (renewals, revoked) = (random.below(RENEWALS), random.chance(0.4));
-        slot.living = Some(Living { id: new, renewals, revoked });
-        return all(new, Call::Grant(life(random)));
+pub(super) fn next_operation(
+    keys: &mut KeyPool,
+    random: &mut Random,
+    fresh: Bytes,
+) -> PlannedOperation {
+    let new = keys.next_lease_id();
+    let slot = keys.draw(WorkloadKind::Lease, random);
+    let index = random.below(slot.keys.len() as u64) as usize;
+    let one = |call| PlannedOperation::of(WorkloadKind::Lease, &slot.keys[index], call);
+    let all = |id, call| PlannedOperation {
+        kind: WorkloadKind::Lease,
+        keys: slot.keys.clone(),
+        lease: Some(id),
+        call,
     };
-    let id = living.id;
+    let Some(live_lease) = &mut slot.live_lease else {
+        let (renewals, revoked) = (random.below(MAX_RENEWALS), random.chance(0.4));
+        slot.live_lease = Some(LiveLease { id: new, renewals, revoked });
+        return all(new, Call::Grant(random_ttl(random)));
+    };
+    let id = live_lease.id;
     match random.below(100) {
         // The lease is left to end, and the clients read whether its keys disappear.
-        0..25 if living.renewals == 0 && !living.revoked => one(Call::Read),
-        0..25 if living.renewals == 0 => all(id, Call::Revoke),
+        0..25 if live_lease.renewals == 0 && !live_lease.revoked => one(Call::Read),
+        0..25 if live_lease.renewals == 0 => all(id, Call::Revoke),
         0..25 => {
-            living.renewals -= 1;
+            live_lease.renewals -= 1;
             all(id, Call::KeepAlive)
         }
         25..45 => one(Call::Write(fresh)).with_lease(id),
         45..58 => {
-            let call = Call::Cas { old: slot.heard[place].clone(), new: Some(fresh) };
+            let call = Call::Cas { old: slot.last_known[index].clone(), new: Some(fresh) };
             one(call).with_lease(id)
         }
         58..61 => one(Call::Write(fresh)),

@@ -11,78 +11,87 @@
 
 use bytes::Bytes;
 
-use super::keys::{Keys, is_lease_gone, life};
-use crate::trial::recorder::Ended;
-use crate::trial::wish::Wish;
-use crate::trial::workload::Kind;
+use super::keys::{KeyPool, is_lease_gone, random_ttl};
+use crate::trial::history_writer::OperationEnd;
+use crate::trial::planned_operation::PlannedOperation;
+use crate::trial::workload::WorkloadKind;
 use crate::types::{LeaseId, Random};
 use crate::verify::history::{Call, Outcome};
 
 /// Lock and lease of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Holding {
+pub(super) struct LockSession {
     /// Interface through which the client acquires the lock.
-    kind: Kind,
+    kind: WorkloadKind,
     key: String,
     lease: LeaseId,
     /// Name under which the client holds the lock, if it does.
     holder: Option<Bytes>,
     /// True if the client revokes its lease next.
-    leaves: bool,
+    revokes_next: bool,
 }
 
-pub(super) fn wish(
-    kind: Kind,
-    holding: &mut Option<Holding>,
-    keys: &mut Keys,
+pub(super) fn next_operation(
+    kind: WorkloadKind,
+    holding: &mut Option<LockSession>,
+    keys: &mut KeyPool,
     random: &mut Random,
     fresh: Bytes,
-) -> Wish {
+) -> PlannedOperation {
     // The client crashes, or its lock is out of use. Its lease ends by itself.
-    if random.chance(0.03) || holding.as_ref().is_some_and(|held| !keys.stay(&held.key)) {
+    if random.chance(0.03) || holding.as_ref().is_some_and(|held| !keys.try_reuse(&held.key)) {
         *holding = None;
     }
     let Some(held) = holding else {
-        let lease = keys.lease();
+        let lease = keys.next_lease_id();
         let key = keys.draw(kind, random).keys[0].clone();
-        *holding = Some(Holding { kind, key: key.clone(), lease, holder: None, leaves: false });
-        return Wish::of(kind, &key, Call::Grant(life(random))).with_lease(lease);
+        *holding =
+            Some(LockSession { kind, key: key.clone(), lease, holder: None, revokes_next: false });
+        return PlannedOperation::of(kind, &key, Call::Grant(random_ttl(random))).with_lease(lease);
     };
     let kind = held.kind;
-    let one = |call| Wish::of(kind, &held.key, call);
+    let one = |call| PlannedOperation::of(kind, &held.key, call);
     let percent = random.below(100);
     match &held.holder {
-        _ if held.leaves => one(Call::Revoke).with_lease(held.lease),
+        _ if held.revokes_next => one(Call::Revoke).with_lease(held.lease),
         // A lock of the service has no value to read.
-        _ if percent < 20 && kind == Kind::Lock => one(Call::Read),
+        _ if percent < 20 && kind == WorkloadKind::Lock => one(Call::Read),
         None if percent < 30 => one(Call::KeepAlive).with_lease(held.lease),
         None => one(Call::Acquire(fresh)).with_lease(held.lease),
         Some(_) if percent < 60 => one(Call::KeepAlive).with_lease(held.lease),
         Some(holder) => {
-            held.leaves = random.chance(0.3);
+            held.revokes_next = random.chance(0.3);
             one(Call::Release(holder.clone())).with_lease(held.lease)
         }
     }
 }
 
-/// Returns what the successor of a client still knows of its lock, after the outcome of `wish`
+/// Returns what the successor of a client still knows of its lock, after the outcome of `planned`
 /// became unknown.
-pub(super) fn given_up(held: Holding, wish: &Wish) -> Option<Holding> {
-    let waited = wish.kind == Kind::LockService && matches!(wish.call, Call::Acquire(_));
-    waited.then_some(Holding { leaves: true, ..held })
+pub(super) fn after_unknown_outcome(
+    held: LockSession,
+    planned: &PlannedOperation,
+) -> Option<LockSession> {
+    let waited =
+        planned.kind == WorkloadKind::LockService && matches!(planned.call, Call::Acquire(_));
+    waited.then_some(LockSession { revokes_next: true, ..held })
 }
 
-pub(super) fn ended(holding: &mut Option<Holding>, wish: &Wish, ended: &Ended) {
+pub(super) fn on_completion(
+    holding: &mut Option<LockSession>,
+    planned: &PlannedOperation,
+    ended: &OperationEnd,
+) {
     let Some(held) = holding else { return };
     let is_ok = ended.outcome.is_ok();
-    let is_gone = match &wish.call {
+    let is_gone = match &planned.call {
         Call::Grant(_) => !is_ok,
         Call::KeepAlive => ended.outcome == Outcome::Mismatch,
         Call::Revoke => ended.outcome != Outcome::Failed,
         Call::Acquire(_) => is_lease_gone(ended),
         _ => false,
     };
-    match &wish.call {
+    match &planned.call {
         _ if is_gone => *holding = None,
         Call::Acquire(holder) if is_ok => held.holder = Some(holder.clone()),
         Call::Release(_) if is_ok || ended.outcome == Outcome::Mismatch => held.holder = None,

@@ -12,11 +12,11 @@ mod transactions;
 
 use bytes::Bytes;
 
-pub use self::keys::{Keys, beneath_locks, leases};
-use self::locks::Holding;
-use super::recorder::Ended;
-use super::wish::Wish;
-use super::workload::{Kind, Workload};
+pub use self::keys::{KeyPool, lease_id_range, lock_service_prefix};
+use self::locks::LockSession;
+use super::history_writer::OperationEnd;
+use super::planned_operation::PlannedOperation;
+use super::workload::{Workload, WorkloadKind};
 use crate::types::Random;
 use crate::verify::history::{Call, Outcome};
 
@@ -25,11 +25,11 @@ use crate::verify::history::{Call, Outcome};
 pub struct Generator {
     random: Random,
     client: u32,
-    made: u64,
-    kinds: Vec<Kind>,
+    generated: u64,
+    kinds: Vec<WorkloadKind>,
     read_percent: u64,
     /// Lease and lock that the client holds.
-    holding: Option<Holding>,
+    holding: Option<LockSession>,
 }
 
 impl Generator {
@@ -41,53 +41,68 @@ impl Generator {
         Generator {
             random,
             client,
-            made: 0,
-            kinds: workload.kinds.iter().copied().filter(|kind| *kind != Kind::Watch).collect(),
+            generated: 0,
+            kinds: workload
+                .kinds
+                .iter()
+                .copied()
+                .filter(|kind| *kind != WorkloadKind::Watch)
+                .collect(),
             read_percent: workload.read_percent,
             holding: None,
         }
     }
 
     /// Draws the next operation.
-    pub fn next(&mut self, keys: &mut Keys) -> Wish {
+    pub fn next(&mut self, keys: &mut KeyPool) -> PlannedOperation {
         let kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
-        self.made += 1;
-        let (client, made) = (self.client, self.made);
+        self.generated += 1;
+        let (client, made) = (self.client, self.generated);
         let fresh = Bytes::from(format!("{client}.{made}"));
         match kind {
-            Kind::Transaction => transactions::wish(keys, &mut self.random, &fresh),
-            Kind::Lease => leases::wish(keys, &mut self.random, fresh),
-            Kind::Lock | Kind::LockService => {
-                locks::wish(kind, &mut self.holding, keys, &mut self.random, fresh)
+            WorkloadKind::Transaction => {
+                transactions::next_operation(keys, &mut self.random, &fresh)
             }
-            _ => self.of_one_key(kind, keys, fresh),
+            WorkloadKind::Lease => leases::next_operation(keys, &mut self.random, fresh),
+            WorkloadKind::Lock | WorkloadKind::LockService => {
+                locks::next_operation(kind, &mut self.holding, keys, &mut self.random, fresh)
+            }
+            _ => self.single_key_operation(kind, keys, fresh),
         }
     }
 
-    fn of_one_key(&mut self, kind: Kind, keys: &mut Keys, fresh: Bytes) -> Wish {
+    fn single_key_operation(
+        &mut self,
+        kind: WorkloadKind,
+        keys: &mut KeyPool,
+        fresh: Bytes,
+    ) -> PlannedOperation {
         let slot = keys.draw(kind, &mut self.random);
         let percent = self.random.below(100);
         let call = match kind {
-            Kind::CompareAndSwap if percent < 25 => Call::Read,
-            Kind::CompareAndSwap if percent < 40 => Call::Write(fresh),
-            Kind::CompareAndSwap => Call::Cas { old: slot.heard[0].clone(), new: Some(fresh) },
-            Kind::MultiKey if percent < 45 => Call::Read,
-            Kind::MultiKey if percent < 48 => Call::Delete,
-            Kind::MultiKey => Call::Append(piece(&fresh)),
+            WorkloadKind::CompareAndSwap if percent < 25 => Call::Read,
+            WorkloadKind::CompareAndSwap if percent < 40 => Call::Write(fresh),
+            WorkloadKind::CompareAndSwap => {
+                Call::Cas { old: slot.last_known[0].clone(), new: Some(fresh) }
+            }
+            WorkloadKind::MultiKey if percent < 45 => Call::Read,
+            WorkloadKind::MultiKey if percent < 48 => Call::Delete,
+            WorkloadKind::MultiKey => Call::Append(piece(&fresh)),
             _ if percent < self.read_percent => Call::Read,
             _ => Call::Write(fresh),
         };
-        Wish::of(kind, &slot.keys[0], call)
+        PlannedOperation::of(kind, &slot.keys[0], call)
     }
 
     /// Processes the outcome of an operation.
-    pub fn ended(&mut self, keys: &mut Keys, wish: &Wish, ended: &Ended) {
-        keys.ended(wish, ended);
+    pub fn ended(&mut self, keys: &mut KeyPool, planned: &PlannedOperation, ended: &OperationEnd) {
+        keys.ended(planned, ended);
         if ended.outcome == Outcome::Unknown {
             // The successor of the client knows almost nothing of what the client held.
-            self.holding = self.holding.take().and_then(|held| locks::given_up(held, wish));
-        } else if matches!(wish.kind, Kind::Lock | Kind::LockService) {
-            locks::ended(&mut self.holding, wish, ended);
+            self.holding =
+                self.holding.take().and_then(|held| locks::after_unknown_outcome(held, planned));
+        } else if matches!(planned.kind, WorkloadKind::Lock | WorkloadKind::LockService) {
+            locks::on_completion(&mut self.holding, planned, ended);
         }
     }
 }

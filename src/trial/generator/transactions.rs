@@ -5,55 +5,59 @@
 
 use bytes::Bytes;
 
-use super::keys::Keys;
+use super::keys::KeyPool;
 use super::piece;
-use crate::trial::wish::Wish;
-use crate::trial::workload::Kind;
+use crate::trial::planned_operation::PlannedOperation;
+use crate::trial::workload::WorkloadKind;
 use crate::types::Random;
-use crate::verify::history::{Call, Deed, Step};
+use crate::verify::history::{Call, Step, TxnAction};
 
 /// Number of steps in a transaction.
 const STEPS: std::ops::Range<u64> = 2..5;
 
-pub(super) fn wish(keys: &mut Keys, random: &mut Random, fresh: &Bytes) -> Wish {
-    let slot = keys.draw(Kind::Transaction, random);
+pub(super) fn next_operation(
+    keys: &mut KeyPool,
+    random: &mut Random,
+    fresh: &Bytes,
+) -> PlannedOperation {
+    let slot = keys.draw(WorkloadKind::Transaction, random);
     let count = STEPS.start + random.below(STEPS.end - STEPS.start);
-    let place = |random: &mut Random| random.below(slot.keys.len() as u64) as usize;
+    let index = |random: &mut Random| random.below(slot.keys.len() as u64) as usize;
     // A transaction that only reads covers all keys. It would reveal a write that is visible on one
     // key but not on another.
     if random.chance(0.25) {
-        let steps = (0..slot.keys.len()).map(|key| Step { key, deed: Deed::Read }).collect();
-        return whole(&slot.keys, steps);
+        let steps = (0..slot.keys.len()).map(|key| Step { key, deed: TxnAction::Read }).collect();
+        return transaction(&slot.keys, steps);
     }
     let mut steps = Vec::new();
     if random.chance(0.4) {
-        let key = place(random);
-        steps.push(Step { key, deed: Deed::Check(slot.heard[key].clone()) });
+        let key = index(random);
+        steps.push(Step { key, deed: TxnAction::Check(slot.last_known[key].clone()) });
     }
     // Each key is written at most once, in random order.
     let mut unwritten: Vec<usize> = (0..slot.keys.len()).collect();
     while (steps.len() as u64) < count {
         let percent = random.below(100);
         let step = match unwritten.is_empty() || percent < 30 {
-            true => Step { key: place(random), deed: Deed::Read },
+            true => Step { key: index(random), deed: TxnAction::Read },
             false => {
                 let key = unwritten.swap_remove(random.below(unwritten.len() as u64) as usize);
                 // Several keys may get the same value from one transaction, but no key gets it
                 // twice.
-                let deed = match percent {
-                    0..75 => Deed::Write(fresh.clone()),
-                    75..88 => Deed::Append(piece(fresh)),
-                    _ => Deed::Delete,
+                let action = match percent {
+                    0..75 => TxnAction::Write(fresh.clone()),
+                    75..88 => TxnAction::Append(piece(fresh)),
+                    _ => TxnAction::Delete,
                 };
-                Step { key, deed }
+                Step { key, deed: action }
             }
         };
         steps.push(step);
     }
-    whole(&slot.keys, steps)
+    transaction(&slot.keys, steps)
 }
 
-fn whole(keys: &[String], steps: Vec<Step>) -> Wish {
+fn transaction(keys: &[String], steps: Vec<Step>) -> PlannedOperation {
     let call = Call::Txn(steps);
-    Wish { kind: Kind::Transaction, keys: keys.to_vec(), lease: None, call }
+    PlannedOperation { kind: WorkloadKind::Transaction, keys: keys.to_vec(), lease: None, call }
 }

@@ -4,8 +4,8 @@
 //! faults are gone a few seconds later. [`Nemesis::stop`] ends the active faults at once, but only
 //! those that this nemesis began.
 
+pub mod fault_kinds;
 pub mod plan;
-pub mod table;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -17,21 +17,21 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use self::plan::{Plan, Planned};
-use super::tape::{Tape, Upset};
-use crate::chaos::{Fault, FaultId, Injection, NodeFault, Wish};
+use self::plan::{NemesisPlan, PlannedFault};
+use super::history_handle::{ClockFaultGuard, HistoryHandle};
+use crate::chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
 use crate::config::Address;
 use crate::control::{ControlError, SupervisorClient};
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay between two attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Fault of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Injury {
+pub struct InjectedFault {
     pub kind: String,
     /// Description of the fault.
     pub what: String,
@@ -57,43 +57,49 @@ struct Shared {
     supervisor: Address,
     by: String,
     yes: bool,
-    tape: Tape,
+    history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
-    injuries: RefCell<Vec<Injury>>,
+    injected: RefCell<Vec<InjectedFault>>,
     /// Clock faults that are still active when the nemesis stops.
-    upsets: RefCell<Vec<Upset>>,
+    clock_faults: RefCell<Vec<ClockFaultGuard>>,
 }
 
 impl Nemesis {
     /// Starts the nemesis. Every status shows `by` as the owner of the faults. With `yes`, faults
     /// are allowed even on a protected cluster. Must run on a `LocalSet`.
-    pub fn start(plan: Plan, supervisor: &Address, by: String, yes: bool, tape: &Tape) -> Nemesis {
+    pub fn start(
+        plan: NemesisPlan,
+        supervisor: &Address,
+        by: String,
+        yes: bool,
+        history_handle: &HistoryHandle,
+    ) -> Nemesis {
         let (stop, stopped) = watch::channel(false);
         let shared = Rc::new(Shared {
             supervisor: supervisor.clone(),
             by,
             yes,
-            tape: tape.clone(),
+            history_handle: history_handle.clone(),
             stopped,
-            injuries: RefCell::default(),
-            upsets: RefCell::default(),
+            injected: RefCell::default(),
+            clock_faults: RefCell::default(),
         });
         let task = Some(tokio::task::spawn_local(shared.clone().run(plan)));
         Nemesis { shared, stop, task }
     }
 
     /// Returns all faults so far, including refused ones.
-    pub fn injuries(&self) -> Vec<Injury> {
-        self.shared.injuries.borrow().clone()
+    pub fn injected_faults(&self) -> Vec<InjectedFault> {
+        self.shared.injected.borrow().clone()
     }
 
     /// Returns the number of faults injected so far, and descriptions of the active ones.
     pub fn in_force(&self) -> (usize, Vec<String>) {
-        let now = self.shared.tape.now();
-        let injuries = self.shared.injuries.borrow();
-        let done = injuries.iter().filter(|injury| injury.refused.is_none());
-        let now = done.clone().filter(|injury| injury.ended > now);
-        (done.count(), now.map(|injury| injury.what.clone()).collect())
+        let now = self.shared.history_handle.now();
+        let injected = self.shared.injected.borrow();
+        let done = injected.iter().filter(|injected_fault| injected_fault.refused.is_none());
+        let now = done.clone().filter(|injected_fault| injected_fault.ended > now);
+        (done.count(), now.map(|injected_fault| injected_fault.what.clone()).collect())
     }
 
     /// Stops injecting faults, and ends the active ones. If that fails, they end by themselves.
@@ -105,10 +111,10 @@ impl Nemesis {
             let _ = task.await;
         }
         heal_all_of(&self.shared.supervisor, &self.shared.by).await?;
-        self.shared.upsets.borrow_mut().clear();
-        let now = self.shared.tape.now();
-        for injury in &mut *self.shared.injuries.borrow_mut() {
-            injury.ended = injury.ended.min(now.max(injury.begun));
+        self.shared.clock_faults.borrow_mut().clear();
+        let now = self.shared.history_handle.now();
+        for injected_fault in &mut *self.shared.injected.borrow_mut() {
+            injected_fault.ended = injected_fault.ended.min(now.max(injected_fault.begun));
         }
         Ok(())
     }
@@ -123,12 +129,12 @@ impl Drop for Nemesis {
 }
 
 impl Shared {
-    async fn run(self: Rc<Self>, plan: Plan) {
+    async fn run(self: Rc<Self>, plan: NemesisPlan) {
         for round in plan {
             if !self.sleep(round.calm).await {
                 return;
             }
-            join_all(round.faults.iter().map(|planned| self.strike(planned))).await;
+            join_all(round.faults.iter().map(|planned| self.run_fault(planned))).await;
         }
     }
 
@@ -143,50 +149,52 @@ impl Shared {
     }
 
     /// Injects one fault and waits for its end.
-    async fn strike(&self, planned: &Planned) {
+    async fn run_fault(&self, planned: &PlannedFault) {
         if !self.sleep(planned.after).await {
             return;
         }
-        let end = Instant::now() + PATIENCE;
-        let is_clock = matches!(&planned.wish, Wish::Node { fault: NodeFault::Clock(_), .. });
-        let upset = is_clock.then(|| self.tape.upset());
-        let injury = loop {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let is_clock = matches!(&planned.wish, FaultSpec::Node { fault: NodeFault::Clock(_), .. });
+        let clock_guard = is_clock.then(|| self.history_handle.begin_clock_fault());
+        let injected_fault = loop {
             match self.inject(planned).await {
-                Ok(fault) => break self.injury(planned, &fault),
+                Ok(fault) => break self.injected_fault(planned, &fault),
                 Err(ControlError::Refused(_)) if Instant::now() < end => {
-                    if !self.sleep(PAUSE).await {
+                    if !self.sleep(RETRY_DELAY).await {
                         return;
                     }
                 }
                 Err(error) => break self.refused(planned, error),
             }
         };
-        let left = Duration::from_nanos(injury.ended.saturating_sub(self.tape.now()));
+        let left =
+            Duration::from_nanos(injected_fault.ended.saturating_sub(self.history_handle.now()));
         // If the response was lost, the fault may be active all the same.
-        let is_unheard = injury.id.is_none();
-        self.injuries.borrow_mut().push(injury);
-        if !self.sleep(left).await || is_unheard {
+        let is_unconfirmed = injected_fault.id.is_none();
+        self.injected.borrow_mut().push(injected_fault);
+        if !self.sleep(left).await || is_unconfirmed {
             // The clock fault counts as active until all faults are healed.
-            self.upsets.borrow_mut().extend(upset);
+            self.clock_faults.borrow_mut().extend(clock_guard);
         }
     }
 
-    fn injury(&self, planned: &Planned, fault: &Fault) -> Injury {
-        let on_tape = |unix: u64| unix.saturating_sub(self.tape.began_unix_millis()) * 1_000_000;
+    fn injected_fault(&self, planned: &PlannedFault, fault: &Fault) -> InjectedFault {
+        let trial_nanos =
+            |unix: u64| unix.saturating_sub(self.history_handle.began_unix_millis()) * 1_000_000;
         let ends = planned.lasts.as_millis() as u64 + fault.since_millis;
-        Injury {
+        InjectedFault {
             kind: planned.kind.to_owned(),
             what: fault.to_string(),
             id: Some(fault.id),
-            begun: on_tape(fault.since_millis),
-            ended: on_tape(fault.until_millis.unwrap_or(ends)),
+            begun: trial_nanos(fault.since_millis),
+            ended: trial_nanos(fault.until_millis.unwrap_or(ends)),
             refused: None,
         }
     }
 
-    fn refused(&self, planned: &Planned, error: ControlError) -> Injury {
-        let now = self.tape.now();
-        Injury {
+    fn refused(&self, planned: &PlannedFault, error: ControlError) -> InjectedFault {
+        let now = self.history_handle.now();
+        InjectedFault {
             kind: planned.kind.to_owned(),
             what: planned.wish.to_string(),
             id: None,
@@ -197,7 +205,7 @@ impl Shared {
     }
 
     /// Connects again each time, because the supervisor may have restarted meanwhile.
-    async fn inject(&self, planned: &Planned) -> Result<Fault, ControlError> {
+    async fn inject(&self, planned: &PlannedFault) -> Result<Fault, ControlError> {
         let supervisor = SupervisorClient::connect(&self.supervisor).await?;
         let injection = Injection {
             wish: planned.wish.clone(),

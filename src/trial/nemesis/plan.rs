@@ -7,16 +7,16 @@
 
 use std::time::Duration;
 
-use super::table::Row;
-use crate::chaos::Wish;
+use super::fault_kinds::NemesisFaultKind;
+use crate::chaos::FaultSpec;
 use crate::types::{NodeId, Random};
 
 /// Planned fault.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Planned {
+pub struct PlannedFault {
     /// Name of the kind in the table.
     pub kind: &'static str,
-    pub wish: Wish,
+    pub wish: FaultSpec,
     /// Delay after the start of the round.
     pub after: Duration,
     pub lasts: Duration,
@@ -26,65 +26,78 @@ pub struct Planned {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {
     pub calm: Duration,
-    pub faults: Vec<Planned>,
+    pub faults: Vec<PlannedFault>,
 }
 
 /// Endless sequence of rounds.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct NemesisPlan {
     random: Random,
-    rows: Vec<&'static Row>,
+    kinds: Vec<&'static NemesisFaultKind>,
     nodes: Vec<NodeId>,
 }
 
-const CALM: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(400);
-const SHORT: std::ops::Range<Duration> = Duration::from_millis(250)..Duration::from_millis(1_200);
-const LONG: std::ops::Range<Duration> = Duration::from_millis(2_000)..Duration::from_millis(4_000);
+const ROUND_PAUSE: std::ops::Range<Duration> =
+    Duration::from_millis(100)..Duration::from_millis(400);
+const SHORT_DURATION: std::ops::Range<Duration> =
+    Duration::from_millis(250)..Duration::from_millis(1_200);
+const LONG_DURATION: std::ops::Range<Duration> =
+    Duration::from_millis(2_000)..Duration::from_millis(4_000);
 /// Probability of a long fault.
-const IS_LONG: f64 = 0.1;
+const LONG_PROBABILITY: f64 = 0.1;
 /// Time by which a fault is preceded by the other fault that it requires.
-const BEFORE: std::ops::Range<Duration> = Duration::from_millis(200)..Duration::from_millis(900);
+const PREREQUISITE_LEAD: std::ops::Range<Duration> =
+    Duration::from_millis(200)..Duration::from_millis(900);
 /// Probability of a second fault that begins before the first one ends.
-const OVERLAP: f64 = 0.35;
+const OVERLAP_PROBABILITY: f64 = 0.35;
 
-impl Plan {
-    /// Plans faults of the kinds in `rows`, except those that need more nodes.
-    pub fn new(seed: u64, rows: &[&'static Row], nodes: &[NodeId]) -> Plan {
-        let rows = rows.iter().copied().filter(|row| row.least_nodes <= nodes.len()).collect();
+impl NemesisPlan {
+    /// Plans faults of the kinds in `fault_kinds`, except those that need more nodes.
+    pub fn new(
+        seed: u64,
+        fault_kinds: &[&'static NemesisFaultKind],
+        nodes: &[NodeId],
+    ) -> NemesisPlan {
+        let fault_kinds = fault_kinds
+            .iter()
+            .copied()
+            .filter(|fault_kind| fault_kind.least_nodes <= nodes.len())
+            .collect();
         let random = Random::from_seed(seed ^ u64::from_le_bytes(*b"nemesis!"));
-        Plan { random, rows, nodes: nodes.to_vec() }
+        NemesisPlan { random, kinds: fault_kinds, nodes: nodes.to_vec() }
     }
 
     /// Draws a fault, preceded by the other fault that its kind requires, if any.
-    fn fault(&mut self, after: Duration) -> Vec<Planned> {
-        let row = self.rows[self.random.below(self.rows.len() as u64) as usize];
-        let wish = (row.draw)(&mut self.random, &self.nodes);
-        let lasts = if self.random.chance(IS_LONG) { LONG } else { SHORT };
+    fn fault(&mut self, after: Duration) -> Vec<PlannedFault> {
+        let fault_kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
+        let spec = (fault_kind.draw)(&mut self.random, &self.nodes);
+        let lasts =
+            if self.random.chance(LONG_PROBABILITY) { LONG_DURATION } else { SHORT_DURATION };
         let lasts = whole_millis(self.random.duration(lasts));
-        let fault = Planned { kind: row.name, wish, after, lasts };
-        match row.under {
+        let fault = PlannedFault { kind: fault_kind.name, wish: spec, after, lasts };
+        match fault_kind.under {
             None => vec![fault],
             Some(under) => {
-                let before = whole_millis(self.random.duration(BEFORE));
-                let wish = under(&mut self.random);
-                let under = Planned { wish, lasts: before + lasts, ..fault.clone() };
-                vec![under, Planned { after: after + before, ..fault }]
+                let before = whole_millis(self.random.duration(PREREQUISITE_LEAD));
+                let spec = under(&mut self.random);
+                let under = PlannedFault { wish: spec, lasts: before + lasts, ..fault.clone() };
+                vec![under, PlannedFault { after: after + before, ..fault }]
             }
         }
     }
 }
 
-impl Iterator for Plan {
+impl Iterator for NemesisPlan {
     type Item = Round;
 
     /// Returns `None` if there are no kinds of fault.
     fn next(&mut self) -> Option<Round> {
-        if self.rows.is_empty() {
+        if self.kinds.is_empty() {
             return None;
         }
-        let calm = self.random.duration(CALM);
+        let calm = self.random.duration(ROUND_PAUSE);
         let mut faults = self.fault(Duration::ZERO);
-        if self.random.chance(OVERLAP) {
+        if self.random.chance(OVERLAP_PROBABILITY) {
             let after = whole_millis(self.random.duration(Duration::ZERO..faults[0].lasts));
             faults.extend(self.fault(after));
         }
@@ -100,12 +113,12 @@ fn whole_millis(time: Duration) -> Duration {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::super::table::TABLE;
+    use super::super::fault_kinds::FAULT_KINDS;
     use super::*;
 
-    fn plan(seed: u64, nodes: u64) -> Plan {
-        let rows: Vec<&Row> = TABLE.iter().collect();
-        Plan::new(seed, &rows, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
+    fn plan(seed: u64, nodes: u64) -> NemesisPlan {
+        let fault_kinds: Vec<&NemesisFaultKind> = FAULT_KINDS.iter().collect();
+        NemesisPlan::new(seed, &fault_kinds, &(1..=nodes).map(NodeId).collect::<Vec<_>>())
     }
 
     #[test]
@@ -115,7 +128,7 @@ mod tests {
         assert_ne!(rounds(7), rounds(8));
         let seen: BTreeSet<&str> =
             rounds(7).iter().flat_map(|round| &round.faults).map(|fault| fault.kind).collect();
-        assert_eq!(seen.len(), TABLE.len(), "every kind occurs");
+        assert_eq!(seen.len(), FAULT_KINDS.len(), "every kind occurs");
     }
 
     #[test]
@@ -141,6 +154,6 @@ mod tests {
         let kinds: BTreeSet<&str> =
             plan(1, 3).take(300).flat_map(|round| round.faults).map(|fault| fault.kind).collect();
         assert!(!kinds.contains("rings") && kinds.contains("bridge"), "{kinds:?}");
-        assert_eq!(Plan::new(1, &[], &[NodeId(1)]).next(), None);
+        assert_eq!(NemesisPlan::new(1, &[], &[NodeId(1)]).next(), None);
     }
 }

@@ -5,19 +5,19 @@
 //! construction. Some outcomes stay unknown. These operations take effect like others, much later
 //! or never, and their client continues as a new process.
 
-mod copy;
+mod reference_store;
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use self::copy::OneCopy;
+use self::reference_store::ReferenceStore;
 use super::history::{Event, Type};
 use crate::types::Random;
 
 /// Options of the generator.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct GeneratorOptions {
     pub seed: u64,
     pub operations: u64,
     pub clients: u64,
@@ -32,9 +32,9 @@ pub struct Plan {
     pub everything: bool,
 }
 
-impl Default for Plan {
-    fn default() -> Plan {
-        Plan {
+impl Default for GeneratorOptions {
+    fn default() -> GeneratorOptions {
+        GeneratorOptions {
             seed: 0,
             operations: 1_000,
             clients: 10,
@@ -48,69 +48,69 @@ impl Default for Plan {
 }
 
 /// Maximum delay in nanoseconds with which the store ends a lease.
-const LATE: u64 = 1_000_000;
+const MAX_EXPIRY_DELAY: u64 = 1_000_000;
 
 /// Next event of a client or of the store.
-enum Next {
+enum GeneratorEvent {
     Begin(usize),
     Effect { event: Event, ends: Option<(u64, usize)> },
     End { event: Event, client: usize },
 }
 
-struct World {
-    plan: Plan,
+struct HistoryGenerator {
+    plan: GeneratorOptions,
     /// Approximate duration of each step in nanoseconds. It is longer with leases, which live for
     /// milliseconds.
     unit: u64,
     random: Random,
     /// Future events, ordered by time and then by the order in which they were planned.
-    agenda: BTreeMap<(u64, u64), Next>,
+    queue: BTreeMap<(u64, u64), GeneratorEvent>,
     planned: u64,
     begun: u64,
     /// Process number of each client.
     processes: Vec<u64>,
-    copy: OneCopy,
+    store: ReferenceStore,
     /// Number of leases that each client has requested.
     leases: Vec<u64>,
     events: Vec<Event>,
 }
 
 /// Generates a history.
-pub fn generate(plan: &Plan) -> Vec<Event> {
-    let mut world = World {
+pub fn generate(plan: &GeneratorOptions) -> Vec<Event> {
+    let mut generator = HistoryGenerator {
         unit: if plan.everything { 1_000_000 } else { 1_000 },
         random: Random::from_seed(plan.seed),
-        agenda: BTreeMap::new(),
+        queue: BTreeMap::new(),
         planned: 0,
         begun: 0,
         processes: (0..plan.clients).collect(),
-        copy: OneCopy::new(),
+        store: ReferenceStore::new(),
         leases: vec![0; plan.clients as usize],
         events: Vec::new(),
         plan: plan.clone(),
     };
-    for client in 0..world.processes.len() {
-        let at = world.random.below(world.unit);
-        world.plan_for(at, Next::Begin(client));
+    for client in 0..generator.processes.len() {
+        let at = generator.random.below(generator.unit);
+        generator.schedule(at, GeneratorEvent::Begin(client));
     }
-    while let Some(((now, _), next)) = world.agenda.pop_first() {
+    while let Some(((now, _), next)) = generator.queue.pop_first() {
         match next {
-            Next::Begin(client) => world.begin(now, client),
-            Next::Effect { mut event, ends } => {
-                world.effect(now, &mut event);
+            GeneratorEvent::Begin(client) => generator.begin(now, client),
+            GeneratorEvent::Effect { mut event, ends } => {
+                generator.effect(now, &mut event);
                 if let Some((at, client)) = ends {
-                    world.plan_for(at, Next::End { event, client });
+                    generator.schedule(at, GeneratorEvent::End { event, client });
                 }
             }
-            Next::End { event, client } => world.end(now, event, client),
+            GeneratorEvent::End { event, client } => generator.end(now, event, client),
         }
     }
-    world.events
+    generator.events
 }
 
-impl World {
-    fn plan_for(&mut self, at: u64, next: Next) {
-        self.agenda.insert((at, self.planned), next);
+impl HistoryGenerator {
+    fn schedule(&mut self, at: u64, next: GeneratorEvent) {
+        self.queue.insert((at, self.planned), next);
         self.planned += 1;
     }
 
@@ -124,15 +124,16 @@ impl World {
         let effect = now + 1 + self.random.below(self.unit);
         let end = effect + 1 + self.random.below(self.unit);
         if self.random.below(100) >= self.plan.unknown_percent {
-            return self.plan_for(effect, Next::Effect { event, ends: Some((end, client)) });
+            return self
+                .schedule(effect, GeneratorEvent::Effect { event, ends: Some((end, client)) });
         }
         let info = Event { kind: Type::Info, ..event.clone() };
-        self.plan_for(end, Next::End { event: info, client });
+        self.schedule(end, GeneratorEvent::End { event: info, client });
         match self.random.below(3) {
-            0 => self.plan_for(effect, Next::Effect { event, ends: None }),
+            0 => self.schedule(effect, GeneratorEvent::Effect { event, ends: None }),
             1 => {
                 let late = end + self.random.below(100 * self.unit);
-                self.plan_for(late, Next::Effect { event, ends: None });
+                self.schedule(late, GeneratorEvent::Effect { event, ends: None });
             }
             _ => {}
         }
@@ -163,7 +164,7 @@ impl World {
             _ => match self.random.below(20) {
                 0..10 => ("read", None),
                 10..16 => ("write", Some(json!(fresh))),
-                16..19 => ("cas", Some(json!([self.copy.value(&key), fresh]))),
+                16..19 => ("cas", Some(json!([self.store.value(&key), fresh]))),
                 _ => ("delete", None),
             },
         };
@@ -194,7 +195,7 @@ impl World {
             }
             6 => ("lock", "door".to_owned(), json!(["release", lease])),
             7 | 8 => {
-                let from = 2 + self.random.below(self.copy.revision());
+                let from = 2 + self.random.below(self.store.revision());
                 let prefix = self.random.below(2) == 0;
                 let about = if prefix { "k".to_owned() } else { key };
                 ("watch", about, json!({ "from": from, "prefix": prefix }))
@@ -202,7 +203,7 @@ impl World {
             _ => {
                 let mut steps = vec![json!(["read", other]), json!(["write", key, fresh])];
                 match self.random.below(3) {
-                    0 => steps.insert(0, json!(["check", key, self.copy.value(&key)])),
+                    0 => steps.insert(0, json!(["check", key, self.store.value(&key)])),
                     1 => steps.push(json!(["append", other, fresh])),
                     _ => steps.push(json!(["delete", other])),
                 }
@@ -217,11 +218,11 @@ impl World {
     fn effect(&mut self, now: u64, event: &mut Event) {
         if self.plan.everything {
             // Real stores end leases a little late, too.
-            self.copy.expire(now.saturating_sub(self.random.below(LATE)));
+            self.store.expire(now.saturating_sub(self.random.below(MAX_EXPIRY_DELAY)));
         }
-        self.copy.act(now, event);
+        self.store.apply(now, event);
         if self.plan.revisions && event.kind == Type::Ok {
-            event.rev = Some(self.copy.revision());
+            event.rev = Some(self.store.revision());
         }
     }
 
@@ -231,6 +232,6 @@ impl World {
         }
         self.events.push(Event { time: Some(now), ..event });
         let pause = self.random.below(self.unit / 2);
-        self.plan_for(now + 1 + pause, Next::Begin(client));
+        self.schedule(now + 1 + pause, GeneratorEvent::Begin(client));
     }
 }

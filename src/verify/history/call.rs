@@ -6,41 +6,41 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use super::jepsen::{default_key, scalar};
-use super::{Call, Change, Deed, Event, Found, Key, Kind, Step};
+use super::{Call, Change, Event, Found, Key, KeyKind, Step, TxnAction};
 
 /// Function that returns the index of a key, a lease or a watched range.
-pub type Places<'a> = dyn FnMut(Key) -> usize + 'a;
+pub type KeyInterner<'a> = dyn FnMut(Key) -> usize + 'a;
 
 /// Returns the key index and the request of an operation.
-pub fn asked(event: &Event, places: &mut Places<'_>) -> Result<(usize, Call), String> {
+pub fn parse_request(event: &Event, intern: &mut KeyInterner<'_>) -> Result<(usize, Call), String> {
     if event.f == "txn" {
-        let steps = steps(event, places)?;
+        let steps = steps(event, intern)?;
         let first = steps.first().ok_or("a txn needs at least one step")?;
         return Ok((first.key, Call::Txn(steps)));
     }
     let name = event.key.clone().or_else(|| default_key(&event.f));
     let name = name.ok_or_else(|| format!("a {} needs a \"key\"", event.f))?;
     let (kind, call) = match event.f.as_str() {
-        "lease" => (Kind::Lease, lease(event)?),
+        "lease" => (KeyKind::Lease, lease(event)?),
         "watch" => {
             let (prefix, from) = watch(event)?;
-            (Kind::Watched { prefix }, Call::Watch { from })
+            (KeyKind::Watched { prefix }, Call::Watch { from })
         }
-        _ => (Kind::Data, plain(event)?),
+        _ => (KeyKind::Data, parse_single_key(event)?),
     };
-    Ok((places(Key { kind, name }), call))
+    Ok((intern(Key { kind, name }), call))
 }
 
 /// Returns the lease that the written key is attached to.
-pub fn attached(
+pub fn attached_lease(
     event: &Event,
     call: &Call,
-    places: &mut Places<'_>,
+    intern: &mut KeyInterner<'_>,
 ) -> Result<Option<usize>, String> {
     let Some(name) = event.lease.clone() else { return Ok(None) };
     match call {
         Call::Write(_) | Call::Cas { .. } | Call::Append(_) | Call::Acquire(_) => {
-            Ok(Some(places(Key { kind: Kind::Lease, name })))
+            Ok(Some(intern(Key { kind: KeyKind::Lease, name })))
         }
         Call::Release(_) => Err("a release cannot have a \"lease\"".to_owned()),
         _ => Err(format!("a {} cannot have a \"lease\"", event.f)),
@@ -48,21 +48,29 @@ pub fn attached(
 }
 
 /// Returns true if the value repeated in a response is the requested one.
-pub fn repeats(event: &Event, call: &Call, places: &mut Places<'_>) -> Result<bool, String> {
+pub fn matches_request(
+    event: &Event,
+    call: &Call,
+    intern: &mut KeyInterner<'_>,
+) -> Result<bool, String> {
     if event.value.as_ref().is_none_or(Value::is_null) {
         return Ok(true);
     }
     match call {
         Call::Read | Call::Watch { .. } => Ok(true),
-        Call::Txn(asked) => Ok(steps(event, places)? == *asked),
+        Call::Txn(requested) => Ok(steps(event, intern)? == *requested),
         Call::Grant(_) => Ok(matches!(lease(event)?, Call::Grant(_))),
         Call::KeepAlive | Call::Revoke => Ok(lease(event)? == *call),
-        _ => Ok(plain(event)? == *call),
+        _ => Ok(parse_single_key(event)? == *call),
     }
 }
 
 /// Returns the result in the `ok` of a call.
-pub fn told(event: &Event, call: &Call, places: &mut Places<'_>) -> Result<Found, String> {
+pub fn parse_response(
+    event: &Event,
+    call: &Call,
+    intern: &mut KeyInterner<'_>,
+) -> Result<Found, String> {
     match call {
         Call::Read => {
             let value = event.value.as_ref().and_then(optional);
@@ -74,23 +82,23 @@ pub fn told(event: &Event, call: &Call, places: &mut Places<'_>) -> Result<Found
             let steps = event.value.as_ref().and_then(Value::as_array).into_iter().flatten();
             let reads = steps.filter(|step| step[0] == "read" || step[0] == "r");
             let found: Option<Vec<_>> = reads.map(|step| step.get(2).and_then(optional)).collect();
-            let said = found.filter(|_| event.value.is_some()).ok_or(
+            let results = found.filter(|_| event.value.is_some()).ok_or(
                 "a successful txn must repeat its steps, with the result of each read: \
                  [\"read\",key,value]",
             );
-            Ok(Found::Values(said?))
+            Ok(Found::Values(results?))
         }
         Call::Grant(_) if event.value.is_some() => match lease(event)? {
-            Call::Grant(life) => Ok(Found::Life(life)),
+            Call::Grant(ttl) => Ok(Found::Life(ttl)),
             _ => Ok(Found::Nothing),
         },
-        Call::Watch { .. } => seen(event, places),
+        Call::Watch { .. } => parse_changes(event, intern),
         _ => Ok(Found::Nothing),
     }
 }
 
 /// Parses a request for a single key.
-fn plain(event: &Event) -> Result<Call, String> {
+fn parse_single_key(event: &Event) -> Result<Call, String> {
     match (event.f.as_str(), &event.value) {
         ("write" | "append", value) => {
             let written = value.as_ref().and_then(scalar).map(Bytes::from);
@@ -107,7 +115,7 @@ fn plain(event: &Event) -> Result<Call, String> {
         }
         ("cas", _) => Err("a cas needs a \"value\": [old, new]".to_owned()),
         ("lock", value) => {
-            match words(value) {
+            match split_verb(value) {
                 Some(("acquire", [Value::String(holder)])) => Ok(Call::Acquire(bytes(holder))),
                 Some(("release", [Value::String(holder)])) => Ok(Call::Release(bytes(holder))),
                 _ => Err("a lock needs a \"value\": [\"acquire\",holder] or [\"release\",holder]"
@@ -120,7 +128,7 @@ fn plain(event: &Event) -> Result<Call, String> {
 }
 
 fn lease(event: &Event) -> Result<Call, String> {
-    match words(&event.value) {
+    match split_verb(&event.value) {
         Some(("grant", [millis])) if millis.as_u64().is_some_and(|millis| millis > 0) => {
             Ok(Call::Grant(Duration::from_millis(millis.as_u64().unwrap_or_default())))
         }
@@ -132,14 +140,14 @@ fn lease(event: &Event) -> Result<Call, String> {
     }
 }
 
-fn steps(event: &Event, places: &mut Places<'_>) -> Result<Vec<Step>, String> {
+fn steps(event: &Event, intern: &mut KeyInterner<'_>) -> Result<Vec<Step>, String> {
     let Some(Value::Array(list)) = &event.value else {
         return Err("a txn needs a \"value\": a list of steps".to_owned());
     };
     let mut steps = Vec::with_capacity(list.len());
     for (number, value) in (1..).zip(list) {
-        let step = step(value, places).map_err(|why| format!("step {number}: {why}"))?;
-        let is_check = |step: &Step| matches!(step.deed, Deed::Check(_));
+        let step = step(value, intern).map_err(|why| format!("step {number}: {why}"))?;
+        let is_check = |step: &Step| matches!(step.deed, TxnAction::Check(_));
         if is_check(&step) && !steps.last().is_none_or(is_check) {
             return Err(format!("step {number}: checks must come first"));
         }
@@ -148,7 +156,7 @@ fn steps(event: &Event, places: &mut Places<'_>) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-fn step(value: &Value, places: &mut Places<'_>) -> Result<Step, String> {
+fn step(value: &Value, intern: &mut KeyInterner<'_>) -> Result<Step, String> {
     let why = "expected [\"check\",key,value], [\"read\",key], [\"write\",key,string], \
                [\"append\",key,string] or [\"delete\",key]";
     let list = value.as_array().map(Vec::as_slice).unwrap_or_default();
@@ -156,15 +164,15 @@ fn step(value: &Value, places: &mut Places<'_>) -> Result<Step, String> {
         return Err(why.to_owned());
     };
     let written = |value: &Value| scalar(value).map(Bytes::from).ok_or(why);
-    let deed = match (f.as_str(), &list[2..]) {
-        ("check", [value]) => Deed::Check(optional(value).ok_or(why)?),
-        ("read" | "r", [] | [_]) => Deed::Read,
-        ("write" | "w", [value]) => Deed::Write(written(value)?),
-        ("append", [value]) => Deed::Append(written(value)?),
-        ("delete", []) => Deed::Delete,
+    let action = match (f.as_str(), &list[2..]) {
+        ("check", [value]) => TxnAction::Check(optional(value).ok_or(why)?),
+        ("read" | "r", [] | [_]) => TxnAction::Read,
+        ("write" | "w", [value]) => TxnAction::Write(written(value)?),
+        ("append", [value]) => TxnAction::Append(written(value)?),
+        ("delete", []) => TxnAction::Delete,
         _ => return Err(why.to_owned()),
     };
-    Ok(Step { key: places(Key { kind: Kind::Data, name }), deed })
+    Ok(Step { key: intern(Key { kind: KeyKind::Data, name }), deed: action })
 }
 
 fn watch(event: &Event) -> Result<(bool, u64), String> {
@@ -180,7 +188,7 @@ fn watch(event: &Event) -> Result<(bool, u64), String> {
 }
 
 /// Parses the changes that a watch received.
-fn seen(event: &Event, places: &mut Places<'_>) -> Result<Found, String> {
+fn parse_changes(event: &Event, intern: &mut KeyInterner<'_>) -> Result<Found, String> {
     let why = "a successful watch needs a \"value\": \
                {\"events\":[[revision,key,value],…],\"upto\":revision}";
     let value = event.value.as_ref().ok_or(why)?;
@@ -194,7 +202,7 @@ fn seen(event: &Event, places: &mut Places<'_>) -> Result<Found, String> {
         };
         changes.push(Change {
             revision: revision.as_u64().ok_or(why)?,
-            key: places(Key { kind: Kind::Data, name: name.clone() }),
+            key: intern(Key { kind: KeyKind::Data, name: name.clone() }),
             value: optional(value).ok_or(why)?,
         });
     }
@@ -202,7 +210,7 @@ fn seen(event: &Event, places: &mut Places<'_>) -> Result<Found, String> {
 }
 
 /// Splits a list that begins with a word.
-fn words(value: &Option<Value>) -> Option<(&str, &[Value])> {
+fn split_verb(value: &Option<Value>) -> Option<(&str, &[Value])> {
     let (first, rest) = value.as_ref()?.as_array()?.split_first()?;
     Some((first.as_str()?, rest))
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use super::call::{asked, attached, repeats, told};
+use super::call::{attached_lease, matches_request, parse_request, parse_response};
 use super::{
-    Call, Deed, Event, FUNCTIONS, History, Key, MAX_LINE, MAX_OPERATIONS, Moment, Operation,
-    Outcome, Type, jepsen,
+    Call, Event, FUNCTIONS, History, HistoryPosition, Key, MAX_LINE, MAX_OPERATIONS, Operation,
+    Outcome, TxnAction, Type, jepsen,
 };
 use crate::text::why_not_text;
 
@@ -24,7 +24,7 @@ pub struct BadLine {
 #[derive(Debug, Default)]
 pub struct Reader {
     history: History,
-    places: BTreeMap<Key, usize>,
+    indexes: BTreeMap<Key, usize>,
     processes: BTreeMap<u64, Process>,
     /// Line on which each lease was granted, by the lease's index among the keys.
     granted: BTreeMap<usize, u64>,
@@ -47,7 +47,7 @@ impl Reader {
     /// Reads the next line, without its line feed. An empty line is ignored.
     pub fn line(&mut self, text: &[u8]) -> Result<(), BadLine> {
         self.line += 1;
-        self.take(text).map_err(|why| BadLine { line: self.line, why })
+        self.parse_line(text).map_err(|why| BadLine { line: self.line, why })
     }
 
     /// Returns the history. The outcome of operations in progress stays unknown.
@@ -55,7 +55,7 @@ impl Reader {
         self.history
     }
 
-    fn take(&mut self, text: &[u8]) -> Result<(), String> {
+    fn parse_line(&mut self, text: &[u8]) -> Result<(), String> {
         if text.len() > MAX_LINE {
             return Err(format!("the line is longer than {MAX_LINE} bytes"));
         }
@@ -67,7 +67,9 @@ impl Reader {
             Err(error) => match jepsen::line(text) {
                 Some(jepsen::Line::Event(event)) => event,
                 Some(jepsen::Line::Other) => return Ok(()),
-                None => return Err(why_not_text(text).unwrap_or_else(|| not_json(&error))),
+                None => {
+                    return Err(why_not_text(text).unwrap_or_else(|| describe_json_error(&error)));
+                }
             },
         };
         jepsen::split_key(&mut event);
@@ -92,8 +94,8 @@ impl Reader {
         let process = self.processes.entry(number).or_insert(Process::Idle);
         match process {
             Process::Idle => {}
-            Process::Busy(place) => {
-                let operation = &self.history.operations[*place];
+            Process::Busy(index) => {
+                let operation = &self.history.operations[*index];
                 return Err(format!(
                     "process {number} begins a {}, but its {} on line {} has not ended",
                     event.f,
@@ -108,13 +110,13 @@ impl Reader {
                 ));
             }
         }
-        let place = self.history.operations.len();
-        if place == MAX_OPERATIONS {
+        let index = self.history.operations.len();
+        if index == MAX_OPERATIONS {
             return Err(format!("the history has more than {MAX_OPERATIONS} operations"));
         }
-        let places = &mut |key| place_of(key, &mut self.places, &mut self.history.keys);
-        let (key, call) = asked(&event, places)?;
-        let lease = attached(&event, &call, places)?;
+        let indexes = &mut |key| intern_key(key, &mut self.indexes, &mut self.history.keys);
+        let (key, call) = parse_request(&event, indexes)?;
+        let lease = attached_lease(&event, &call, indexes)?;
         if let Call::Grant(_) = call
             && let Some(line) = self.granted.insert(key, self.line)
         {
@@ -122,14 +124,14 @@ impl Reader {
                 "this lease was granted on line {line} already: each lease needs its own name"
             ));
         }
-        *process = Process::Busy(place);
+        *process = Process::Busy(index);
         self.history.operations.push(Operation {
             process: number,
             node: event.node,
             key,
             lease,
             call,
-            called: Moment { line: self.line, time: event.time },
+            called: HistoryPosition { line: self.line, time: event.time },
             outcome: Outcome::Unknown,
             ended: None,
         });
@@ -138,33 +140,34 @@ impl Reader {
 
     fn complete(&mut self, event: Event) -> Result<(), String> {
         let number = event.process;
-        let Some(process @ &mut Process::Busy(place)) = self.processes.get_mut(&number) else {
+        let Some(process @ &mut Process::Busy(index)) = self.processes.get_mut(&number) else {
             return Err(format!("process {number} ends a {} that it never began", event.f));
         };
         let History { keys, operations } = &mut self.history;
-        let operation = &mut operations[place];
+        let operation = &mut operations[index];
         let began = operation.call.name();
         // Only the names are compared, because the function determines the kind of key.
         let same_key = event.key.is_none() || event.key.as_ref() == Some(&keys[operation.key].name);
         if began != event.f || !(same_key || began == "txn") {
             return Err(format!(
                 "process {number} ends a {}, but its invocation on line {} is a {}",
-                about(&event.f, event.key.as_deref()),
+                describe_call(&event.f, event.key.as_deref()),
                 operation.called.line,
-                about(began, Some(&keys[operation.key].name)),
+                describe_call(began, Some(&keys[operation.key].name)),
             ));
         }
-        let places = &mut |key| place_of(key, &mut self.places, keys);
-        if !repeats(&event, &operation.call, places)? {
+        let indexes = &mut |key| intern_key(key, &mut self.indexes, keys);
+        if !matches_request(&event, &operation.call, indexes)? {
             let line = operation.called.line;
             return Err(format!("the value does not match the invocation on line {line}"));
         }
         operation.outcome = match event.kind {
-            Type::Ok => {
-                Outcome::Ok { found: told(&event, &operation.call, places)?, rev: event.rev }
-            }
+            Type::Ok => Outcome::Ok {
+                found: parse_response(&event, &operation.call, indexes)?,
+                rev: event.rev,
+            },
             Type::Fail if event.error.as_deref() == Some("mismatch") => match operation.call {
-                Call::Txn(ref steps) if !matches!(steps[0].deed, Deed::Check(_)) => {
+                Call::Txn(ref steps) if !matches!(steps[0].deed, TxnAction::Check(_)) => {
                     return Err("a txn without a check cannot be a mismatch".to_owned());
                 }
                 Call::Cas { .. }
@@ -180,7 +183,7 @@ impl Reader {
         if let (Call::Grant(_), Outcome::Failed) = (&operation.call, &operation.outcome) {
             self.granted.remove(&operation.key);
         }
-        operation.ended = Some(Moment { line: self.line, time: event.time });
+        operation.ended = Some(HistoryPosition { line: self.line, time: event.time });
         operation.node = operation.node.or(event.node);
         *process = match event.kind {
             Type::Info => Process::Gone(self.line),
@@ -191,17 +194,17 @@ impl Reader {
 }
 
 /// Returns the index of a key, and adds the key if it is new.
-fn place_of(key: Key, places: &mut BTreeMap<Key, usize>, keys: &mut Vec<Key>) -> usize {
-    if let Some(place) = places.get(&key) {
-        return *place;
+fn intern_key(key: Key, indexes: &mut BTreeMap<Key, usize>, keys: &mut Vec<Key>) -> usize {
+    if let Some(index) = indexes.get(&key) {
+        return *index;
     }
     keys.push(key.clone());
-    places.insert(key, keys.len() - 1);
+    indexes.insert(key, keys.len() - 1);
     keys.len() - 1
 }
 
 /// Describes a function and its key.
-fn about(f: &str, key: Option<&str>) -> String {
+fn describe_call(f: &str, key: Option<&str>) -> String {
     match key {
         Some(key) if f != "txn" => format!("{f} of `{key}`"),
         _ => f.to_owned(),
@@ -209,7 +212,7 @@ fn about(f: &str, key: Option<&str>) -> String {
 }
 
 /// Describes a JSON error with its column. The parser's line number is always 1.
-fn not_json(error: &serde_json::Error) -> String {
+fn describe_json_error(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let why = text.split(" at line ").next().unwrap_or(&text);
     match error.is_data() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 /// Position in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
+pub struct HistoryPosition {
     /// Number of the line, from 1. It determines the order of events.
     pub line: u64,
     /// Time in nanoseconds, for readers and for the lifetime of leases.
@@ -16,7 +16,7 @@ pub struct Moment {
 
 /// Kind of object that has a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum KeyKind {
     /// Key of the store. A lock is a key, too.
     Data,
     Lease,
@@ -29,17 +29,17 @@ pub enum Kind {
 /// Object that operations refer to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    pub kind: Kind,
+    pub kind: KeyKind,
     pub name: String,
 }
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            Kind::Data => write!(f, "{}", self.name),
-            Kind::Lease => write!(f, "lease {}", self.name),
-            Kind::Watched { prefix: false } => write!(f, "watch of {}", self.name),
-            Kind::Watched { prefix: true } => write!(f, "watch of {}*", self.name),
+            KeyKind::Data => write!(f, "{}", self.name),
+            KeyKind::Lease => write!(f, "lease {}", self.name),
+            KeyKind::Watched { prefix: false } => write!(f, "watch of {}", self.name),
+            KeyKind::Watched { prefix: true } => write!(f, "watch of {}*", self.name),
         }
     }
 }
@@ -49,12 +49,12 @@ impl fmt::Display for Key {
 pub struct Step {
     /// Index in [`History::keys`].
     pub key: usize,
-    pub deed: Deed,
+    pub deed: TxnAction,
 }
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum TxnAction {
     /// Requires this value before the transaction. Otherwise, nothing takes effect.
     Check(Option<Bytes>),
     Read,
@@ -63,15 +63,15 @@ pub enum Deed {
     Delete,
 }
 
-impl Deed {
+impl TxnAction {
     /// Returns the name in the file format.
     pub fn name(&self) -> &'static str {
         match self {
-            Deed::Check(_) => "check",
-            Deed::Read => "read",
-            Deed::Write(_) => "write",
-            Deed::Append(_) => "append",
-            Deed::Delete => "delete",
+            TxnAction::Check(_) => "check",
+            TxnAction::Read => "read",
+            TxnAction::Write(_) => "write",
+            TxnAction::Append(_) => "append",
+            TxnAction::Delete => "delete",
         }
     }
 }
@@ -152,10 +152,10 @@ pub struct Operation {
     /// Lease that the written key is attached to, as an index among the keys.
     pub lease: Option<usize>,
     pub call: Call,
-    pub called: Moment,
+    pub called: HistoryPosition,
     pub outcome: Outcome,
     /// `None` if the operation was in progress when the history ended.
-    pub ended: Option<Moment>,
+    pub ended: Option<HistoryPosition>,
 }
 
 impl Call {
@@ -179,7 +179,7 @@ impl Call {
         match self {
             Call::Read | Call::KeepAlive | Call::Watch { .. } => true,
             Call::Txn(steps) => {
-                steps.iter().all(|step| matches!(step.deed, Deed::Check(_) | Deed::Read))
+                steps.iter().all(|step| matches!(step.deed, TxnAction::Check(_) | TxnAction::Read))
             }
             _ => false,
         }

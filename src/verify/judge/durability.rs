@@ -2,40 +2,45 @@
 
 use bytes::Bytes;
 
-use crate::verify::history::{Call, Deed, Found, History, Operation, Outcome};
-use crate::verify::register::{Action, Told};
-use crate::verify::shrink::Item;
+use crate::verify::history::{Call, Found, History, Operation, Outcome, TxnAction};
+use crate::verify::register::{Action, RegisterResponse};
+use crate::verify::shrink::IndexedOperation;
 
 /// Returns true if a contradiction about one key shows that a write was acknowledged, but is
 /// missing from later reads.
-pub fn is_lost(history: &History, key: usize, places: &[usize], part: &[Item]) -> bool {
+pub fn is_lost(
+    history: &History,
+    key: usize,
+    indexes: &[usize],
+    part: &[IndexedOperation],
+) -> bool {
     let [writes @ .., last] = part else { return false };
-    let (Some(lost), Some((read_at, Told::Found(read)))) =
+    let (Some(lost), Some((read_at, RegisterResponse::Found(read)))) =
         (writes.last(), &last.operation.returned)
     else {
         return false;
     };
-    let acknowledged = |item: &Item| {
-        matches!(&item.operation.returned, Some((at, Told::Done | Told::Swapped))
+    let acknowledged = |item: &IndexedOperation| {
+        matches!(&item.operation.returned, Some((at, RegisterResponse::Done | RegisterResponse::Swapped))
             if *at < last.operation.called)
     };
     let was_there =
         read.is_none() || writes.iter().any(|item| shows(&item.operation.action, read, true));
     // If an operation sees the write later, it was never lost, and the read was stale.
-    let seen_later = places.iter().map(|place| &history.operations[*place]).any(|operation| {
+    let seen_later = indexes.iter().map(|index| &history.operations[*index]).any(|operation| {
         let is_later = operation.ended.is_some_and(|ended| ended.line > *read_at);
         is_later && found(operation, key).iter().any(|it| shows(&lost.operation.action, it, false))
     });
     // If another write happened in between, the value may only have been overwritten.
-    let meanwhile = |place: &usize| {
-        let operation = &history.operations[*place];
+    let meanwhile = |index: &usize| {
+        let operation = &history.operations[*index];
         operation.outcome.is_ok()
             && changes(operation, key)
             && operation.called.line < *read_at
             && operation.ended.is_some_and(|ended| ended.line > lost.operation.called)
     };
-    let is_told = |place: &usize| part.iter().any(|item| item.place == *place);
-    let disturbed = places.iter().any(|place| meanwhile(place) && !is_told(place));
+    let in_violation = |index: &usize| part.iter().any(|item| item.place == *index);
+    let disturbed = indexes.iter().any(|index| meanwhile(index) && !in_violation(index));
     writes.iter().all(acknowledged) && was_there && !seen_later && !disturbed
 }
 
@@ -46,7 +51,7 @@ fn found(operation: &Operation, key: usize) -> Vec<&Option<Bytes>> {
             vec![value]
         }
         (Call::Txn(steps), Outcome::Ok { found: Found::Values(values), .. }) => {
-            let reads = steps.iter().filter(|step| step.deed == Deed::Read).zip(values);
+            let reads = steps.iter().filter(|step| step.deed == TxnAction::Read).zip(values);
             reads.filter(|(step, _)| step.key == key).map(|(_, value)| value).collect()
         }
         _ => Vec::new(),
@@ -56,9 +61,9 @@ fn found(operation: &Operation, key: usize) -> Vec<&Option<Bytes>> {
 /// Returns true if the operation may change the key.
 fn changes(operation: &Operation, key: usize) -> bool {
     match &operation.call {
-        Call::Txn(steps) => steps
-            .iter()
-            .any(|step| step.key == key && !matches!(step.deed, Deed::Check(_) | Deed::Read)),
+        Call::Txn(steps) => steps.iter().any(|step| {
+            step.key == key && !matches!(step.deed, TxnAction::Check(_) | TxnAction::Read)
+        }),
         call => operation.key == key && !call.only_looks(),
     }
 }

@@ -13,9 +13,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::verify::cells::{ALIVE, Cells, Step};
-use crate::verify::history::{Call, Found, History, Moment, Outcome};
+use crate::verify::history::{Call, Found, History, HistoryPosition, Outcome};
 use crate::verify::linearizable;
+use crate::verify::multi_key::{ALIVE, CellStep, MultiKeyOperation};
 
 /// Possible end of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,19 +23,22 @@ pub struct Expiry {
     /// Index of the lease among the keys.
     pub lease: usize,
     /// Earliest moment of the end.
-    pub from: Moment,
+    pub from: HistoryPosition,
     /// Lifetime of the lease after its grant and after each keep-alive.
     pub life: Duration,
 }
 
 impl Expiry {
     /// Returns the end as an operation for the search.
-    pub fn operation(&self) -> Cells {
+    pub fn operation(&self) -> MultiKeyOperation {
         let lease = self.lease;
         linearizable::Operation {
             called: self.from.line,
             returned: None,
-            action: vec![Step::Look { cell: lease, value: Some(ALIVE) }, Step::End { lease }],
+            action: vec![
+                CellStep::Look { cell: lease, value: Some(ALIVE) },
+                CellStep::End { lease },
+            ],
             witness: None,
         }
     }
@@ -43,8 +46,8 @@ impl Expiry {
 
 /// Facts known about a lease.
 #[derive(Clone, Copy, Default)]
-struct Life {
-    life: Option<Duration>,
+struct LeaseLifetime {
+    ttl: Option<Duration>,
     /// Time until which the lease lives at least. Does not count if `timeless` is true.
     until: Option<u64>,
     /// True if a grant or a keep-alive has no time.
@@ -55,24 +58,25 @@ struct Life {
 
 /// Returns the ends of all leases that may have ended within the history.
 pub fn expiries(history: &History) -> Vec<Expiry> {
-    let mut lives: BTreeMap<usize, Life> = BTreeMap::new();
+    let mut lifetimes: BTreeMap<usize, LeaseLifetime> = BTreeMap::new();
     for operation in &history.operations {
         let granted = match (&operation.call, &operation.outcome) {
-            (Call::Grant(_), Outcome::Ok { found: Found::Life(life), .. })
-            | (Call::Grant(life), Outcome::Ok { .. } | Outcome::Unknown) => Some(*life),
+            (Call::Grant(_), Outcome::Ok { found: Found::Life(lifetime), .. })
+            | (Call::Grant(lifetime), Outcome::Ok { .. } | Outcome::Unknown) => Some(*lifetime),
             (Call::KeepAlive, Outcome::Ok { .. }) => None,
             _ => continue,
         };
-        let lease = lives.entry(operation.key).or_default();
-        if let Some(life) = granted {
-            lease.life.get_or_insert_with(|| {
+        let lease = lifetimes.entry(operation.key).or_default();
+        if let Some(lifetime) = granted {
+            lease.ttl.get_or_insert_with(|| {
                 lease.granted = operation.called.line;
-                life
+                lifetime
             });
         }
-        match (operation.called.time, lease.life) {
-            (Some(time), Some(life)) => {
-                let until = time.saturating_add(u64::try_from(life.as_nanos()).unwrap_or(u64::MAX));
+        match (operation.called.time, lease.ttl) {
+            (Some(time), Some(lifetime)) => {
+                let until =
+                    time.saturating_add(u64::try_from(lifetime.as_nanos()).unwrap_or(u64::MAX));
                 lease.until = lease.until.max(Some(until));
             }
             (None, Some(_)) => lease.timeless = true,
@@ -80,31 +84,33 @@ pub fn expiries(history: &History) -> Vec<Expiry> {
             (_, None) => {}
         }
     }
-    if lives.is_empty() {
+    if lifetimes.is_empty() {
         return Vec::new();
     }
-    let moments = moments(history);
-    let expiry = |(lease, life): (usize, Life)| {
-        let until = life.until.filter(|_| !life.timeless);
+    let positions = timed_positions(history);
+    let expiry = |(lease, lifetime): (usize, LeaseLifetime)| {
+        let until = lifetime.until.filter(|_| !lifetime.timeless);
         let from = match until {
-            None => Moment { line: life.granted, time: None },
+            None => HistoryPosition { line: lifetime.granted, time: None },
             Some(until) => {
                 // Lines without a time that follow the last earlier one may already be later than
                 // `until`.
-                let before = moments.partition_point(|moment| moment.time < Some(until));
-                let line = before.checked_sub(1).map_or(life.granted, |at| moments[at].line + 1);
-                Moment { line, time: Some(until) }
+                let before = positions.partition_point(|position| position.time < Some(until));
+                let line =
+                    before.checked_sub(1).map_or(lifetime.granted, |at| positions[at].line + 1);
+                HistoryPosition { line, time: Some(until) }
             }
         };
-        Some(Expiry { lease, from, life: life.life? })
+        Some(Expiry { lease, from, life: lifetime.ttl? })
     };
-    lives.into_iter().filter_map(expiry).collect()
+    lifetimes.into_iter().filter_map(expiry).collect()
 }
 
 /// Returns all moments that have a time, in order.
-fn moments(history: &History) -> Vec<Moment> {
+fn timed_positions(history: &History) -> Vec<HistoryPosition> {
     let both = history.operations.iter().flat_map(|it| [Some(it.called), it.ended]);
-    let mut moments: Vec<Moment> = both.flatten().filter(|moment| moment.time.is_some()).collect();
-    moments.sort_unstable();
-    moments
+    let mut positions: Vec<HistoryPosition> =
+        both.flatten().filter(|position| position.time.is_some()).collect();
+    positions.sort_unstable();
+    positions
 }

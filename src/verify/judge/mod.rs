@@ -21,17 +21,17 @@
 //! - *watches*: a watch receives every change, once and in order, and nothing that never happened.
 
 mod durability;
+mod fencing_tokens;
 mod leases;
+mod partition;
 mod revisions;
 mod steps;
-mod subject;
-mod tokens;
 mod watches;
 
 pub use self::leases::Expiry;
 use self::leases::expiries;
-use super::history::{History, Kind};
-use super::story::Story;
+use super::explanation::Explanation;
+use super::history::{History, KeyKind};
 
 /// Property that a store guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,12 +88,12 @@ pub struct Violation {
     /// Smallest contradictory part that was found, as indexes of operations in the order of their
     /// calls.
     pub part: Vec<usize>,
-    pub story: Story,
+    pub story: Explanation,
 }
 
 /// Reason why there is no verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum UnknownReason {
     /// The search needed more steps or more memory than allowed.
     Steps,
     /// The caller stopped the search, for example after a timeout.
@@ -102,10 +102,10 @@ pub enum Why {
 
 /// The verdict on a subject.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Judged {
+pub enum SubjectVerdict {
     Valid,
     Violated(Box<Violation>),
-    Unknown(Why),
+    Unknown(UnknownReason),
 }
 
 /// Keys that can only be checked together, with the verdict on them.
@@ -113,7 +113,7 @@ pub enum Judged {
 pub struct Subject {
     /// Indexes in [`History::keys`]: usually only one.
     pub keys: Vec<usize>,
-    pub verdict: Judged,
+    pub verdict: SubjectVerdict,
 }
 
 impl Subject {
@@ -144,41 +144,43 @@ const MAX_SHRUNK: usize = 10;
 
 /// Checks all keys of a history. Each key belongs to one subject, and the subjects are in the order
 /// of their first keys.
-pub fn judge(history: &History, limits: Limits<'_>) -> Vec<Subject> {
+pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
     let expiries = expiries(history);
-    let watches = watches::Told::of(history);
+    let watches = watches::ChangeIndex::of(history);
     let Limits { steps, go_on } = limits;
     let (mut stopped, mut done, mut violated) = (false, 0, 0);
-    let mut judged = Vec::new();
-    let mut subjects = subject::subjects(history);
+    let mut results = Vec::new();
+    let mut subjects = partition::subjects(history);
     // Small subjects come first, so that a hard one does not hold up those that can be decided.
-    subjects.sort_by_key(|(_, places)| places.len());
-    for (keys, places) in subjects {
+    subjects.sort_by_key(|(_, indexes)| indexes.len());
+    for (keys, indexes) in subjects {
         let mut ask = |_| {
             stopped = stopped || !go_on(done);
             !stopped
         };
-        let mut verdict = Judged::Unknown(Why::Stopped);
+        let mut verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
         if ask(0) {
             verdict = match history.keys[keys[0]].kind {
-                Kind::Watched { .. } => watches::judge(history, &watches, &places, &mut ask),
-                Kind::Data | Kind::Lease => subject::Judge {
+                KeyKind::Watched { .. } => {
+                    watches::check_watches(history, &watches, &indexes, &mut ask)
+                }
+                KeyKind::Data | KeyKind::Lease => partition::SubjectChecker {
                     history,
                     keys: &keys,
-                    places: &places,
+                    indexes: &indexes,
                     expiries: &expiries,
-                    small: violated < MAX_SHRUNK,
+                    should_shrink: violated < MAX_SHRUNK,
                 }
-                .judge(steps, &mut ask),
+                .run(steps, &mut ask),
             };
         }
-        if stopped && matches!(verdict, Judged::Unknown(_)) {
-            verdict = Judged::Unknown(Why::Stopped);
+        if stopped && matches!(verdict, SubjectVerdict::Unknown(_)) {
+            verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
         }
         done += keys.len();
-        violated += usize::from(matches!(verdict, Judged::Violated(_)));
-        judged.push(Subject { keys, verdict });
+        violated += usize::from(matches!(verdict, SubjectVerdict::Violated(_)));
+        results.push(Subject { keys, verdict });
     }
-    judged.sort_by_key(|subject| subject.keys[0]);
-    judged
+    results.sort_by_key(|subject| subject.keys[0]);
+    results
 }

@@ -2,26 +2,28 @@
 
 use bytes::Bytes;
 
-use crate::verify::cells::{self, ALIVE, Cells, Step};
-use crate::verify::history::{Call, Deed, Found, History, Operation, Outcome};
+use crate::verify::history::{Call, Found, History, Operation, Outcome, TxnAction};
 use crate::verify::linearizable;
-use crate::verify::register::{Action, Told};
+use crate::verify::multi_key::{self, ALIVE, CellStep, MultiKeyOperation};
+use crate::verify::register::{Action, RegisterResponse};
 
 /// Returns the steps and the response of an operation, or `None` if it neither had an effect nor
 /// returned anything.
-pub fn steps(operation: &Operation) -> Option<(Vec<Step>, Option<cells::Told>)> {
-    let told = match operation.outcome {
+pub fn steps(
+    operation: &Operation,
+) -> Option<(Vec<CellStep>, Option<multi_key::MultiKeyResponse>)> {
+    let response = match operation.outcome {
         Outcome::Failed => return None,
         Outcome::Unknown => None,
-        Outcome::Mismatch => Some(cells::Told::Mismatch),
-        Outcome::Ok { .. } => Some(cells::Told::Done),
+        Outcome::Mismatch => Some(multi_key::MultiKeyResponse::Mismatch),
+        Outcome::Ok { .. } => Some(multi_key::MultiKeyResponse::Done),
     };
-    if told.is_none() && operation.call.only_looks() {
+    if response.is_none() && operation.call.only_looks() {
         return None;
     }
     let cell = operation.key;
-    let look = |value: Option<Bytes>| Step::Look { cell, value };
-    let set = |value: Option<Bytes>| Step::Set { cell, value, lease: operation.lease };
+    let look = |value: Option<Bytes>| CellStep::Look { cell, value };
+    let set = |value: Option<Bytes>| CellStep::Set { cell, value, lease: operation.lease };
     let alive = || look(Some(ALIVE));
     let mut steps = match &operation.call {
         Call::Watch { .. } => return None,
@@ -32,28 +34,30 @@ pub fn steps(operation: &Operation) -> Option<(Vec<Step>, Option<cells::Told>)> 
         Call::Write(value) => vec![set(Some(value.clone()))],
         Call::Cas { old, new } => vec![look(old.clone()), set(new.clone())],
         Call::Append(more) => {
-            vec![Step::Append { cell, more: more.clone(), lease: operation.lease }]
+            vec![CellStep::Append { cell, more: more.clone(), lease: operation.lease }]
         }
         Call::Delete => vec![set(None)],
-        Call::Grant(_) => vec![Step::Set { cell, value: Some(ALIVE), lease: None }],
+        Call::Grant(_) => vec![CellStep::Set { cell, value: Some(ALIVE), lease: None }],
         Call::KeepAlive => vec![alive()],
-        Call::Revoke => vec![alive(), Step::End { lease: cell }],
+        Call::Revoke => vec![alive(), CellStep::End { lease: cell }],
         Call::Acquire(holder) => vec![look(None), set(Some(holder.clone()))],
         Call::Release(holder) => vec![look(Some(holder.clone())), set(None)],
         Call::Txn(list) => transaction(list, &operation.outcome),
     };
-    match told {
+    match response {
         // After a mismatch, only the expected values are informative.
-        Some(cells::Told::Mismatch) => steps.retain(|step| matches!(step, Step::Look { .. })),
+        Some(multi_key::MultiKeyResponse::Mismatch) => {
+            steps.retain(|step| matches!(step, CellStep::Look { .. }))
+        }
         _ => {
-            let lease = |lease| Step::Look { cell: lease, value: Some(ALIVE) };
+            let lease = |lease| CellStep::Look { cell: lease, value: Some(ALIVE) };
             steps.splice(0..0, operation.lease.map(lease));
         }
     }
-    Some((steps, told))
+    Some((steps, response))
 }
 
-fn transaction(list: &[crate::verify::history::Step], outcome: &Outcome) -> Vec<Step> {
+fn transaction(list: &[crate::verify::history::Step], outcome: &Outcome) -> Vec<CellStep> {
     let mut found = match outcome {
         Outcome::Ok { found: Found::Values(values), .. } => values.iter(),
         _ => [].iter(),
@@ -61,11 +65,17 @@ fn transaction(list: &[crate::verify::history::Step], outcome: &Outcome) -> Vec<
     let step = |step: &crate::verify::history::Step| {
         let cell = step.key;
         match &step.deed {
-            Deed::Check(value) => Some(Step::Look { cell, value: value.clone() }),
-            Deed::Read => found.next().map(|value| Step::Look { cell, value: value.clone() }),
-            Deed::Write(value) => Some(Step::Set { cell, value: Some(value.clone()), lease: None }),
-            Deed::Append(more) => Some(Step::Append { cell, more: more.clone(), lease: None }),
-            Deed::Delete => Some(Step::Set { cell, value: None, lease: None }),
+            TxnAction::Check(value) => Some(CellStep::Look { cell, value: value.clone() }),
+            TxnAction::Read => {
+                found.next().map(|value| CellStep::Look { cell, value: value.clone() })
+            }
+            TxnAction::Write(value) => {
+                Some(CellStep::Set { cell, value: Some(value.clone()), lease: None })
+            }
+            TxnAction::Append(more) => {
+                Some(CellStep::Append { cell, more: more.clone(), lease: None })
+            }
+            TxnAction::Delete => Some(CellStep::Set { cell, value: None, lease: None }),
         }
     };
     list.iter().filter_map(step).collect()
@@ -79,24 +89,25 @@ fn witness(operation: &Operation) -> Option<u64> {
 }
 
 /// Converts an operation of a history for the search.
-pub fn together(history: &History, place: usize) -> Option<Cells> {
-    let operation = &history.operations[place];
-    let (action, told) = steps(operation)?;
-    let returned = operation.ended.zip(told).map(|(ended, told)| (ended.line, told));
+pub fn multi_key_operation(history: &History, index: usize) -> Option<MultiKeyOperation> {
+    let operation = &history.operations[index];
+    let (action, response) = steps(operation)?;
+    let returned = operation.ended.zip(response).map(|(ended, response)| (ended.line, response));
     let called = operation.called.line;
     Some(linearizable::Operation { called, returned, action, witness: witness(operation) })
 }
 
 /// Error for an effect on one cell that cannot be described without the other cells.
-pub struct Entangled;
+pub struct NotSeparable;
 
 /// Returns the part of an operation that concerns one cell, or `None` if there is none. If the
 /// whole history can be explained, so can these parts.
-pub fn alone(
+pub fn project_to_key(
     cell: usize,
-    operation: &Cells,
-) -> Result<Option<linearizable::Operation<Action, Told>>, Entangled> {
-    let is_mismatch = matches!(operation.returned, Some((_, cells::Told::Mismatch)));
+    operation: &MultiKeyOperation,
+) -> Result<Option<linearizable::Operation<Action, RegisterResponse>>, NotSeparable> {
+    let is_mismatch =
+        matches!(operation.returned, Some((_, multi_key::MultiKeyResponse::Mismatch)));
     if is_mismatch && operation.action.len() > 1 {
         // The mismatch may concern another cell.
         return Ok(None);
@@ -106,47 +117,47 @@ pub fn alone(
     let mut more: Option<Bytes> = None;
     for step in &operation.action {
         match step {
-            Step::Look { cell: at, value } if *at == cell => match (&after, &more, &before) {
+            CellStep::Look { cell: at, value } if *at == cell => match (&after, &more, &before) {
                 (None, None, None) => before = Some(value.clone()),
                 (Some(known), None, _) | (None, None, Some(known)) if known == value => {}
-                _ => return Err(Entangled),
+                _ => return Err(NotSeparable),
             },
-            Step::Set { cell: at, value, .. } if *at == cell => {
+            CellStep::Set { cell: at, value, .. } if *at == cell => {
                 (after, more) = (Some(value.clone()), None);
             }
-            Step::Append { cell: at, more: piece, .. } if *at == cell => {
+            CellStep::Append { cell: at, more: piece, .. } if *at == cell => {
                 match (after.as_ref().or(before.as_ref()), &more) {
                     (Some(known), None) => {
                         let whole = [known.as_deref().unwrap_or_default(), piece].concat();
                         after = Some(Some(whole.into()));
                     }
                     (None, None) => more = Some(piece.clone()),
-                    _ => return Err(Entangled),
+                    _ => return Err(NotSeparable),
                 }
             }
-            Step::End { lease } if *lease == cell => after = Some(None),
+            CellStep::End { lease } if *lease == cell => after = Some(None),
             _ => {}
         }
     }
-    let (action, told) = match (before, after, more) {
+    let (action, response) = match (before, after, more) {
         (None, None, None) => return Ok(None),
-        (None, None, Some(more)) => (Action::Append(more), Told::Done),
-        (None, Some(Some(value)), _) => (Action::Put(value), Told::Done),
-        (None, Some(None), _) => (Action::Delete, Told::Done),
+        (None, None, Some(more)) => (Action::Append(more), RegisterResponse::Done),
+        (None, Some(Some(value)), _) => (Action::Put(value), RegisterResponse::Done),
+        (None, Some(None), _) => (Action::Delete, RegisterResponse::Done),
         (Some(expected), value, None) if is_mismatch => {
             let value = value.unwrap_or_else(|| expected.clone());
-            (Action::CompareAndSwap { expected, value }, Told::Mismatch)
+            (Action::CompareAndSwap { expected, value }, RegisterResponse::Mismatch)
         }
         (Some(found), None, None) if operation.returned.is_some() => {
-            (Action::Get, Told::Found(found))
+            (Action::Get, RegisterResponse::Found(found))
         }
         (Some(_), None, None) => return Ok(None),
         (Some(expected), Some(value), None) => {
-            (Action::CompareAndSwap { expected, value }, Told::Swapped)
+            (Action::CompareAndSwap { expected, value }, RegisterResponse::Swapped)
         }
-        (Some(_), _, Some(_)) => return Err(Entangled),
+        (Some(_), _, Some(_)) => return Err(NotSeparable),
     };
-    let returned = operation.returned.map(|(at, _)| (at, told));
+    let returned = operation.returned.map(|(at, _)| (at, response));
     let (called, witness) = (operation.called, operation.witness);
     Ok(Some(linearizable::Operation { called, returned, action, witness }))
 }

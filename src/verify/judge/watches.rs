@@ -24,28 +24,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Judged, Property, Violation, Why};
-use crate::verify::history::{Call, Change, Deed, Found, History, Kind, Operation, Outcome};
-use crate::verify::story::{self, shown_value};
+use super::{Property, SubjectVerdict, UnknownReason, Violation};
+use crate::verify::explanation::{self, format_value};
+use crate::verify::history::{
+    Call, Change, Found, History, KeyKind, Operation, Outcome, TxnAction,
+};
 
 /// Value that a change left under its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Left {
+enum ResultingValue {
     Is(Option<Bytes>),
     EndsWith(Bytes),
 }
 
 /// Value of a key that an operation saw, with the index of the operation.
-type Look = (Option<Bytes>, usize);
+type ObservedValue = (Option<Bytes>, usize);
 
 /// Everything that a history shows about changes.
-pub struct Told {
+pub struct ChangeIndex {
     /// Changes made by acknowledged writes, by revision and key, with the index of the write.
-    made: BTreeMap<(u64, usize), (Left, usize)>,
+    made: BTreeMap<(u64, usize), (ResultingValue, usize)>,
     /// Changes received by watches, by revision and key, with the index of the first watch.
     seen: BTreeMap<(u64, usize), (Option<Bytes>, usize)>,
     /// Values seen by reads and deletes, by key and revision.
-    was: BTreeMap<(usize, u64), Vec<Look>>,
+    observed: BTreeMap<(usize, u64), Vec<ObservedValue>>,
     /// Revisions at which watches received a value, by key and value, except those that an
     /// acknowledged write claims.
     unclaimed: BTreeMap<(usize, Bytes), BTreeSet<u64>>,
@@ -57,12 +59,12 @@ pub struct Told {
     attached: BTreeSet<usize>,
 }
 
-impl Told {
-    pub fn of(history: &History) -> Told {
-        let mut told = Told {
+impl ChangeIndex {
+    pub fn of(history: &History) -> ChangeIndex {
+        let mut known = ChangeIndex {
             made: BTreeMap::new(),
             seen: BTreeMap::new(),
-            was: BTreeMap::new(),
+            observed: BTreeMap::new(),
             unclaimed: BTreeMap::new(),
             writers: BTreeMap::new(),
             appended: BTreeMap::new(),
@@ -70,39 +72,39 @@ impl Told {
         };
         let is_watch = |it: &Operation| matches!(it.call, Call::Watch { .. });
         if !history.operations.iter().any(is_watch) {
-            return told;
+            return known;
         }
-        for (place, operation) in history.operations.iter().enumerate() {
+        for (index, operation) in history.operations.iter().enumerate() {
             if let Outcome::Ok { found: Found::Changes { changes, .. }, .. } = &operation.outcome {
                 for Change { revision, key, value } in changes {
-                    let first = (value.clone(), place);
-                    told.seen.entry((*revision, *key)).or_insert(first);
+                    let first = (value.clone(), index);
+                    known.seen.entry((*revision, *key)).or_insert(first);
                 }
             } else if !matches!(operation.outcome, Outcome::Failed | Outcome::Mismatch) {
-                told.note(place, operation);
-                told.look(place, operation);
+                known.record_writes(index, operation);
+                known.record_reads(index, operation);
             }
         }
-        for ((revision, key), (value, _)) in &told.seen {
+        for ((revision, key), (value, _)) in &known.seen {
             if let Some(value) = value
-                && !told.made.contains_key(&(*revision, *key))
+                && !known.made.contains_key(&(*revision, *key))
             {
                 let at = (*key, value.clone());
-                told.unclaimed.entry(at).or_default().insert(*revision);
+                known.unclaimed.entry(at).or_default().insert(*revision);
             }
         }
-        told
+        known
     }
 
     /// Records the changes that an operation made, or may have made.
-    fn note(&mut self, place: usize, operation: &Operation) {
+    fn record_writes(&mut self, index: usize, operation: &Operation) {
         for (key, left, is_sure) in changes(&operation.call, operation.key) {
             match &left {
-                Left::Is(value) => {
-                    self.writers.entry((key, value.clone())).or_default().push(place);
+                ResultingValue::Is(value) => {
+                    self.writers.entry((key, value.clone())).or_default().push(index);
                 }
-                Left::EndsWith(more) => {
-                    self.appended.entry(key).or_default().push((more.clone(), place));
+                ResultingValue::EndsWith(more) => {
+                    self.appended.entry(key).or_default().push((more.clone(), index));
                 }
             }
             if operation.lease.is_some() {
@@ -111,8 +113,8 @@ impl Told {
             // The last step of a transaction on a key determines the result.
             if let Some(rev) = operation.outcome.rev() {
                 if is_sure {
-                    self.made.insert((rev, key), (left, place));
-                } else if self.made.get(&(rev, key)).is_some_and(|(_, by)| *by == place) {
+                    self.made.insert((rev, key), (left, index));
+                } else if self.made.get(&(rev, key)).is_some_and(|(_, by)| *by == index) {
                     self.made.remove(&(rev, key));
                 }
             }
@@ -120,12 +122,12 @@ impl Told {
     }
 
     /// Records the values that an operation saw.
-    fn look(&mut self, place: usize, operation: &Operation) {
+    fn record_reads(&mut self, index: usize, operation: &Operation) {
         let Outcome::Ok { found, rev: Some(rev) } = &operation.outcome else { return };
         let mut note = |key, value: &Option<Bytes>| {
-            let was = self.was.entry((key, *rev)).or_default();
+            let was = self.observed.entry((key, *rev)).or_default();
             if was.iter().all(|(other, _)| other != value) {
-                was.push((value.clone(), place));
+                was.push((value.clone(), index));
             }
         };
         match (&operation.call, found) {
@@ -134,7 +136,7 @@ impl Told {
             // A transaction that changes something has the revision of its changes, which come
             // after its reads.
             (Call::Txn(steps), Found::Values(values)) if operation.call.only_looks() => {
-                let reads = steps.iter().filter(|step| step.deed == Deed::Read);
+                let reads = steps.iter().filter(|step| step.deed == TxnAction::Read);
                 reads.zip(values).for_each(|(step, value)| note(step.key, value));
             }
             _ => {}
@@ -147,28 +149,30 @@ impl Told {
         let value = change.value.clone().unwrap_or_default();
         let appended = self.appended.get(&change.key).into_iter().flatten();
         let appended = appended.filter(move |(more, _)| value.ends_with(more));
-        writers.copied().chain(appended.map(|(_, place)| *place))
+        writers.copied().chain(appended.map(|(_, index)| *index))
     }
 }
 
 /// Returns the keys that a call changes, the value it leaves under each, and whether the change is
 /// certain.
-fn changes(call: &Call, key: usize) -> Vec<(usize, Left, bool)> {
-    let is = |value: &Bytes| Left::Is(Some(value.clone()));
+fn changes(call: &Call, key: usize) -> Vec<(usize, ResultingValue, bool)> {
+    let is = |value: &Bytes| ResultingValue::Is(Some(value.clone()));
     match call {
         Call::Write(value) | Call::Acquire(value) | Call::Cas { new: Some(value), .. } => {
             vec![(key, is(value), true)]
         }
-        Call::Append(more) => vec![(key, Left::EndsWith(more.clone()), true)],
-        Call::Delete => vec![(key, Left::Is(None), false)],
-        Call::Release(_) => vec![(key, Left::Is(None), true)],
-        Call::Cas { old, new: None } => vec![(key, Left::Is(None), old.is_some())],
+        Call::Append(more) => vec![(key, ResultingValue::EndsWith(more.clone()), true)],
+        Call::Delete => vec![(key, ResultingValue::Is(None), false)],
+        Call::Release(_) => vec![(key, ResultingValue::Is(None), true)],
+        Call::Cas { old, new: None } => vec![(key, ResultingValue::Is(None), old.is_some())],
         Call::Txn(steps) => {
             let change = |step: &crate::verify::history::Step| match &step.deed {
-                Deed::Write(value) => Some((step.key, is(value), true)),
-                Deed::Append(more) => Some((step.key, Left::EndsWith(more.clone()), true)),
-                Deed::Delete => Some((step.key, Left::Is(None), false)),
-                Deed::Check(_) | Deed::Read => None,
+                TxnAction::Write(value) => Some((step.key, is(value), true)),
+                TxnAction::Append(more) => {
+                    Some((step.key, ResultingValue::EndsWith(more.clone()), true))
+                }
+                TxnAction::Delete => Some((step.key, ResultingValue::Is(None), false)),
+                TxnAction::Check(_) | TxnAction::Read => None,
             };
             steps.iter().filter_map(change).collect()
         }
@@ -179,49 +183,51 @@ fn changes(call: &Call, key: usize) -> Vec<(usize, Left, bool)> {
 }
 
 /// Describes the action behind a change. The name of the key follows.
-fn did(change: &Change) -> String {
+fn describe_change(change: &Change) -> String {
     match &change.value {
-        Some(_) => format!("wrote {} to", shown_value(&change.value)),
+        Some(_) => format!("wrote {} to", format_value(&change.value)),
         None => "deleted".to_owned(),
     }
 }
 
 /// Checks the watches of one range.
-pub fn judge(
+pub fn check_watches(
     history: &History,
-    told: &Told,
-    places: &[usize],
+    known: &ChangeIndex,
+    indexes: &[usize],
     go_on: &mut dyn FnMut(u64) -> bool,
-) -> Judged {
-    for &place in places {
+) -> SubjectVerdict {
+    for &index in indexes {
         if !go_on(0) {
-            return Judged::Unknown(Why::Stopped);
+            return SubjectVerdict::Unknown(UnknownReason::Stopped);
         }
-        let operation = &history.operations[place];
+        let operation = &history.operations[index];
         let Outcome::Ok { found: Found::Changes { changes, upto }, .. } = &operation.outcome else {
             continue;
         };
         let Call::Watch { from } = operation.call else { continue };
-        let watch = Watch { history, told, place, operation, changes, from, upto: *upto };
+        let watch = WatchCheck { history, known, index, operation, changes, from, upto: *upto };
         if let Some((other, why)) = watch.contradiction() {
-            let mut part: Vec<usize> = other.into_iter().chain([place]).collect();
+            let mut part: Vec<usize> = other.into_iter().chain([index]).collect();
             part.sort_unstable();
             part.dedup();
-            let lines: Vec<_> =
-                part.iter().map(|place| story::Told::whole(history, *place)).collect();
-            let story = story::tell(history, &[], &lines, true, why);
+            let lines: Vec<_> = part
+                .iter()
+                .map(|index| explanation::ExplainedOperation::whole(history, *index))
+                .collect();
+            let story = explanation::explain(history, &[], &lines, true, why);
             let property = Property::Watches;
-            return Judged::Violated(Box::new(Violation { property, part, story }));
+            return SubjectVerdict::Violated(Box::new(Violation { property, part, story }));
         }
     }
-    Judged::Valid
+    SubjectVerdict::Valid
 }
 
 /// Watch with the changes that it received.
-struct Watch<'a> {
+struct WatchCheck<'a> {
     history: &'a History,
-    told: &'a Told,
-    place: usize,
+    known: &'a ChangeIndex,
+    index: usize,
     operation: &'a Operation,
     changes: &'a [Change],
     from: u64,
@@ -231,13 +237,13 @@ struct Watch<'a> {
 /// Other operation in a contradiction, if there is one, and the reason.
 type Contradiction = (Option<usize>, String);
 
-impl Watch<'_> {
+impl WatchCheck<'_> {
     fn contradiction(&self) -> Option<Contradiction> {
-        self.disorder()
+        self.find_out_of_order()
             .map(|why| (None, why))
-            .or_else(|| self.changes.iter().find_map(|change| self.untruth(change)))
-            .or_else(|| self.gap())
-            .or_else(|| self.disagreement())
+            .or_else(|| self.changes.iter().find_map(|change| self.find_false_event(change)))
+            .or_else(|| self.find_gap())
+            .or_else(|| self.find_disagreement())
     }
 
     fn name(&self, key: usize) -> &str {
@@ -248,13 +254,13 @@ impl Watch<'_> {
     fn is_watched(&self, key: usize) -> bool {
         let watched = &self.history.keys[self.operation.key];
         match watched.kind {
-            Kind::Watched { prefix: true } => self.name(key).starts_with(&watched.name),
+            KeyKind::Watched { prefix: true } => self.name(key).starts_with(&watched.name),
             _ => self.name(key) == watched.name,
         }
     }
 
-    fn disorder(&self) -> Option<String> {
-        let mut told = BTreeSet::new();
+    fn find_out_of_order(&self) -> Option<String> {
+        let mut known = BTreeSet::new();
         let mut last = 0;
         for Change { revision, key, .. } in self.changes {
             let name = self.name(*key);
@@ -268,7 +274,7 @@ impl Watch<'_> {
             if *revision < last {
                 return Some(format!("The watch received revision {revision} after {last}."));
             }
-            if !told.insert((revision, key)) {
+            if !known.insert((revision, key)) {
                 return Some(format!(
                     "The watch received a duplicate of revision {revision} of `{name}`."
                 ));
@@ -279,48 +285,52 @@ impl Watch<'_> {
     }
 
     /// Finds a reason why a received change cannot have happened.
-    fn untruth(&self, change: &Change) -> Option<Contradiction> {
+    fn find_false_event(&self, change: &Change) -> Option<Contradiction> {
         let Change { revision, key, value } = change;
-        let (name, shown) = (self.name(*key), shown_value(value));
+        let (name, shown) = (self.name(*key), format_value(value));
         let other = |left: &str| {
             format!(
                 "Revision {revision} left {left} under `{name}`, but the watch received {shown}."
             )
         };
-        if let Some((left, by)) = self.told.made.get(&(*revision, *key)) {
+        if let Some((left, by)) = self.known.made.get(&(*revision, *key)) {
             match left {
-                Left::Is(is) if is != value => return Some((Some(*by), other(&shown_value(is)))),
-                Left::EndsWith(more) if !value.as_ref().is_some_and(|it| it.ends_with(more)) => {
+                ResultingValue::Is(is) if is != value => {
+                    return Some((Some(*by), other(&format_value(is))));
+                }
+                ResultingValue::EndsWith(more)
+                    if !value.as_ref().is_some_and(|it| it.ends_with(more)) =>
+                {
                     return Some((Some(*by), other("something else")));
                 }
                 _ if self.history.operations[*by].called.line > self.ended() => {
                     return Some((Some(*by), self.too_early(change)));
                 }
-                Left::Is(_) => return None,
+                ResultingValue::Is(_) => return None,
                 // Two watches may have received values that begin differently.
-                Left::EndsWith(_) => {}
+                ResultingValue::EndsWith(_) => {}
             }
         }
-        if let Some((seen, by)) = self.told.seen.get(&(*revision, *key))
+        if let Some((seen, by)) = self.known.seen.get(&(*revision, *key))
             && seen != value
         {
-            return Some((Some(*by), other(&shown_value(seen))));
+            return Some((Some(*by), other(&format_value(seen))));
         }
-        if self.told.made.contains_key(&(*revision, *key)) {
+        if self.known.made.contains_key(&(*revision, *key)) {
             return None;
         }
-        let all = self.told.made.range((*revision, 0)..=(*revision, usize::MAX));
-        let stranger = all.map(|(_, (_, by))| *by).find(|by| {
+        let all = self.known.made.range((*revision, 0)..=(*revision, usize::MAX));
+        let other_writer = all.map(|(_, (_, by))| *by).find(|by| {
             let operation = &self.history.operations[*by];
             !changes(&operation.call, operation.key).iter().any(|(it, ..)| it == key)
         });
-        if let Some(by) = stranger {
+        if let Some(by) = other_writer {
             let why = format!("Revision {revision} changed a key other than `{name}`.");
             return Some((Some(by), why));
         }
         let mut early = None;
         let mut could = 0;
-        for by in self.told.may_have_made(change) {
+        for by in self.known.may_have_made(change) {
             let operation = &self.history.operations[by];
             if operation.outcome.rev().is_some_and(|rev| rev != *revision) {
                 continue;
@@ -337,12 +347,14 @@ impl Watch<'_> {
             return self.too_often(change, could);
         }
         // The end of a lease deletes keys without an operation.
-        if value.is_none() && self.told.attached.contains(key) {
+        if value.is_none() && self.known.attached.contains(key) {
             return None;
         }
         let why = match early {
             Some(_) => self.too_early(change),
-            None => format!("No client {} `{name}` at revision {revision}.", did(change)),
+            None => {
+                format!("No client {} `{name}` at revision {revision}.", describe_change(change))
+            }
         };
         Some((early, why))
     }
@@ -355,7 +367,7 @@ impl Watch<'_> {
     fn too_early(&self, change: &Change) -> String {
         format!(
             "The watch received the change before any client {} `{}`.",
-            did(change),
+            describe_change(change),
             self.name(change.key)
         )
     }
@@ -363,34 +375,34 @@ impl Watch<'_> {
     /// Finds more changes to a value than there are operations that may have made them.
     fn too_often(&self, change: &Change, could: usize) -> Option<Contradiction> {
         let value = change.value.clone()?;
-        let seen = self.told.unclaimed.get(&(change.key, value))?.len();
-        if seen <= could || self.told.appended.contains_key(&change.key) {
+        let seen = self.known.unclaimed.get(&(change.key, value))?.len();
+        if seen <= could || self.known.appended.contains_key(&change.key) {
             return None;
         }
         let name = self.name(change.key);
         let why = format!(
             "Watches reported that {seen} revisions left {} under `{name}`, but only {could} of \
              the operations could have written that value.",
-            shown_value(&change.value)
+            format_value(&change.value)
         );
         Some((None, why))
     }
 
     /// Finds a change that the watch did not receive.
-    fn gap(&self) -> Option<Contradiction> {
+    fn find_gap(&self) -> Option<Contradiction> {
         if self.from > self.upto {
             return None;
         }
         let range = (self.from, 0)..=(self.upto, usize::MAX);
-        let made = self.told.made.range(range.clone()).map(|(at, (_, by))| (*at, *by));
-        let seen = self.told.seen.range(range).map(|(at, (_, by))| (*at, *by));
+        let made = self.known.made.range(range.clone()).map(|(at, (_, by))| (*at, *by));
+        let seen = self.known.seen.range(range).map(|(at, (_, by))| (*at, *by));
         let has = |revision: u64, key: usize| {
             let first = self.changes.partition_point(|change| change.revision < revision);
             let same = self.changes[first..].iter().take_while(|it| it.revision == revision);
             same.into_iter().any(|change| change.key == key)
         };
         let mut missing =
-            made.chain(seen).filter(|((_, key), by)| *by != self.place && self.is_watched(*key));
+            made.chain(seen).filter(|((_, key), by)| *by != self.index && self.is_watched(*key));
         let ((revision, key), by) = missing.find(|((revision, key), _)| !has(*revision, *key))?;
         let why = format!(
             "Revision {revision} changed `{}`, but the watch, which covered revisions {} to {}, \
@@ -403,12 +415,12 @@ impl Watch<'_> {
     }
 
     /// Finds an operation that saw another value of a key than the watch reported.
-    fn disagreement(&self) -> Option<Contradiction> {
+    fn find_disagreement(&self) -> Option<Contradiction> {
         let mut changes: BTreeMap<usize, Vec<&Change>> = BTreeMap::new();
         self.changes.iter().for_each(|it| changes.entry(it.key).or_default().push(it));
         for (key, changes) in changes {
             let first = (key, changes[0].revision.min(self.upto));
-            let looks = self.told.was.range(first..=(key, self.upto));
+            let looks = self.known.observed.range(first..=(key, self.upto));
             let looks = looks.flat_map(|(at, all)| all.iter().map(move |it| (at, it)));
             for ((_, revision), (was, by)) in looks {
                 let after = changes.partition_point(|change| change.revision <= *revision);
@@ -418,9 +430,9 @@ impl Watch<'_> {
                         "At revision {revision} `{}` was {}, but the last change that the watch \
                          received up to then, at revision {}, had left {}.",
                         self.name(key),
-                        shown_value(was),
+                        format_value(was),
                         last.revision,
-                        shown_value(&last.value),
+                        format_value(&last.value),
                     );
                     return Some((Some(*by), why));
                 }

@@ -47,7 +47,7 @@
 //!
 //! # Caveats
 //! The search gives up after a number of steps, or when its caller stops it
-//! ([`Verdict::Undecided`]). That proves nothing. A set of operations is stored as the sum of its
+//! ([`SearchVerdict::Undecided`]). That proves nothing. A set of operations is stored as the sum of its
 //! members' 128-bit hashes. Two sets in one search are less likely to share a sum (10⁻²⁴ for ten
 //! million sets) than the memory that holds them is to fail.
 
@@ -58,7 +58,7 @@ pub use super::model::{Model, Operation};
 
 /// Result of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SearchVerdict {
     /// Some order explains every response.
     Linearizable,
     /// No order explains every response. The longest one that was found ends before the operation
@@ -93,10 +93,10 @@ pub fn check_within<M: Model>(
     model: &M,
     history: &[Operation<M::Action, M::Result>],
     budget: &mut Budget<'_>,
-) -> Verdict {
+) -> SearchVerdict {
     let mut search = Search::new(model, history);
     match search.never_possible() {
-        Some(stuck) => Verdict::Violated { stuck },
+        Some(stuck) => SearchVerdict::Violated { stuck },
         None => search.run(budget),
     }
 }

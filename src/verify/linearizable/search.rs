@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Budget, Model, Operation, Verdict};
+use super::{Budget, Model, Operation, SearchVerdict};
 
 /// Number of operations that are examined ahead for one that has become impossible.
 const LOOK_AHEAD: usize = 64;
@@ -14,13 +14,13 @@ const LOOK_AHEAD: usize = 64;
 const MAX_PAIRS: usize = 20_000_000;
 /// Maximum number of candidates on the whole path, about 24 bytes each. With more, the search gives
 /// up.
-const MAX_HELD: usize = 20_000_000;
+const MAX_CANDIDATES: usize = 20_000_000;
 /// End of a list.
 const NONE: usize = usize::MAX;
 
 /// Operation with the model's hints and its neighbours in the list of remaining operations.
 struct Node {
-    place: usize,
+    index: usize,
     looks: bool,
     grows: bool,
     needs: Option<usize>,
@@ -41,7 +41,7 @@ struct Node {
 }
 
 /// State that some operation needs or makes, with the number of remaining operations that do.
-struct Known<S> {
+struct KnownState<S> {
     state: S,
     needed: usize,
     made: usize,
@@ -56,8 +56,8 @@ pub(super) struct Search<'a, M: Model> {
     nodes: Vec<Node>,
     /// First remaining operation.
     first: usize,
-    known: Vec<Known<M::State>>,
-    places: BTreeMap<M::State, usize>,
+    known: Vec<KnownState<M::State>>,
+    indexes: BTreeMap<M::State, usize>,
     /// Numbers of the facets.
     facets: BTreeMap<M::Facet, usize>,
     /// Number of remaining operations that look for, must find and may show each facet.
@@ -93,7 +93,7 @@ impl<'a, M: Model> Search<'a, M> {
             nodes: Vec::with_capacity(history.len()),
             first: if history.is_empty() { NONE } else { 0 },
             known: Vec::new(),
-            places: BTreeMap::new(),
+            indexes: BTreeMap::new(),
             facets: BTreeMap::new(),
             seekers: Vec::new(),
             needed: Vec::new(),
@@ -106,16 +106,16 @@ impl<'a, M: Model> Search<'a, M> {
             furthest: (NONE, 0),
         };
         let mut order: Vec<usize> = (0..history.len()).collect();
-        order.sort_by_key(|place| history[*place].called);
+        order.sort_by_key(|index| history[*index].called);
         let mut twins = BTreeMap::new();
-        for (at, place) in order.into_iter().enumerate() {
-            let Operation { action, returned, .. } = &history[place];
+        for (at, index) in order.into_iter().enumerate() {
+            let Operation { action, returned, .. } = &history[index];
             let result = returned.as_ref().map(|(_, result)| result);
             let looks = model.only_looks(action, result);
             let needs = result.and_then(|result| model.needs(action, result));
             let makes = if looks { None } else { model.makes(action) };
             let node = Node {
-                place,
+                index,
                 looks,
                 grows: !looks && makes.is_none(),
                 needs: needs.map(|state| search.known(state)),
@@ -143,11 +143,11 @@ impl<'a, M: Model> Search<'a, M> {
     /// Returns the index of a state among the known ones, and adds it if it is new.
     fn known(&mut self, state: M::State) -> usize {
         let next = self.known.len();
-        let place = *self.places.entry(state).or_insert(next);
-        if place == next {
-            self.known.push(Known { state, needed: 0, made: 0, roots: Vec::new() });
+        let index = *self.indexes.entry(state).or_insert(next);
+        if index == next {
+            self.known.push(KnownState { state, needed: 0, made: 0, roots: Vec::new() });
         }
-        place
+        index
     }
 
     /// Returns the numbers of facets, and adds the new ones.
@@ -173,11 +173,11 @@ impl<'a, M: Model> Search<'a, M> {
         if self.any_root {
             return;
         }
-        for place in 0..self.known.len() {
-            let Known { state, needed, .. } = self.known[place];
+        for index in 0..self.known.len() {
+            let KnownState { state, needed, .. } = self.known[index];
             if needed > 0 {
                 let may = |from: &usize| self.model.may_grow(self.known[*from].state, state);
-                self.known[place].roots = made.iter().copied().filter(may).collect();
+                self.known[index].roots = made.iter().copied().filter(may).collect();
             }
         }
     }
@@ -185,44 +185,45 @@ impl<'a, M: Model> Search<'a, M> {
     /// Returns an operation that needs a state which no operation makes.
     pub fn never_possible(&self) -> Option<usize> {
         let initial = self.model.initial();
-        let lost = |node: &&Node| node.needs.is_some_and(|needs| self.is_lost(needs, initial));
-        self.nodes.iter().find(lost).map(|node| node.place)
+        let lost =
+            |node: &&Node| node.needs.is_some_and(|needs| self.is_unreachable(needs, initial));
+        self.nodes.iter().find(lost).map(|node| node.index)
     }
 
-    pub fn run(&mut self, budget: &mut Budget<'_>) -> Verdict {
+    pub fn run(&mut self, budget: &mut Budget<'_>) -> SearchVerdict {
         let mut path = vec![self.choice(self.model.initial(), None)];
         let mut held = 0_usize;
         while let Some(choice) = path.last_mut() {
             if self.left == 0 {
-                return Verdict::Linearizable;
+                return SearchVerdict::Linearizable;
             }
             let Some((candidate, state)) = choice.candidates.get(choice.next).copied() else {
                 let by = choice.by;
                 held = held.saturating_sub(choice.candidates.len());
                 path.pop();
-                by.into_iter().for_each(|at| self.give_back(at));
+                by.into_iter().for_each(|at| self.undo_take(at));
                 continue;
             };
             choice.next += 1;
             let before = choice.state;
             self.take(candidate);
-            if (state != before && self.is_dead(candidate, before, state))
+            if (state != before && self.is_dead_end(candidate, before, state))
                 || !self.seen.insert((self.set, state))
             {
-                self.give_back(candidate);
+                self.undo_take(candidate);
                 continue;
             }
             if !budget.spend() {
-                return Verdict::Undecided;
+                return SearchVerdict::Undecided;
             }
             let choice = self.choice(state, Some(candidate));
             held += choice.candidates.len();
-            if held > MAX_HELD {
-                return Verdict::Undecided;
+            if held > MAX_CANDIDATES {
+                return SearchVerdict::Undecided;
             }
             path.push(choice);
         }
-        Verdict::Violated { stuck: self.furthest.1 }
+        SearchVerdict::Violated { stuck: self.furthest.1 }
     }
 
     /// Collects the operations that were called before the first remaining one returned and that
@@ -233,14 +234,14 @@ impl<'a, M: Model> Search<'a, M> {
         let mut at = self.first;
         while at != NONE {
             let node = &self.nodes[at];
-            let operation = &self.history[node.place];
+            let operation = &self.history[node.index];
             if operation.called > first_return.0 {
                 break;
             }
             if let Some((returned, _)) = operation.returned
                 && returned < first_return.0
             {
-                first_return = (returned, node.place);
+                first_return = (returned, node.index);
             }
             called.push(at);
             at = node.after;
@@ -315,7 +316,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn operation(&self, at: usize) -> &'a Operation<M::Action, M::Result> {
-        &self.history[self.nodes[at].place]
+        &self.history[self.nodes[at].index]
     }
 
     fn step(&self, at: usize, state: M::State) -> Option<M::State> {
@@ -336,7 +337,7 @@ impl<'a, M: Model> Search<'a, M> {
         // return.
         let mut forgotten = u64::MAX;
         for (at, node) in self.rest() {
-            let operation = &self.history[node.place];
+            let operation = &self.history[node.index];
             if operation.called > forgotten {
                 break;
             }
@@ -360,22 +361,23 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Applies rule 2. Returns true if the change from `before` to `state` makes the response of a
     /// remaining operation impossible.
-    fn is_dead(&mut self, taken: usize, before: M::State, state: M::State) -> bool {
+    fn is_dead_end(&mut self, taken: usize, before: M::State, state: M::State) -> bool {
         let gone = self.model.gone(before, state, &self.operation(taken).action);
         let gone = gone.iter().filter_map(|facet| self.facets.get(facet));
         if gone.into_iter().any(|facet| self.needed[*facet] > 0 && self.shown[*facet] == 0) {
             return true;
         }
-        let gone = self.places.get(&before).copied().filter(|gone| self.is_lost(*gone, state));
+        let gone =
+            self.indexes.get(&before).copied().filter(|gone| self.is_unreachable(*gone, state));
         if gone.is_none() && self.growing == 0 {
             return false;
         }
         let is_stuck = |node: &&Node| match gone {
             Some(_) => node.needs == gone,
-            None => node.needs.is_some_and(|needs| self.is_lost(needs, state)),
+            None => node.needs.is_some_and(|needs| self.is_unreachable(needs, state)),
         };
         let rest = || self.rest().take(LOOK_AHEAD).map(|(_, node)| node);
-        let stuck = rest().find(is_stuck).map(|node| node.place);
+        let stuck = rest().find(is_stuck).map(|node| node.index);
         if let Some(stuck) = stuck
             && self.left <= self.furthest.0
         {
@@ -385,8 +387,8 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// Returns true if a known state is needed, but can never occur again.
-    fn is_lost(&self, place: usize, state: M::State) -> bool {
-        let known = &self.known[place];
+    fn is_unreachable(&self, index: usize, state: M::State) -> bool {
+        let known = &self.known[index];
         if known.needed == 0 || known.made > 0 || known.state == state {
             return false;
         }
@@ -409,7 +411,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// Undoes [`Self::take`]. The last operation taken must be given back first.
-    fn give_back(&mut self, at: usize) {
+    fn undo_take(&mut self, at: usize) {
         let Node { before, after, .. } = self.nodes[at];
         match self.nodes.get_mut(before) {
             Some(node) => node.after = at,

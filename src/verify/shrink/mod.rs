@@ -12,41 +12,41 @@
 //! 2. *Reads and mismatches* can be removed: an order that explains all responses also explains
 //!    fewer of them.
 //! 3. *Writes* can be removed if no remaining operation notices. That depends on the actions
-//!    ([`one_key`], [`together`]).
+//!    ([`one_key`], [`multi_key`]).
 //!
 //! Operations are removed in halves, quarters and so on, as long as the rest is a violation.
 
+pub mod multi_key;
 pub mod one_key;
-pub mod together;
 
 #[cfg(test)]
 pub(super) use self::one_key::is_honest;
-use super::linearizable::{Budget, Operation, Verdict};
+use super::linearizable::{Budget, Operation, SearchVerdict};
 use super::register::Action;
 
 /// Operation with its index in the history.
 #[derive(Clone, Debug)]
-pub struct Item<A: Part = Action> {
+pub struct IndexedOperation<A: Shrinkable = Action> {
     pub place: usize,
     pub operation: Operation<A, A::Told>,
 }
 
 /// Rules for leaving out operations with this type of action.
-pub trait Part: Clone {
+pub trait Shrinkable: Clone {
     type Told: Clone;
 
     /// Checks the remaining operations.
-    fn check(history: &[Operation<Self, Self::Told>], budget: &mut Budget<'_>) -> Verdict
+    fn check(history: &[Operation<Self, Self::Told>], budget: &mut Budget<'_>) -> SearchVerdict
     where
         Self: Sized;
 
     /// Returns true if an operation changes nothing.
-    fn looks(item: &Item<Self>) -> bool
+    fn looks(item: &IndexedOperation<Self>) -> bool
     where
         Self: Sized;
 
     /// Returns true if the rest can be explained whenever the rest together with `gone` can.
-    fn is_honest(gone: &[Item<Self>], rest: &[Item<Self>]) -> bool
+    fn is_honest(gone: &[IndexedOperation<Self>], rest: &[IndexedOperation<Self>]) -> bool
     where
         Self: Sized;
 }
@@ -57,36 +57,42 @@ const MAX_TRIES: u32 = 5_000;
 const MAX_STEPS: u64 = 200_000;
 
 /// Shrinks a violation. If `go_on` stops the work early, the result is larger.
-pub fn shrink<A: Part>(items: Vec<Item<A>>, go_on: &mut dyn FnMut(u64) -> bool) -> Vec<Item<A>> {
-    let mut shrinking = Shrinking { tries: MAX_TRIES, go_on };
-    let mut items = shrinking.beginning(items);
+pub fn shrink<A: Shrinkable>(
+    items: Vec<IndexedOperation<A>>,
+    go_on: &mut dyn FnMut(u64) -> bool,
+) -> Vec<IndexedOperation<A>> {
+    let mut shrinker = HistoryShrinker { tries: MAX_TRIES, go_on };
+    let mut items = shrinker.shortest_prefix(items);
     loop {
         let before = items.len();
-        items = shrinking.drop_all(items, A::looks);
-        items = shrinking.drop_all(items, |_| true);
+        items = shrinker.drop_all(items, A::looks);
+        items = shrinker.drop_all(items, |_| true);
         if items.len() == before {
             return items;
         }
     }
 }
 
-struct Shrinking<'a> {
+struct HistoryShrinker<'a> {
     tries: u32,
     go_on: &'a mut dyn FnMut(u64) -> bool,
 }
 
-impl Shrinking<'_> {
-    fn is_violation<A: Part>(&mut self, items: &[Item<A>]) -> bool {
+impl HistoryShrinker<'_> {
+    fn is_violation<A: Shrinkable>(&mut self, items: &[IndexedOperation<A>]) -> bool {
         if self.tries == 0 || !(self.go_on)(0) {
             return false;
         }
         self.tries -= 1;
         let operations: Vec<_> = items.iter().map(|item| item.operation.clone()).collect();
         let mut budget = Budget { steps: MAX_STEPS, go_on: &mut *self.go_on };
-        matches!(A::check(&operations, &mut budget), Verdict::Violated { .. })
+        matches!(A::check(&operations, &mut budget), SearchVerdict::Violated { .. })
     }
 
-    fn beginning<A: Part>(&mut self, items: Vec<Item<A>>) -> Vec<Item<A>> {
+    fn shortest_prefix<A: Shrinkable>(
+        &mut self,
+        items: Vec<IndexedOperation<A>>,
+    ) -> Vec<IndexedOperation<A>> {
         let mut ends: Vec<u64> =
             items.iter().filter_map(|item| Some(item.operation.returned.as_ref()?.0)).collect();
         ends.sort_unstable();
@@ -94,10 +100,10 @@ impl Shrinking<'_> {
         let mut shortest = items.clone();
         while below < above {
             let middle = (below + above) / 2;
-            let beginning = cut(&items, ends[middle]);
-            if self.is_violation(&beginning) {
+            let prefix = cut(&items, ends[middle]);
+            if self.is_violation(&prefix) {
                 above = middle;
-                shortest = beginning;
+                shortest = prefix;
             } else {
                 below = middle + 1;
             }
@@ -106,11 +112,11 @@ impl Shrinking<'_> {
     }
 
     /// Removes as many as possible of the operations for which `may` returns true.
-    fn drop_all<A: Part>(
+    fn drop_all<A: Shrinkable>(
         &mut self,
-        mut items: Vec<Item<A>>,
-        may: impl Fn(&Item<A>) -> bool,
-    ) -> Vec<Item<A>> {
+        mut items: Vec<IndexedOperation<A>>,
+        may: impl Fn(&IndexedOperation<A>) -> bool,
+    ) -> Vec<IndexedOperation<A>> {
         let mut size = items.len();
         while size > 0 {
             // Starts at the end, because most operations lie before the contradiction and are
@@ -123,8 +129,8 @@ impl Shrinking<'_> {
                 let start = end.saturating_sub(size);
                 let goes = |at: usize| (start..end).contains(&at) && may(&items[at]);
                 let (gone, rest): (Vec<_>, Vec<_>) = (0..items.len()).partition(|at| goes(*at));
-                let pick = |places: &[usize]| -> Vec<Item<A>> {
-                    places.iter().map(|at| items[*at].clone()).collect()
+                let pick = |indexes: &[usize]| -> Vec<IndexedOperation<A>> {
+                    indexes.iter().map(|at| items[*at].clone()).collect()
                 };
                 let (gone, rest) = (pick(&gone), pick(&rest));
                 if !gone.is_empty() && A::is_honest(&gone, &rest) && self.is_violation(&rest) {
@@ -139,7 +145,10 @@ impl Shrinking<'_> {
 }
 
 /// Returns the history up to a moment.
-pub(super) fn cut<A: Part>(items: &[Item<A>], end: u64) -> Vec<Item<A>> {
+pub(super) fn cut<A: Shrinkable>(
+    items: &[IndexedOperation<A>],
+    end: u64,
+) -> Vec<IndexedOperation<A>> {
     let begun = items.iter().filter(|item| item.operation.called <= end).cloned();
     let cut = begun.map(|mut item| {
         item.operation.returned = item.operation.returned.filter(|(at, _)| *at <= end);

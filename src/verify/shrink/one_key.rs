@@ -10,78 +10,87 @@
 //! An unknown cas can be removed if nobody wrote the value that it expects, because it had no
 //! effect.
 
-use super::{Item, Part};
-use crate::verify::linearizable::{Budget, Operation, Verdict};
-use crate::verify::register::{Action, Told, check_within};
+use super::{IndexedOperation, Shrinkable};
+use crate::verify::linearizable::{Budget, Operation, SearchVerdict};
+use crate::verify::register::{Action, RegisterResponse, check_within};
 
-impl Part for Action {
-    type Told = Told;
+impl Shrinkable for Action {
+    type Told = RegisterResponse;
 
-    fn check(history: &[Operation<Action, Told>], budget: &mut Budget<'_>) -> Verdict {
+    fn check(
+        history: &[Operation<Action, RegisterResponse>],
+        budget: &mut Budget<'_>,
+    ) -> SearchVerdict {
         check_within(history, budget)
     }
 
-    fn looks(item: &Item) -> bool {
-        looks(item)
+    fn looks(item: &IndexedOperation) -> bool {
+        is_read_only(item)
     }
 
-    fn is_honest(gone: &[Item], rest: &[Item]) -> bool {
+    fn is_honest(gone: &[IndexedOperation], rest: &[IndexedOperation]) -> bool {
         is_honest(gone, rest)
     }
 }
 
-fn looks(item: &Item) -> bool {
-    let told = item.operation.returned.as_ref().map(|(_, told)| told);
-    matches!(told, Some(Told::Found(_) | Told::Mismatch)) || item.operation.action == Action::Get
+fn is_read_only(item: &IndexedOperation) -> bool {
+    let response = item.operation.returned.as_ref().map(|(_, response)| response);
+    matches!(response, Some(RegisterResponse::Found(_) | RegisterResponse::Mismatch))
+        || item.operation.action == Action::Get
 }
 
 /// Returns true if the rest can be explained whenever the rest together with `gone` can.
-pub(crate) fn is_honest(gone: &[Item], rest: &[Item]) -> bool {
+pub(crate) fn is_honest(gone: &[IndexedOperation], rest: &[IndexedOperation]) -> bool {
     let pieces = pieces(rest.iter());
-    let mismatches: Vec<&Item> = rest.iter().filter(|item| told(item, &Told::Mismatch)).collect();
-    gone.iter().filter(|item| !looks(item)).all(|item| {
-        let noticed = rest.iter().filter_map(needs).any(|needed| grew(item, needed, &pieces));
+    let mismatches: Vec<&IndexedOperation> =
+        rest.iter().filter(|item| has_response(item, &RegisterResponse::Mismatch)).collect();
+    gone.iter().filter(|item| !is_read_only(item)).all(|item| {
+        let noticed =
+            rest.iter().filter_map(needs).any(|needed| may_produce(item, needed, &pieces));
         let apart = || mismatches.iter().all(|mismatch| is_apart(item, mismatch, rest));
-        is_idle(item, gone.iter().chain(rest)) || (!noticed && apart())
+        has_no_effect(item, gone.iter().chain(rest)) || (!noticed && apart())
     })
 }
 
 /// Returns true if an unknown cas certainly had no effect, because nobody wrote the value that it
 /// expects.
-fn is_idle<'a>(item: &Item, all: impl Iterator<Item = &'a Item> + Clone) -> bool {
+fn has_no_effect<'a>(
+    item: &IndexedOperation,
+    all: impl Iterator<Item = &'a IndexedOperation> + Clone,
+) -> bool {
     let Action::CompareAndSwap { expected: Some(expected), .. } = &item.operation.action else {
         return false;
     };
     let pieces = pieces(all.clone());
     let mut others = all.filter(|other| other.place != item.place);
-    item.operation.returned.is_none() && !others.any(|o| grew(o, Some(expected), &pieces))
+    item.operation.returned.is_none() && !others.any(|o| may_produce(o, Some(expected), &pieces))
 }
 
 /// Returns all appended pieces.
-fn pieces<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<&'a [u8]> {
-    let piece = |item: &'a Item| match &item.operation.action {
+fn pieces<'a>(items: impl Iterator<Item = &'a IndexedOperation>) -> Vec<&'a [u8]> {
+    let piece = |item: &'a IndexedOperation| match &item.operation.action {
         Action::Append(more) => Some(&more[..]),
         _ => None,
     };
     items.filter_map(piece).collect()
 }
 
-fn told(item: &Item, what: &Told) -> bool {
-    item.operation.returned.as_ref().is_some_and(|(_, told)| told == what)
+fn has_response(item: &IndexedOperation, what: &RegisterResponse) -> bool {
+    item.operation.returned.as_ref().is_some_and(|(_, response)| response == what)
 }
 
 /// Returns the value that an operation needs for its response or its effect.
-fn needs(item: &Item) -> Option<Option<&[u8]>> {
+fn needs(item: &IndexedOperation) -> Option<Option<&[u8]>> {
     match (&item.operation.action, &item.operation.returned) {
-        (_, Some((_, Told::Found(value)))) => Some(value.as_deref()),
-        (_, Some((_, Told::Mismatch))) => None,
+        (_, Some((_, RegisterResponse::Found(value)))) => Some(value.as_deref()),
+        (_, Some((_, RegisterResponse::Mismatch))) => None,
         (Action::CompareAndSwap { expected, .. }, _) => Some(expected.as_deref()),
         _ => None,
     }
 }
 
 /// Returns true if a value may result from this operation's write and from appends of these pieces.
-fn grew(item: &Item, needed: Option<&[u8]>, pieces: &[&[u8]]) -> bool {
+fn may_produce(item: &IndexedOperation, needed: Option<&[u8]>, pieces: &[&[u8]]) -> bool {
     let whole = match &item.operation.action {
         Action::Get => return false,
         Action::Append(more) => {
@@ -101,14 +110,18 @@ fn grew(item: &Item, needed: Option<&[u8]>, pieces: &[&[u8]]) -> bool {
 
 /// Returns true if a write cannot come right before a mismatch, because it began later or was
 /// overwritten in between.
-fn is_apart(write: &Item, mismatch: &Item, rest: &[Item]) -> bool {
+fn is_apart(
+    write: &IndexedOperation,
+    mismatch: &IndexedOperation,
+    rest: &[IndexedOperation],
+) -> bool {
     let Some((answered, _)) = mismatch.operation.returned else { return false };
     if write.operation.called > answered {
         return true;
     }
     let Some((ended, _)) = write.operation.returned else { return false };
-    let overwrites = |item: &Item| {
-        let whole = !matches!(item.operation.action, Action::Append(_)) && !looks(item);
+    let overwrites = |item: &IndexedOperation| {
+        let whole = !matches!(item.operation.action, Action::Append(_)) && !is_read_only(item);
         let within = item.operation.returned.as_ref().is_some_and(|(returned, _)| {
             ended < item.operation.called && *returned < mismatch.operation.called
         });

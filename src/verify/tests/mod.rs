@@ -1,15 +1,15 @@
 //! Tests of the checker against an oracle that tries every order, and against planted faults.
 
 mod generated;
+mod multi_key;
 mod oracle;
 mod planted;
-mod planted_together;
+mod planted_multi_key;
 mod reader;
-mod together;
 mod watches;
 
 use super::history::{BadLine, History, Reader};
-use super::judge::{Judged, Limits, Subject, judge};
+use super::judge::{Limits, Subject, SubjectVerdict, check_history};
 
 fn read(text: &str) -> Result<History, BadLine> {
     let mut reader = Reader::default();
@@ -17,10 +17,10 @@ fn read(text: &str) -> Result<History, BadLine> {
     Ok(reader.finish())
 }
 
-fn judged(history: &History) -> Vec<Judged> {
-    verdicts(judge(history, Limits { steps: 1_000_000, go_on: &mut |_| true }))
+fn check_all(history: &History) -> Vec<SubjectVerdict> {
+    verdicts(check_history(history, Limits { steps: 1_000_000, go_on: &mut |_| true }))
 }
 
-fn verdicts(subjects: Vec<Subject>) -> Vec<Judged> {
+fn verdicts(subjects: Vec<Subject>) -> Vec<SubjectVerdict> {
     subjects.into_iter().map(|subject| subject.verdict).collect()
 }

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 
-use crate::verify::linearizable::{self, Verdict};
-use crate::verify::register::{Action, Told, check};
-use crate::verify::shrink::{Item, cut, is_honest, shrink};
+use crate::verify::linearizable::{self, SearchVerdict};
+use crate::verify::register::{Action, RegisterResponse, check};
+use crate::verify::shrink::{IndexedOperation, cut, is_honest, shrink};
 
-type Operation = linearizable::Operation<Action, Told>;
+type Operation = linearizable::Operation<Action, RegisterResponse>;
 
 /// Returns true if some order explains every response, without any shortcut.
 fn explains(state: Option<&[u8]>, left: &[Operation]) -> bool {
@@ -28,7 +28,11 @@ fn explains(state: Option<&[u8]>, left: &[Operation]) -> bool {
 
 /// Applies an action to a single copy of the data. Returns the new state, and whether the response
 /// fits.
-fn act(state: Option<&[u8]>, action: &Action, told: Option<&Told>) -> (Option<Vec<u8>>, bool) {
+fn act(
+    state: Option<&[u8]>,
+    action: &Action,
+    told: Option<&RegisterResponse>,
+) -> (Option<Vec<u8>>, bool) {
     let same = state.map(<[u8]>::to_vec);
     let after = match action {
         Action::Get => same,
@@ -39,16 +43,16 @@ fn act(state: Option<&[u8]>, action: &Action, told: Option<&Told>) -> (Option<Ve
             let swaps = expected.as_deref() == state;
             let fits = match told {
                 None => true,
-                Some(Told::Swapped) => swaps,
-                Some(Told::Found(found)) => !swaps && found.as_deref() == state,
+                Some(RegisterResponse::Swapped) => swaps,
+                Some(RegisterResponse::Found(found)) => !swaps && found.as_deref() == state,
                 Some(_) => !swaps,
             };
             return (if swaps { value.as_deref().map(<[u8]>::to_vec) } else { same }, fits);
         }
     };
     let fits = match told {
-        Some(Told::Found(found)) => found.as_deref() == state,
-        Some(Told::Written { existed }) => *existed == state.is_some(),
+        Some(RegisterResponse::Found(found)) => found.as_deref() == state,
+        Some(RegisterResponse::Written { existed }) => *existed == state.is_some(),
         _ => true,
     };
     (after, fits)
@@ -67,20 +71,20 @@ fn maybe() -> impl Strategy<Value = Option<Bytes>> {
     prop::sample::select(values).prop_map(|value| value.map(text))
 }
 
-fn asked_and_told() -> impl Strategy<Value = (Action, Told)> {
+fn action_and_response() -> impl Strategy<Value = (Action, RegisterResponse)> {
     let done = || {
         prop_oneof![
-            4 => Just(Told::Done),
-            1 => any::<bool>().prop_map(|existed| Told::Written { existed }),
+            4 => Just(RegisterResponse::Done),
+            1 => any::<bool>().prop_map(|existed| RegisterResponse::Written { existed }),
         ]
     };
     let swapped = prop_oneof![
-        2 => Just(Told::Swapped),
-        2 => Just(Told::Mismatch),
-        1 => maybe().prop_map(Told::Found),
+        2 => Just(RegisterResponse::Swapped),
+        2 => Just(RegisterResponse::Mismatch),
+        1 => maybe().prop_map(RegisterResponse::Found),
     ];
     prop_oneof![
-        3 => maybe().prop_map(|found| (Action::Get, Told::Found(found))),
+        3 => maybe().prop_map(|found| (Action::Get, RegisterResponse::Found(found))),
         3 => (written(), done()).prop_map(|(value, told)| (Action::Put(value), told)),
         1 => done().prop_map(|told| (Action::Delete, told)),
         2 => (written(), done()).prop_map(|(more, told)| (Action::Append(more), told)),
@@ -92,7 +96,7 @@ fn asked_and_told() -> impl Strategy<Value = (Action, Told)> {
 
 fn operation() -> impl Strategy<Value = Operation> {
     let takes = prop_oneof![3 => (1..8u64).prop_map(Some), 1 => Just(None)];
-    (0..12u64, takes, asked_and_told()).prop_map(|(called, takes, (action, told))| Operation {
+    (0..12u64, takes, action_and_response()).prop_map(|(called, takes, (action, told))| Operation {
         called,
         returned: takes.map(|takes| (called + takes, told)),
         action,
@@ -106,22 +110,22 @@ fn history() -> impl Strategy<Value = Vec<Operation>> {
 
 /// Converts a history for the shrinker. The file format does not record what a write found, so that
 /// information is removed.
-fn items(history: &[Operation]) -> Vec<Item> {
-    let mut items: Vec<Item> = history
+fn items(history: &[Operation]) -> Vec<IndexedOperation> {
+    let mut items: Vec<IndexedOperation> = history
         .iter()
         .enumerate()
-        .map(|(place, operation)| Item { place, operation: operation.clone() })
+        .map(|(place, operation)| IndexedOperation { place, operation: operation.clone() })
         .collect();
     for item in &mut items {
-        if let Some((_, told @ Told::Written { .. })) = &mut item.operation.returned {
-            *told = Told::Done;
+        if let Some((_, told @ RegisterResponse::Written { .. })) = &mut item.operation.returned {
+            *told = RegisterResponse::Done;
         }
     }
     items.sort_by_key(|item| item.operation.called);
     items
 }
 
-fn operations(items: &[Item]) -> Vec<Operation> {
+fn operations(items: &[IndexedOperation]) -> Vec<Operation> {
     items.iter().map(|item| item.operation.clone()).collect()
 }
 
@@ -137,8 +141,8 @@ proptest! {
     fn the_search_agrees_with_the_oracle(history in history()) {
         let verdict = check(&history, 100_000);
         match explains(None, &history) {
-            true => prop_assert_eq!(verdict, Verdict::Linearizable),
-            false => prop_assert!(matches!(verdict, Verdict::Violated { .. }), "{:?}", verdict),
+            true => prop_assert_eq!(verdict, SearchVerdict::Linearizable),
+            false => prop_assert!(matches!(verdict, SearchVerdict::Violated { .. }), "{:?}", verdict),
         }
     }
 

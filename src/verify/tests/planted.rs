@@ -1,12 +1,12 @@
 //! One fault of each kind, in the middle of a history that is otherwise correct.
 
-use super::{judged, read};
-use crate::verify::judge::{Judged, Property, Violation};
+use super::{check_all, read};
+use crate::verify::judge::{Property, SubjectVerdict, Violation};
 
 /// Expands a history in shorthand: `process call` begins an operation, and `process! response` ends
 /// it. Calls are `r`, `w:a`, `c:a>b`, `a:x` and `d`. Responses are `ok`, a value or `-` for absent
 /// (of a read), `no` (mismatch), `fail` and `info`. `@7` after a response is a revision.
-fn story(text: &str) -> String {
+fn expand(text: &str) -> String {
     let mut lines = String::new();
     let mut calls = std::collections::BTreeMap::new();
     let value = |text: &str| if text == "-" { "null".into() } else { format!("\"{text}\"") };
@@ -46,13 +46,13 @@ fn story(text: &str) -> String {
     lines
 }
 
-fn verdict(text: &str) -> Judged {
-    judged(&read(&story(text)).unwrap_or_else(|error| panic!("{text}: {error}"))).remove(0)
+fn verdict(text: &str) -> SubjectVerdict {
+    check_all(&read(&expand(text)).unwrap_or_else(|error| panic!("{text}: {error}"))).remove(0)
 }
 
 fn violation(text: &str) -> Violation {
     match verdict(text) {
-        Judged::Violated(violation) => *violation,
+        SubjectVerdict::Violated(violation) => *violation,
         other => panic!("{text}: {other:?}"),
     }
 }
@@ -82,7 +82,7 @@ fn every_kind_of_fault_is_caught_and_shrunk() {
         ("unknown twice", "1 w:u;1! info;2 r;2! u;3 w:b;3! ok;2 r;2! u", Linearizability, 4),
     ] {
         let text = format!("{BEFORE}{fault}");
-        assert!(matches!(verdict(BEFORE), Judged::Valid));
+        assert!(matches!(verdict(BEFORE), SubjectVerdict::Valid));
         let found = violation(&text);
         assert_eq!(found.property, property, "{name}: {:#?}", found.story);
         assert!(found.part.len() <= operations, "{name}: {:#?}", found.story);
@@ -99,11 +99,11 @@ fn suspicious_but_correct_histories_are_valid() {
         "1 a:x;2 a:y;1! ok;2! ok;3 r;3! yx",
         "1 w:a;1! ok@5;2 w:b;3 w:c;3! ok@7;2! ok@6;4 d;4! ok@7",
     ] {
-        assert_eq!(verdict(text), Judged::Valid, "{text}");
+        assert_eq!(verdict(text), SubjectVerdict::Valid, "{text}");
     }
 }
 
-fn told(text: &str) -> String {
+fn explanation(text: &str) -> String {
     let story = violation(text).story;
     format!("{}\n{}", story.lines.join("\n"), story.why)
 }
@@ -112,7 +112,7 @@ fn told(text: &str) -> String {
 fn a_violation_is_explained_step_by_step() {
     let text = format!("{BEFORE}1 w:a;1! ok;3 w:b;5 c:a>c;3! ok@12;5! no;5 r;5! a@11;6 r;6! b");
     assert_eq!(
-        told(&text),
+        explanation(&text),
         "\
 1. process 1 wrote `a` at 1.216 s (line 17) and received ok at 1.217 s (line 18)
 2. after that, process 3 wrote `b` at 1.218 s (line 19) and received ok (revision 12) at 1.220 s \
@@ -123,12 +123,12 @@ No order of these operations, each taking effect between its call and its respon
 responses."
     );
     assert!(
-        told("1 w:a;1! fail;2 r;2! a").ends_with(
+        explanation("1 w:a;1! fail;2 r;2! a").ends_with(
             "`a` comes from a write of process 1 (line 1), which was reported as failed."
         )
     );
-    assert!(told("2 r;2! a;1 w:a;1! ok").ends_with(
+    assert!(explanation("2 r;2! a;1 w:a;1! ok").ends_with(
         "`a` comes from a write of process 1 that began on line 3, after this operation had ended."
     ));
-    assert!(told("2 r;2! a").ends_with("No client ever wrote `a`."));
+    assert!(explanation("2 r;2! a").ends_with("No client ever wrote `a`."));
 }

@@ -1,14 +1,14 @@
 //! Valid and invalid lines.
 
 use super::read;
-use crate::verify::generate::{Plan, generate};
+use crate::verify::generate::{GeneratorOptions, generate};
 use crate::verify::history::{Event, Found, MAX_LINE, Outcome, Reader};
 
 const BEGIN: &str = r#"{"process":1,"type":"invoke","f":"write","key":"k","value":"a","time":5}"#;
 
 #[test]
 fn events_round_trip_through_json() {
-    for event in generate(&Plan { revisions: true, ..Plan::default() }) {
+    for event in generate(&GeneratorOptions { revisions: true, ..GeneratorOptions::default() }) {
         let line = event.to_line();
         let again: Event = serde_json::from_str(&line).unwrap();
         assert_eq!(again, event, "{line}");

@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use super::{judged, read};
+use super::{check_all, read};
 use crate::types::Random;
-use crate::verify::generate::{Plan, generate};
+use crate::verify::generate::{GeneratorOptions, generate};
 use crate::verify::history::{Event, Type};
-use crate::verify::judge::{Judged, Property};
+use crate::verify::judge::{Property, SubjectVerdict};
 
 /// Generates a history with watches, in which all responses contain their revisions.
-fn right(seed: u64) -> Vec<Event> {
-    generate(&Plan {
+fn valid_history(seed: u64) -> Vec<Event> {
+    generate(&GeneratorOptions {
         seed,
         operations: 200,
         clients: 4,
@@ -18,49 +18,49 @@ fn right(seed: u64) -> Vec<Event> {
         unknown_percent: 0,
         revisions: true,
         everything: true,
-        ..Plan::default()
+        ..GeneratorOptions::default()
     })
 }
 
 /// Returns the watches that received changes.
 fn watches(events: &[Event]) -> Vec<usize> {
-    let told = |event: &Event| {
+    let text = |event: &Event| {
         let changes = event.value.as_ref().and_then(|value| value["events"].as_array());
         event.f == "watch"
             && event.kind == Type::Ok
             && changes.is_some_and(|changes| !changes.is_empty())
     };
-    (0..events.len()).filter(|at| told(&events[*at])).collect()
+    (0..events.len()).filter(|at| text(&events[*at])).collect()
 }
 
 fn changes(event: &mut Event) -> &mut Vec<Value> {
     event.value.as_mut().unwrap()["events"].as_array_mut().unwrap()
 }
 
-fn judge(events: &[Event]) -> Vec<Judged> {
+fn check_events(events: &[Event]) -> Vec<SubjectVerdict> {
     let lines: String = events.iter().map(Event::to_line).collect();
-    judged(&read(&lines).unwrap_or_else(|bad| panic!("{bad}")))
+    check_all(&read(&lines).unwrap_or_else(|bad| panic!("{bad}")))
 }
 
 /// Returns true if a watch is violated. No other property may be.
 fn is_violated(events: &[Event]) -> bool {
     let mut is_violated = false;
-    for judged in judge(events) {
+    for judged in check_events(events) {
         match judged {
-            Judged::Violated(violation) => {
+            SubjectVerdict::Violated(violation) => {
                 assert_eq!(violation.property, Property::Watches, "{:#?}", violation.story);
                 is_violated = true;
             }
-            judged => assert_eq!(judged, Judged::Valid),
+            judged => assert_eq!(judged, SubjectVerdict::Valid),
         }
     }
     is_violated
 }
 
-type Lie = (&'static str, fn(&mut Vec<Value>, usize));
+type Falsification = (&'static str, fn(&mut Vec<Value>, usize));
 
 /// Ways to falsify one change in a list of changes.
-const LIES: [Lie; 8] = [
+const FALSIFICATIONS: [Falsification; 8] = [
     ("a change is missing", |changes, at| drop(changes.remove(at))),
     ("a change is repeated", |changes, at| changes.insert(at, changes[at].clone())),
     ("two changes are swapped", |changes, at| {
@@ -85,11 +85,11 @@ const LIES: [Lie; 8] = [
 fn every_falsified_watch_event_is_caught() {
     let mut random = Random::from_seed(1);
     for seed in 0..4 {
-        let events = right(seed);
+        let events = valid_history(seed);
         assert!(!is_violated(&events));
         let watches = watches(&events);
         assert!(watches.len() > 3, "{}", watches.len());
-        for (name, lie) in LIES {
+        for (name, falsify) in FALSIFICATIONS {
             for _ in 0..10 {
                 let mut events = events.clone();
                 let watch = watches[random.below(watches.len() as u64) as usize];
@@ -102,7 +102,7 @@ fn every_falsified_watch_event_is_caught() {
                 };
                 let at = *at;
                 let before = changes.clone();
-                lie(changes, at);
+                falsify(changes, at);
                 assert_ne!(*changes, before, "{name}");
                 assert!(is_violated(&events), "{name}: {}", events[watch].to_line());
             }
@@ -110,10 +110,10 @@ fn every_falsified_watch_event_is_caught() {
     }
 }
 
-fn told(lines: &str) -> String {
-    let judged = judged(&read(lines).unwrap());
+fn explanation(lines: &str) -> String {
+    let judged = check_all(&read(lines).unwrap());
     let story = judged.into_iter().find_map(|judged| match judged {
-        Judged::Violated(violation) => Some(violation.story),
+        SubjectVerdict::Violated(violation) => Some(violation.story),
         _ => None,
     });
     let story = story.expect(lines);
@@ -139,7 +139,7 @@ fn watch(process: u64, events: &str, upto: u64) -> String {
 #[test]
 fn contradictions_are_explained() {
     assert_eq!(
-        told(&format!("{WRITE}{}", watch(2, "[]", 9))),
+        explanation(&format!("{WRITE}{}", watch(2, "[]", 9))),
         "\
 1. process 1 wrote `1` to a/x on line 1 and received ok (revision 8) on line 2
 2. after that, process 2 began a watch of a/* from revision 7 on line 5 and received nothing up to \
@@ -147,7 +147,7 @@ revision 9 on line 6
 Revision 8 changed `a/x`, but the watch, which covered revisions 7 to 9, missed it."
     );
     let both = [watch(2, r#"[[8,"a/x","1"],[9,"a/y","2"]]"#, 9), watch(3, r#"[[8,"a/x","1"]]"#, 9)];
-    assert!(told(&format!("{WRITE}{}", both.concat())).ends_with(
+    assert!(explanation(&format!("{WRITE}{}", both.concat())).ends_with(
         "Revision 9 changed `a/y`, but the watch, which covered revisions 7 to 9, missed it."
     ));
     for (events, why) in [
@@ -161,19 +161,19 @@ Revision 8 changed `a/x`, but the watch, which covered revisions 7 to 9, missed 
         ),
         (r#"[[9,"a/y","2"],[8,"a/x","1"]]"#, "The watch received revision 8 after 9."),
     ] {
-        let told = told(&format!("{WRITE}{}", watch(2, events, 9)));
-        assert!(told.ends_with(why), "{told}");
+        let text = explanation(&format!("{WRITE}{}", watch(2, events, 9)));
+        assert!(text.ends_with(why), "{text}");
     }
     let (twice, no) = (r#"[[8,"a/x","1"],[9,"a/y","2"],[10,"a/y","2"]]"#, "2 revisions left `2`");
-    assert!(told(&format!("{WRITE}{}", watch(2, twice, 10))).contains(no));
+    assert!(explanation(&format!("{WRITE}{}", watch(2, twice, 10))).contains(no));
     let early = format!("{}{WRITE}", watch(2, r#"[[8,"a/x","1"]]"#, 8));
     assert!(
-        told(&early)
+        explanation(&early)
             .ends_with("The watch received the change before any client wrote `1` to `a/x`.")
     );
     let early = format!("{}{WRITE}", watch(2, r#"[[7,"a/y","2"]]"#, 7));
     assert!(
-        told(&early)
+        explanation(&early)
             .ends_with("The watch received the change before any client wrote `2` to `a/y`.")
     );
 }
@@ -184,18 +184,22 @@ fn an_operation_that_saw_another_value_contradicts_the_watch() {
 {"process":5,"type":"ok","f":"delete","key":"a/x","rev":9}
 "#;
     let events = r#"[[8,"a/x","1"]]"#;
-    assert!(told(&format!("{WRITE}{other}{}", watch(2, events, 9))).ends_with(
+    assert!(explanation(&format!("{WRITE}{other}{}", watch(2, events, 9))).ends_with(
         "At revision 9 `a/x` was nothing, but the last change that the watch received up to then, \
          at revision 8, had left `1`."
     ));
     let right = format!("{WRITE}{other}{}", watch(2, r#"[[8,"a/x","1"],[9,"a/x",null]]"#, 9));
-    assert_eq!(judged(&read(&right).unwrap()), [const { Judged::Valid }; 3]);
+    assert_eq!(check_all(&read(&right).unwrap()), [const { SubjectVerdict::Valid }; 3]);
 }
 
 #[test]
 fn a_watch_need_not_receive_a_write_with_an_unknown_outcome() {
     for events in [r#"[[8,"a/x","1"]]"#, r#"[[8,"a/x","1"],[11,"a/y","2"]]"#] {
         let lines = format!("{WRITE}{}", watch(2, events, 12));
-        assert_eq!(judged(&read(&lines).unwrap()), [const { Judged::Valid }; 3], "{lines}");
+        assert_eq!(
+            check_all(&read(&lines).unwrap()),
+            [const { SubjectVerdict::Valid }; 3],
+            "{lines}"
+        );
     }
 }

@@ -74,7 +74,7 @@ impl Generator {
 
     /// Checks that enough requests succeeded, and enough were refused, for the comparison to mean
     /// something.
-    pub fn check_that_it_was_worth_it(&self, requests: usize) {
+    pub fn assert_coverage(&self, requests: usize) {
         assert_eq!(self.granted + self.refused, requests);
         let (granted, refused) = (self.granted * 100 / requests, self.refused * 100 / requests);
         assert!(granted > 70 && refused > 2, "{granted} % granted, {refused} % refused");
@@ -133,7 +133,7 @@ impl Generator {
 
     /// Returns a revision to read at: mostly the current one, otherwise one near the limits of what
     /// is kept.
-    fn past(&mut self) -> i64 {
+    fn read_revision(&mut self) -> i64 {
         match self.one_of(20) {
             0..12 => 0,
             12 => self.revision + 1,
@@ -182,7 +182,7 @@ impl Generator {
         pb::RangeRequest {
             range_end,
             limit: if !may_tie && self.chance(30) { self.random.random_range(-1..5) } else { 0 },
-            revision: self.past(),
+            revision: self.read_revision(),
             sort_order: sort_order.into(),
             sort_target: sort_target.into(),
             // A serializable read on another node could miss the last write.

@@ -10,7 +10,7 @@ mod request;
 
 use super::etcd_client::{self, Client, addresses, connect};
 use super::kvctl_home::Home;
-use super::reference::{CALM, Reference, in_memory};
+use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
 use generate::Generator;
 
 /// Number of requests of each sequence. `KVRAFT_DIFFERENTIAL` sets another.
@@ -29,7 +29,7 @@ fn each_of_three_nodes_answers_as_etcd_does() {
 fn compare(nodes: u32, seed: u64) {
     let requests = std::env::var("KVRAFT_DIFFERENTIAL").ok();
     let requests = requests.map_or(REQUESTS, |it| it.parse().expect("KVRAFT_DIFFERENTIAL"));
-    let etcd = Reference::start(1, &[]);
+    let etcd = ReferenceEtcd::start(1, &[]);
     let (_home, addresses) = cluster(nodes);
     etcd_client::runtime().block_on(async {
         let theirs = Client::connect(&etcd.addresses[0]).await;
@@ -47,14 +47,14 @@ fn compare(nodes: u32, seed: u64) {
                 asked + 1
             );
         }
-        generator.check_that_it_was_worth_it(requests);
+        generator.assert_coverage(requests);
     });
 }
 
 /// Starts a cluster at revision 1 that never compacts its history by itself.
 fn cluster(nodes: u32) -> (Home, Vec<String>) {
     let home = Home::within(in_memory("kvraft-"));
-    home.up_with(nodes, &[&CALM[..], &["history = \"all\""]].concat());
+    home.up_with(nodes, &[&LONG_ELECTION_TIMEOUTS[..], &["history = \"all\""]].concat());
     let addresses = addresses(&home);
     (home, addresses)
 }

@@ -132,7 +132,7 @@ async fn keep_alive(
     client: &Client,
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
-    let mut answers = client.ask("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
+    let mut answers = client.stream_one("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
     answers.message().await?.ok_or_else(|| Status::unknown("the stream ended"))
 }
 

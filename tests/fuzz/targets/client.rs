@@ -7,9 +7,12 @@ use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
 use kvraft::replica::{
-    Consistency, LeaseAsk, MemberOrder, MemberRefusal, MemberResult, Refused, Request, Response,
+    Consistency, LeaseRequest, MemberRefusal, MemberRequest, MemberResult, RefusalReason, Request,
+    Response,
 };
-use kvraft::rpc::client::{Hello, read_request, read_response, write_request, write_response};
+use kvraft::rpc::client_messages::{
+    Hello, read_request, read_response, write_request, write_response,
+};
 use kvraft::schema::client_capnp::{hello, request, response};
 use kvraft::types::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term, TraceContext};
 
@@ -56,9 +59,9 @@ pub fn samples() -> Vec<Vec<u8>> {
         Request::Write { command },
         Request::Read { query: query.clone(), consistency: Consistency::Linearizable },
         Request::Read { query, consistency: Consistency::Stale },
-        Request::Lease { id: LeaseId(7), ask: LeaseAsk::KeepAlive },
-        Request::Member(MemberOrder::Add { address: "unix:/6".into(), learner: true }),
-        Request::Member(MemberOrder::Remove { node: NodeId(5) }),
+        Request::Lease { id: LeaseId(7), ask: LeaseRequest::KeepAlive },
+        Request::Member(MemberRequest::Add { address: "unix:/6".into(), learner: true }),
+        Request::Member(MemberRequest::Remove { node: NodeId(5) }),
     ];
     let requests = requests.iter().map(|request| {
         let mut message = Builder::new_default();
@@ -67,14 +70,14 @@ pub fn samples() -> Vec<Vec<u8>> {
         bytes(0, &message)
     });
     let refusals = [
-        Refused::NoLeader { leader: Some(NodeId(2)) },
-        Refused::Busy { retry_after_millis: 9 },
-        Refused::Invalid,
-        Refused::NoSpace,
-        Refused::TimedOut,
-        Refused::Stopping,
-        Refused::Disagreement,
-        Refused::Repairing,
+        RefusalReason::NoLeader { leader: Some(NodeId(2)) },
+        RefusalReason::Busy { retry_after_millis: 9 },
+        RefusalReason::Invalid,
+        RefusalReason::NoSpace,
+        RefusalReason::TimedOut,
+        RefusalReason::Stopping,
+        RefusalReason::Disagreement,
+        RefusalReason::Repairing,
     ];
     let refusals = refusals.into_iter().map(|why| Response::Refused { why, message: "why".into() });
     let responses = [

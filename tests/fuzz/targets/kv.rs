@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvraft::kv::version::LATEST_VERSION;
 use kvraft::kv::{
-    Alarm, AlarmKind, AlarmOrder, Announcement, Answer, Command, Compare, CompareResult,
-    CompareTarget, DeleteRangeRequest, Effect, Expected, KeyValue, LeaseCheckpoint, Operation,
-    Outcome, PutRequest, Query, RangeRequest, Refusal, RequestOp, ResponseOp, SessionId,
-    SessionStamp, SortOrder, SortTarget, Transaction, TransactionResult,
+    Alarm, AlarmKind, AlarmUpdate, Announcement, Answer, Command, Compare, CompareResult,
+    CompareTarget, DeleteRangeRequest, Expected, KeyValue, LeaseCheckpoint, Operation,
+    OperationResult, Outcome, PutRequest, Query, RangeRequest, Refusal, RequestOp, ResponseOp,
+    SessionId, SessionStamp, SortOrder, SortTarget, Transaction, TransactionResult,
 };
 use kvraft::types::{LeaseId, LogIndex, NodeId, Revision};
 
@@ -51,15 +51,15 @@ pub fn samples() -> Vec<Vec<u8>> {
         lease: LeaseId(0),
     };
     let effects = [
-        Effect::Put { existed: true },
-        Effect::Deleted { existed: false },
-        Effect::Swapped,
-        Effect::Unchanged { found: Some(found.clone()) },
-        Effect::Raised { version: 2 },
-        Effect::Transaction(Arc::new(result(found))),
-        Effect::LeaseRevoked { deleted: 2 },
-        Effect::Alarm { alarm: Some(ALARM) },
-        Effect::Refused(Refusal::SessionFull),
+        OperationResult::Put { existed: true },
+        OperationResult::Deleted { existed: false },
+        OperationResult::Swapped,
+        OperationResult::Unchanged { found: Some(found.clone()) },
+        OperationResult::Raised { version: 2 },
+        OperationResult::Transaction(Arc::new(result(found))),
+        OperationResult::LeaseRevoked { deleted: 2 },
+        OperationResult::Alarm { alarm: Some(ALARM) },
+        OperationResult::Refused(Refusal::SessionFull),
     ];
     let outcomes = effects.map(|effect| Outcome { revision: Revision(7), effect }.encode());
     let outcomes = outcomes.into_iter().map(|outcome| with(2, outcome));
@@ -99,7 +99,7 @@ pub fn commands() -> Vec<Command> {
             client_urls: vec!["http://127.0.0.1:1".into()],
         }),
         Operation::Enlist { node: NodeId(3) },
-        Operation::Alarm(AlarmOrder { alarm: ALARM, is_on: true }),
+        Operation::Alarm(AlarmUpdate { alarm: ALARM, is_on: true }),
     ];
     let stamp =
         SessionStamp { id: SessionId(9), sequence: 1, acknowledged: 0, opened_at: LogIndex(0) };

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use capnp::message::{Builder, ReaderOptions};
 use capnp::serialize;
 use kvraft::consensus::raft::{AppendResult, Message, ReadContext, SnapshotResult};
-use kvraft::consensus::{Chunk, Configuration, Entry, Payload};
+use kvraft::consensus::{Configuration, Entry, Payload, SnapshotChunk};
 use kvraft::replica::{Consistency, PeerMessage, RepairVerdict, Request, Response};
-use kvraft::rpc::peer::{Batch, read_batch, write_batch};
+use kvraft::rpc::peer_messages::{Batch, read_batch, write_batch};
 use kvraft::schema::peer_capnp::batch;
-use kvraft::types::{ClusterId, LogIndex, NodeId, Term, Ticket};
+use kvraft::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
 
 pub fn run(data: &[u8]) {
     let Some(first) = read(data) else { return };
@@ -94,8 +94,8 @@ fn messages() -> Vec<PeerMessage<Message>> {
     let response = Response::Answer(Bytes::from("a"));
     let entry = Entry { term, index: at, payload: Payload::Noop };
     let others = [
-        PeerMessage::Relay { ticket: Ticket(5), term, request, timeout, trace: None },
-        PeerMessage::RelayReply { ticket: Ticket(5), response, applied: Some((term, at)) },
+        PeerMessage::Relay { ticket: RequestId(5), term, request, timeout, trace: None },
+        PeerMessage::RelayReply { ticket: RequestId(5), response, applied: Some((term, at)) },
         PeerMessage::StateHash { index: at, hash: 1 << 100 },
         PeerMessage::Supports { version: 2 },
         PeerMessage::RepairRequest { index: at, term: Some(term) },
@@ -104,7 +104,7 @@ fn messages() -> Vec<PeerMessage<Message>> {
             index: at,
             term,
             offset: 9,
-            chunk: Chunk { data: Bytes::from_static(b"part"), done: false },
+            chunk: SnapshotChunk { data: Bytes::from_static(b"part"), done: false },
         },
         PeerMessage::RepairReply { index: at, verdict: RepairVerdict::Entry(entry) },
         PeerMessage::RepairReply { index: at, verdict: RepairVerdict::Lacks },

@@ -3,7 +3,9 @@
 //! regular result of a replay.
 
 use kvraft::consensus::raft::Raft;
-use kvraft::consensus::{Config, Configuration, Consensus, Input, Saved, SnapshotMark};
+use kvraft::consensus::{
+    Config, Configuration, Consensus, Input, PersistedState, SnapshotMetadata,
+};
 use kvraft::record::{
     CORE, Header, Reader, Record, State, begin_file, block, digest, replay, write_record,
 };
@@ -44,9 +46,9 @@ fn read(bytes: &[u8]) -> Vec<Record<Input<Raft>, Raft>> {
 pub fn samples() -> Vec<Vec<u8>> {
     let voters = [1, 2, 3].map(NodeId).into();
     let configuration = Configuration { voters, ..Default::default() };
-    let saved = Saved {
+    let saved = PersistedState {
         hard_state: Default::default(),
-        snapshot: SnapshotMark { configuration, ..Default::default() },
+        snapshot: SnapshotMetadata { configuration, ..Default::default() },
         log_start: (LogIndex(0), Term(0)),
         configurations: Vec::new(),
         term_runs: Vec::new(),

@@ -2,7 +2,7 @@
 //! whose length is the first byte.
 
 use bytes::Bytes;
-use kvraft::consensus::{Configuration, SnapshotMark};
+use kvraft::consensus::{Configuration, SnapshotMetadata};
 use kvraft::storage::snapshot_format::{
     Item, SnapshotDecoder, SnapshotEncoder, parse_snapshot_name,
 };
@@ -21,7 +21,7 @@ pub fn run(data: &[u8]) {
 }
 
 /// Returns the mark and the parts of a snapshot, if it is complete and undamaged.
-fn decode(bytes: &[u8], pieces: usize) -> Option<(SnapshotMark, Vec<Bytes>)> {
+fn decode(bytes: &[u8], pieces: usize) -> Option<(SnapshotMetadata, Vec<Bytes>)> {
     let mut decoder = SnapshotDecoder::new(CLUSTER);
     let (mut mark, mut parts) = (None, Vec::new());
     for piece in bytes.chunks(pieces) {
@@ -41,7 +41,7 @@ pub fn samples() -> Vec<Vec<u8>> {
     [0, 1, 3]
         .map(|parts| {
             let configuration = Configuration { voters: [NodeId(1)].into(), ..Default::default() };
-            let mark = SnapshotMark { index: LogIndex(9), term: Term(2), configuration };
+            let mark = SnapshotMetadata { index: LogIndex(9), term: Term(2), configuration };
             let (mut encoder, begin) = SnapshotEncoder::begin(CLUSTER, &mark);
             let mut bytes = [&[16][..], &begin].concat();
             (0..parts).for_each(|_| bytes.extend_from_slice(&encoder.part(b"a part of the state")));

@@ -2,18 +2,18 @@
 //! parts in place of a snapshot.
 
 use bytes::Bytes;
-use kvraft::kv::{Command, Machine};
+use kvraft::kv::{Command, StateMachine};
 use kvraft::types::LogIndex;
 
 use super::script::Script;
 
 /// Applies commands, each preceded by its length.
 pub fn run_apply(data: &[u8]) {
-    apply_to(Machine::new(), data);
+    apply_to(StateMachine::new(), data);
     apply_to(machine_with(&super::kv::raises()), data);
 }
 
-fn apply_to(mut machine: Machine, data: &[u8]) {
+fn apply_to(mut machine: StateMachine, data: &[u8]) {
     let mut script = Script(data);
     while !script.is_over() {
         let next = machine.applied_index().next();
@@ -36,15 +36,15 @@ pub fn run_restore(data: &[u8]) {
     }
 }
 
-fn restore(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<Machine> {
-    let mut restore = Machine::new().restore();
+fn restore(parts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Option<StateMachine> {
+    let mut restore = StateMachine::new().restore();
     parts.into_iter().try_for_each(|part| restore.take(part.as_ref())).ok()?;
     restore.finish().ok()
 }
 
 /// Returns a machine that has applied `commands`.
-pub fn machine_with(commands: &[Command]) -> Machine {
-    let mut machine = Machine::new();
+pub fn machine_with(commands: &[Command]) -> StateMachine {
+    let mut machine = StateMachine::new();
     for (command, index) in commands.iter().zip(1..) {
         machine.apply(LogIndex(index), &command.encode());
     }
@@ -70,5 +70,5 @@ pub fn restore_samples() -> Vec<Vec<u8>> {
     let parts = machines.iter().flat_map(|machine| {
         [16, 64, 250].map(|bytes| with_lengths(machine.snapshot().in_parts_of(bytes)))
     });
-    [with_lengths(Machine::new().snapshot())].into_iter().chain(parts).collect()
+    [with_lengths(StateMachine::new().snapshot())].into_iter().chain(parts).collect()
 }

@@ -13,21 +13,21 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kvraft::consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
 use kvraft::consensus::{
-    Change, Checkpoint, Chunk, Config, Configuration, Consensus, Effect, Entry, Input, Lease,
-    Payload, Proposal, Role, SnapshotMark,
+    Checkpoint, Config, Configuration, Consensus, Effect, Entry, Input, Lease, MembershipChange,
+    Payload, Proposal, Role, SnapshotChunk, SnapshotMetadata,
 };
-use kvraft::types::{Instant, LogIndex, NodeId, Term, Ticket};
+use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
 use crate::disk::{Disk, Log, Snapshot};
 
 pub fn run(data: &[u8]) {
-    live(data);
+    run_script(data);
 }
 
 /// Milestones that a run has reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reached {
+pub struct Milestones {
     pub led: bool,
     pub committed_as_leader: bool,
     pub followed: bool,
@@ -39,30 +39,30 @@ pub struct Reached {
 }
 
 /// Runs a node through the script in `data`.
-pub fn live(data: &[u8]) -> Reached {
+pub fn run_script(data: &[u8]) -> Milestones {
     let mut script = Script(data);
-    let mut life = Life::new(&mut script);
+    let mut fuzzed = FuzzedNode::new(&mut script);
     while !script.is_over() {
-        life.live(&mut script);
+        fuzzed.next_event(&mut script);
     }
-    life.reached
+    fuzzed.reached
 }
 
 /// Node, and the requests that it waits for.
-struct Life {
+struct FuzzedNode {
     raft: Raft,
     config: Config,
     disk: Disk,
     now: Instant,
-    tickets: u64,
+    last_request_id: u64,
     /// Unanswered requests to the disk and the state machine, oldest first.
     waiting: VecDeque<Effect<Raft>>,
     applied: LogIndex,
-    reached: Reached,
+    reached: Milestones,
 }
 
-impl Life {
-    fn new(script: &mut Script<'_>) -> Life {
+impl FuzzedNode {
+    fn new(script: &mut Script<'_>) -> FuzzedNode {
         let options = script.byte();
         let clock_error = std::time::Duration::from_millis(10);
         let config = Config {
@@ -85,13 +85,13 @@ impl Life {
         let now = Instant::from_millis(1000);
         let raft = Raft::recover(now, config.clone(), disk.saved());
         let (waiting, applied) = (VecDeque::new(), LogIndex(0));
-        let reached = Reached::default();
-        Life { raft, config, disk, now, tickets: 0, waiting, applied, reached }
+        let reached = Milestones::default();
+        FuzzedNode { raft, config, disk, now, last_request_id: 0, waiting, applied, reached }
     }
 
-    fn live(&mut self, script: &mut Script<'_>) {
-        self.tickets += 1;
-        let ticket = Ticket(self.tickets);
+    fn next_event(&mut self, script: &mut Script<'_>) {
+        self.last_request_id += 1;
+        let request_id = RequestId(self.last_request_id);
         match script.below(20) {
             0 | 1 => {
                 self.now = self.now + std::time::Duration::from_millis(10) * script.byte().into();
@@ -104,17 +104,17 @@ impl Life {
             }
             10 => {
                 let command = Bytes::copy_from_slice(script.bytes(8));
-                self.input(Input::Propose(vec![Proposal { ticket, command }]));
+                self.input(Input::Propose(vec![Proposal { ticket: request_id, command }]));
             }
-            11 => self.input(Input::Read { ticket }),
+            11 => self.input(Input::Read { ticket: request_id }),
             12 => self.input(Input::Campaign),
             13 => {
                 let to = script.flag().then(|| NodeId(script.below(5).into()));
-                self.input(Input::Transfer { ticket, to });
+                self.input(Input::Transfer { ticket: request_id, to });
             }
             14 => {
                 let changes = (0..1 + script.below(3)).map(|_| change(script)).collect();
-                self.input(Input::ChangeMembership { ticket, changes });
+                self.input(Input::ChangeMembership { ticket: request_id, changes });
             }
             15 => self.take_snapshot(),
             16 if script.flag() => self.crash(),
@@ -208,7 +208,7 @@ impl Life {
         let effects = self.raft.step(self.now, input);
         self.raft.assert_invariants(&before);
         let _ = (self.raft.next_deadline(), self.raft.snapshots_in_use());
-        self.look(&before);
+        self.record_milestones(&before);
         for effect in effects {
             match effect {
                 Effect::Persist(write) => {
@@ -249,7 +249,7 @@ impl Life {
     }
 
     /// Notes the milestones that this step has reached.
-    fn look(&mut self, before: &Checkpoint) {
+    fn record_milestones(&mut self, before: &Checkpoint) {
         let (status, reached) = (self.raft.status(), &mut self.reached);
         let leads = status.role == Role::Leader;
         reached.led |= leads;
@@ -278,7 +278,7 @@ impl Life {
             Some(Effect::ReadSnapshot { to, index, offset, max_bytes }) => {
                 let chunk = self.disk.snapshot(index).map(|_| {
                     let rest = 20_u64.saturating_sub(offset).min(max_bytes as u64) as usize;
-                    Chunk { data: vec![0; rest].into(), done: offset + rest as u64 >= 20 }
+                    SnapshotChunk { data: vec![0; rest].into(), done: offset + rest as u64 >= 20 }
                 });
                 self.input(Input::SnapshotRead { to, index, offset, chunk });
             }
@@ -289,7 +289,7 @@ impl Life {
                     (true, 0) => Input::SnapshotRejected { index },
                     (true, choice) => {
                         let configuration = members(choice);
-                        let snapshot = SnapshotMark { index, term, configuration };
+                        let snapshot = SnapshotMetadata { index, term, configuration };
                         let kept = Snapshot { mark: snapshot.clone(), machine: Vec::new() };
                         self.disk.keep(kept);
                         Input::SnapshotReceived { snapshot }
@@ -307,7 +307,7 @@ impl Life {
         let log = self.disk.effective_log();
         let Some(term) = log.get(index).map(|entry| entry.term) else { return };
         if index > status.snapshot_index {
-            let mark = SnapshotMark { index, term, configuration: log.members_at(index) };
+            let mark = SnapshotMetadata { index, term, configuration: log.members_at(index) };
             self.disk.keep(Snapshot { mark, machine: Vec::new() });
             self.input(Input::SnapshotSaved { index });
         }
@@ -354,13 +354,13 @@ fn context(script: &mut Script<'_>) -> ReadContext {
     ReadContext { incarnation: script.byte().into(), counter: script.number(&[1]) }
 }
 
-fn change(script: &mut Script<'_>) -> Change {
+fn change(script: &mut Script<'_>) -> MembershipChange {
     let node = NodeId(script.below(6).into());
     match script.below(4) {
-        0 => Change::AddLearner { node, address: String::new() },
-        1 => Change::Promote { node },
-        2 => Change::Demote { node },
-        _ => Change::Remove { node },
+        0 => MembershipChange::AddLearner { node, address: String::new() },
+        1 => MembershipChange::Promote { node },
+        2 => MembershipChange::Demote { node },
+        _ => MembershipChange::Remove { node },
     }
 }
 

@@ -13,7 +13,7 @@ use kvraft::storage::format::{
     EntryKind, GroupEncoder, RecordKind, Salt, SegmentHeader, Summary, VERSION, segment_name,
 };
 use kvraft::storage::{Disk, Identity, LogOptions, MemoryDisk, Operation, SegmentLog};
-use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Seq, Term};
+use kvraft::types::{ClusterId, Instant, LogIndex, NodeId, Term, WriteId};
 
 use super::script::Script;
 
@@ -22,8 +22,8 @@ const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(1) };
 pub fn run(data: &[u8]) {
     let mut script = Script(data);
     let disk = match script.below(3) {
-        0 => honest(&mut script),
-        1 => composed(&mut script),
+        0 => mutated_log(&mut script),
+        1 => forged_segments(&mut script),
         _ => raw(&mut script),
     };
     let _ = SegmentLog::open_damaged(disk.fork(), IDENTITY, options());
@@ -63,7 +63,7 @@ fn command(index: LogIndex, term: Term, bytes: &[u8]) -> Entry {
 fn write(seq: u64, entries: Vec<Entry>) -> Persist<HardState> {
     let hard_state = Some(HardState { term: Term(9), voted_for: Some(NodeId(2)) });
     Persist {
-        seq: Seq(seq),
+        seq: WriteId(seq),
         snapshot: None,
         discard_log: false,
         hard_state,
@@ -83,7 +83,7 @@ fn settle(log: &mut SegmentLog<MemoryDisk>) {
 }
 
 /// Returns a log with a few segments, with some bytes changed afterwards.
-fn honest(script: &mut Script<'_>) -> MemoryDisk {
+fn mutated_log(script: &mut Script<'_>) -> MemoryDisk {
     let mut disk = MemoryDisk::new();
     let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
     let first = Configuration { voters, ..Configuration::default() };
@@ -110,7 +110,7 @@ fn honest(script: &mut Script<'_>) -> MemoryDisk {
 }
 
 /// Returns segments of records that no node would write, each with a valid checksum.
-fn composed(script: &mut Script<'_>) -> MemoryDisk {
+fn forged_segments(script: &mut Script<'_>) -> MemoryDisk {
     let mut disk = MemoryDisk::new();
     for sequence in 1..=1 + u64::from(script.below(3)) {
         let first_index = LogIndex(script.number(&[1]));

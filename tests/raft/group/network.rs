@@ -46,12 +46,12 @@ impl Group {
         let (these, rest): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut self.messages).into_iter().partition(|m| (m.0, m.1) == (from, to));
         self.messages = rest;
-        self.kept_back.extend(these);
+        self.held_messages.extend(these);
     }
 
     /// Releases all messages that were held back.
     pub fn release(&mut self) {
-        self.messages.extend(std::mem::take(&mut self.kept_back));
+        self.messages.extend(std::mem::take(&mut self.held_messages));
     }
 
     pub fn drop_all(&mut self) {
@@ -89,8 +89,8 @@ impl Group {
     }
 
     /// Delivers only the message at this position in the queue.
-    pub fn deliver_at(&mut self, place: usize) -> Outcome {
-        let Some((from, to, message)) = self.messages.remove(place) else { return Ok(()) };
+    pub fn deliver_at(&mut self, position: usize) -> Outcome {
+        let Some((from, to, message)) = self.messages.remove(position) else { return Ok(()) };
         self.step(to, Input::Receive { from, message })
     }
 

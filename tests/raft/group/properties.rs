@@ -34,14 +34,14 @@ impl Group {
     }
 
     /// Checks that a server uses the latest configuration in its log (section 6).
-    pub(super) fn assert_members_stand_in_the_log(&self, id: NodeId, members: &Configuration) {
+    pub(super) fn assert_configuration_matches_log(&self, id: NodeId, members: &Configuration) {
         let log = self.nodes[&id].disk.effective_log();
         let newest = log.entries.iter().rev().find_map(|entry| match &entry.payload {
             Payload::Configuration(configuration) => Some(configuration),
             _ => None,
         });
-        let said = newest.unwrap_or(&log.snapshot.configuration);
-        assert!(members == said, "the members in force are those of the log (section 6)");
+        let logged = newest.unwrap_or(&log.snapshot.configuration);
+        assert!(members == logged, "the members in force are those of the log (section 6)");
     }
 
     /// Checks that the entries that a server considers committed are those that were applied (State

@@ -13,9 +13,9 @@ use kvraft::consensus::Role;
 
 use super::{Property, State};
 
-pub const PROPERTY: Property = Property::of_states("Election Safety", "§5.2", judge);
+pub const PROPERTY: Property = Property::of_states("Election Safety", "§5.2", check);
 
-fn judge(state: &State<'_>) -> Option<String> {
+fn check(state: &State<'_>) -> Option<String> {
     let leaders = state.nodes.iter().filter(|node| node.role == Role::Leader);
     leaders.into_iter().find_map(|node| {
         let first = state.history.leader_of(node.term)?;

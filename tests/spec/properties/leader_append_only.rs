@@ -11,12 +11,12 @@
 use kvraft::consensus::Role;
 
 use super::Property;
-use crate::node::Facts;
+use crate::node::NodeFacts;
 
-pub const PROPERTY: Property = Property::of_steps("Leader Append-Only", "§5.3", judge);
+pub const PROPERTY: Property = Property::of_steps("Leader Append-Only", "§5.3", check);
 
-fn judge(before: &Facts, after: &Facts) -> Option<String> {
-    let leads = |node: &Facts| node.role == Role::Leader;
+fn check(before: &NodeFacts, after: &NodeFacts) -> Option<String> {
+    let leads = |node: &NodeFacts| node.role == Role::Leader;
     if !leads(before) || !leads(after) || before.term != after.term {
         return None;
     }

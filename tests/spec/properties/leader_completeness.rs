@@ -15,9 +15,9 @@ use kvraft::consensus::Role;
 
 use super::{Property, State};
 
-pub const PROPERTY: Property = Property::of_states("Leader Completeness", "§5.4", judge);
+pub const PROPERTY: Property = Property::of_states("Leader Completeness", "§5.4", check);
 
-fn judge(state: &State<'_>) -> Option<String> {
+fn check(state: &State<'_>) -> Option<String> {
     let leaders = state.nodes.iter().filter(|node| node.role == Role::Leader);
     leaders.into_iter().find_map(|node| {
         let before = state.history.decided.iter().filter(|(_, term)| *term <= node.term);

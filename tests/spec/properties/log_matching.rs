@@ -14,9 +14,9 @@
 use super::{Property, State};
 use crate::disk::Log;
 
-pub const PROPERTY: Property = Property::of_states("Log Matching", "§5.3", judge);
+pub const PROPERTY: Property = Property::of_states("Log Matching", "§5.3", check);
 
-fn judge(state: &State<'_>) -> Option<String> {
+fn check(state: &State<'_>) -> Option<String> {
     for (i, a) in state.nodes.iter().enumerate() {
         for b in &state.nodes[i + 1..] {
             if let Some(index) = mismatch(&a.log, &b.log) {

@@ -15,11 +15,11 @@ mod no_stale_read;
 mod state_machine_safety;
 
 use crate::history::History;
-use crate::node::Facts;
+use crate::node::NodeFacts;
 
 /// All nodes at one time, and the history.
 pub struct State<'a> {
-    pub nodes: &'a [&'a Facts],
+    pub nodes: &'a [&'a NodeFacts],
     pub history: &'a History,
 }
 
@@ -31,7 +31,7 @@ pub struct Property {
     /// Returns the reason why a state violates the property.
     pub of_state: fn(&State<'_>) -> Option<String>,
     /// Returns the reason why a node's step violates the property.
-    pub of_step: fn(&Facts, &Facts) -> Option<String>,
+    pub of_step: fn(&NodeFacts, &NodeFacts) -> Option<String>,
 }
 
 impl Property {
@@ -46,7 +46,7 @@ impl Property {
     const fn of_steps(
         name: &'static str,
         section: &'static str,
-        of_step: fn(&Facts, &Facts) -> Option<String>,
+        of_step: fn(&NodeFacts, &NodeFacts) -> Option<String>,
     ) -> Property {
         Property { name, section, of_state: |_| None, of_step }
     }

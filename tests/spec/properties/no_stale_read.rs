@@ -11,9 +11,9 @@
 
 use super::{Property, State};
 
-pub const PROPERTY: Property = Property::of_states("No stale read", "§8", judge);
+pub const PROPERTY: Property = Property::of_states("No stale read", "§8", check);
 
-fn judge(state: &State<'_>) -> Option<String> {
+fn check(state: &State<'_>) -> Option<String> {
     let (ticket, at, needed) = state.history.stale?;
     Some(format!(
         "read {ticket} was served as of entry {at}, but entry {needed} was applied before it came"

@@ -15,9 +15,9 @@
 
 use super::{Property, State};
 
-pub const PROPERTY: Property = Property::of_states("State Machine Safety", "§5.4.3", judge);
+pub const PROPERTY: Property = Property::of_states("State Machine Safety", "§5.4.3", check);
 
-fn judge(state: &State<'_>) -> Option<String> {
+fn check(state: &State<'_>) -> Option<String> {
     state.nodes.iter().find_map(|node| {
         let decided = state.history.decided.iter().map(|(entry, _)| entry);
         let (_, other) = node.machine.iter().zip(decided).find(|(ours, first)| ours != first)?;

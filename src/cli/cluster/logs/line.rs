@@ -5,12 +5,12 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::Level;
 
-use crate::observe::log::in_words;
+use crate::observe::log::format_fields;
 use crate::types::NodeId;
 
 /// Log line with its source, time and level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct LogLine {
     /// Node that wrote the line, or `None` for the supervisor.
     pub node: Option<NodeId>,
     /// Time in RFC 3339 and UTC, so that text order is time order. A line without a time (such as
@@ -26,10 +26,10 @@ pub struct Line {
     pub fields: Option<Map<String, Value>>,
 }
 
-impl Line {
+impl LogLine {
     /// Parses a line that follows `last`.
-    pub fn read(node: Option<NodeId>, text: &str, last: &Line) -> Line {
-        let inherited = Line {
+    pub fn parse(node: Option<NodeId>, text: &str, last: &LogLine) -> LogLine {
+        let inherited = LogLine {
             node,
             time: last.time.clone(),
             level: last.level.clone(),
@@ -44,11 +44,11 @@ impl Line {
             };
             let time = word("timestamp", inherited.time);
             let level = word("level", inherited.level);
-            return Line { time, level, fields: Some(fields), ..inherited };
+            return LogLine { time, level, fields: Some(fields), ..inherited };
         }
-        match in_text(text) {
+        match split_text_line(text) {
             Some((time, level, _)) => {
-                Line { time: time.to_owned(), level: level.to_string(), ..inherited }
+                LogLine { time: time.to_owned(), level: level.to_string(), ..inherited }
             }
             None => inherited,
         }
@@ -61,36 +61,36 @@ impl Line {
     }
 
     /// Formats the line for people, with colours.
-    pub fn shown(&self) -> String {
-        let whose = self.node.map_or_else(|| "s".to_owned(), |node| node.to_string());
-        let said = match (&self.fields, in_text(&self.text)) {
-            (Some(fields), _) => in_words(fields),
-            (None, Some((_, _, said))) => said.to_owned(),
-            (None, None) => return format!("{whose} │ {}", self.text),
+    pub fn render(&self) -> String {
+        let source = self.node.map_or_else(|| "s".to_owned(), |node| node.to_string());
+        let message = match (&self.fields, split_text_line(&self.text)) {
+            (Some(fields), _) => format_fields(fields),
+            (None, Some((_, _, message))) => message.to_owned(),
+            (None, None) => return format!("{source} │ {}", self.text),
         };
         let colour = match &self.level[..] {
             "ERROR" => Style::new().fg_color(Some(AnsiColor::Red.into())),
             "WARN" => Style::new().fg_color(Some(AnsiColor::Yellow.into())),
             _ => Style::new(),
         };
-        format!("{whose} │ {} {colour}{:>5}{colour:#} {said}", self.time, self.level)
+        format!("{source} │ {} {colour}{:>5}{colour:#} {message}", self.time, self.level)
     }
 }
 
 /// Splits a line of text into time, level and message.
-fn in_text(line: &str) -> Option<(&str, Level, &str)> {
+fn split_text_line(line: &str) -> Option<(&str, Level, &str)> {
     let (time, rest) = line.split_once(' ')?;
-    let (level, said) = rest.trim_start().split_once(' ')?;
+    let (level, message) = rest.trim_start().split_once(' ')?;
     let is_time = time.len() >= 20 && time.as_bytes()[10] == b'T' && time.ends_with('Z');
-    is_time.then_some((time, level.parse().ok()?, said))
+    is_time.then_some((time, level.parse().ok()?, message))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Line {
-        Line::read(Some(NodeId(1)), text, &Line::default())
+    fn read(text: &str) -> LogLine {
+        LogLine::parse(Some(NodeId(1)), text, &LogLine::default())
     }
 
     #[test]
@@ -102,8 +102,8 @@ mod tests {
         );
         let json = read(json);
         assert_eq!((&text.time, &text.level), (&json.time, &json.level));
-        assert_eq!(text.shown(), json.shown());
-        let shown = anstream::adapter::strip_str(&text.shown()).to_string();
+        assert_eq!(text.render(), json.render());
+        let shown = anstream::adapter::strip_str(&text.render()).to_string();
         assert_eq!(shown, "1 │ 2026-11-23T10:00:01.000000Z  INFO leads node=1 term=2");
         assert!(text.fields.is_none() && json.fields.unwrap()["term"] == 2);
     }
@@ -111,16 +111,16 @@ mod tests {
     #[test]
     fn a_line_without_a_time_inherits_time_and_level() {
         let first = read("2026-11-23T10:00:01.000000Z ERROR a panic");
-        let rest = Line::read(Some(NodeId(1)), "  at line 3", &first);
+        let rest = LogLine::parse(Some(NodeId(1)), "  at line 3", &first);
         assert_eq!((&rest.time, &rest.level), (&first.time, &first.level));
-        assert_eq!(rest.shown(), "1 │   at line 3");
+        assert_eq!(rest.render(), "1 │   at line 3");
         assert!(rest.is_at_least(Level::ERROR));
     }
 
     #[test]
     fn a_message_cannot_forge_lines_or_escape_sequences() {
         let line = read(r#"{"timestamp":"t","level":"WARN","message":"a\n2 │ b\u001b[2J"}"#);
-        assert!(line.shown().ends_with(r"a\n2 │ b\u{1b}[2J"), "{}", line.shown());
+        assert!(line.render().ends_with(r"a\n2 │ b\u{1b}[2J"), "{}", line.render());
     }
 
     #[test]
@@ -129,6 +129,6 @@ mod tests {
         assert!(warning.is_at_least(Level::INFO) && warning.is_at_least(Level::WARN));
         assert!(!warning.is_at_least(Level::ERROR));
         assert!(read("nobody knows").is_at_least(Level::ERROR));
-        assert_eq!(read("{not json").shown(), "1 │ {not json");
+        assert_eq!(read("{not json").render(), "1 │ {not json");
     }
 }

@@ -13,21 +13,21 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::Level;
 
-use self::line::Line;
-use self::merge::Merge;
+use self::line::LogLine;
+use self::merge::LogMerger;
 use self::tail::Tail;
 use crate::cli::Global;
-use crate::cli::failure::{Failure, Outcome};
+use crate::cli::connection;
+use crate::cli::failure::{CommandResult, Failure};
 use crate::cli::output::{self, Format};
-use crate::cli::reach;
 use crate::config::ClusterDirectory;
 use crate::types::NodeId;
 
 /// Interval between reads of the files with `-f`.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Number of reads between searches for the files of new members.
-const LOOKS: u32 = 10;
+const POLLS_PER_RESCAN: u32 = 10;
 
 /// Show the logs of the nodes and their supervisor, merged by time
 ///
@@ -49,7 +49,7 @@ pub struct Logs {
     #[arg(short, long)]
     pub follow: bool,
     /// Node whose log to show [default: all nodes and the supervisor]
-    #[arg(long, value_name = "ID", value_parser = reach::parse_node)]
+    #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
     /// Minimum severity of the lines to show
     #[arg(long, value_name = "error|warn|info|debug|trace", default_value = "trace",
@@ -65,29 +65,29 @@ fn parse_level(text: &str) -> Result<Level, String> {
     text.parse().map_err(|_| format!("`{text}` is not one of error, warn, info, debug, trace"))
 }
 
-pub async fn run(global: &Global, command: Logs) -> Outcome {
-    let directory = reach::directory(global)?;
-    let mut files = Files::default();
+pub async fn run(global: &Global, command: Logs) -> CommandResult {
+    let directory = connection::directory(global)?;
+    let mut files = LogFiles::default();
     files.update(global, &directory, command.node)?;
     if let (true, Some(node)) = (files.0.is_empty(), command.node) {
         return Err(Failure::usage(format!("there is no node {node}")));
     }
-    let mut merge = Merge::default();
-    merge.looked(files.more(command.level).await?);
-    let mut newest = merge.rest();
+    let mut merge = LogMerger::default();
+    merge.add_pass(files.read_new_lines(command.level).await?);
+    let mut newest = merge.finish();
     newest.drain(..newest.len().saturating_sub(command.lines as usize));
     if !command.follow {
         newest.iter().try_for_each(|line| print(global, line))?;
         return Ok(0);
     }
-    let mut merge = Merge::default();
-    merge.looked(newest);
-    for look in 1_u32.. {
-        sleep(POLL).await;
-        if look.is_multiple_of(LOOKS) {
+    let mut merge = LogMerger::default();
+    merge.add_pass(newest);
+    for poll in 1_u32.. {
+        sleep(POLL_INTERVAL).await;
+        if poll.is_multiple_of(POLLS_PER_RESCAN) {
             files.update(global, &directory, command.node)?;
         }
-        let lines = merge.looked(files.more(command.level).await?);
+        let lines = merge.add_pass(files.read_new_lines(command.level).await?);
         lines.iter().try_for_each(|line| print(global, line))?;
     }
     Ok(0)
@@ -95,9 +95,9 @@ pub async fn run(global: &Global, command: Logs) -> Outcome {
 
 /// Log files with their read positions.
 #[derive(Default)]
-struct Files(Vec<Tail>);
+struct LogFiles(Vec<Tail>);
 
-impl Files {
+impl LogFiles {
     /// Adds files that are new. If `only` is set, adds only the file of that node.
     fn update(
         &mut self,
@@ -105,31 +105,31 @@ impl Files {
         directory: &ClusterDirectory,
         only: Option<NodeId>,
     ) -> Result<(), Failure> {
-        let nodes = reach::endpoints(global, directory)?.into_iter().map(|(node, _)| node);
+        let nodes = connection::endpoints(global, directory)?.into_iter().map(|(node, _)| node);
         let nodes = nodes.map(|node| (Some(node), directory.node(node).log_file()));
         let all = nodes.chain([(None, directory.supervisor_log())]);
-        for (whose, path) in all.filter(|(whose, _)| only.is_none() || *whose == only) {
-            if !self.0.iter().any(|file| file.whose == whose) {
-                self.0.push(Tail::new(whose, path));
+        for (source, path) in all.filter(|(source, _)| only.is_none() || *source == only) {
+            if !self.0.iter().any(|file| file.source == source) {
+                self.0.push(Tail::new(source, path));
             }
         }
         Ok(())
     }
 
     /// Reads the lines written since the last call that are severe enough.
-    async fn more(&mut self, level: Level) -> Result<Vec<Line>, Failure> {
+    async fn read_new_lines(&mut self, level: Level) -> Result<Vec<LogLine>, Failure> {
         let mut lines = Vec::new();
         for file in &mut self.0 {
-            lines.extend(file.more().await?);
+            lines.extend(file.read_new_lines().await?);
         }
         lines.retain(|line| line.is_at_least(level));
         Ok(lines)
     }
 }
 
-fn print(global: &Global, line: &Line) -> Result<(), Failure> {
+fn print(global: &Global, line: &LogLine) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json_line(line),
-        Format::Table | Format::Name => output::line(line.shown()),
+        Format::Table | Format::Name => output::line(line.render()),
     }
 }

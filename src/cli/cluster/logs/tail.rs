@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
-use super::line::Line;
+use super::line::LogLine;
 use crate::cli::failure::Failure;
 use crate::types::NodeId;
 
@@ -15,35 +15,42 @@ const TAIL_BYTES: u64 = 4 << 20;
 
 /// Reader of the end of a log file. It continues with the next file after a rotation.
 pub struct Tail {
-    pub whose: Option<NodeId>,
+    pub source: Option<NodeId>,
     path: PathBuf,
     file: Option<File>,
     position: u64,
     /// Line that is not complete yet.
-    rest: Vec<u8>,
+    partial_line: Vec<u8>,
     /// Last complete line.
-    last: Line,
+    last: LogLine,
 }
 
 impl Tail {
-    pub fn new(whose: Option<NodeId>, path: PathBuf) -> Tail {
-        Tail { whose, path, file: None, position: 0, rest: Vec::new(), last: Line::default() }
+    pub fn new(source: Option<NodeId>, path: PathBuf) -> Tail {
+        Tail {
+            source,
+            path,
+            file: None,
+            position: 0,
+            partial_line: Vec::new(),
+            last: LogLine::default(),
+        }
     }
 
     /// Returns the complete lines written since the last call.
-    pub async fn more(&mut self) -> Result<Vec<Line>, Failure> {
-        let cannot = |path: &Path, error: std::io::Error| {
+    pub async fn read_new_lines(&mut self) -> Result<Vec<LogLine>, Failure> {
+        let read_failure = |path: &Path, error: std::io::Error| {
             Failure::failed(format!("cannot read {}: {error}", path.display()))
         };
-        let mut bytes = std::mem::take(&mut self.rest);
+        let mut bytes = std::mem::take(&mut self.partial_line);
         let result = self.read(&mut bytes).await;
-        result.map_err(|error| cannot(&self.path, error))?;
+        result.map_err(|error| read_failure(&self.path, error))?;
         let end = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
-        self.rest = bytes.split_off(end);
+        self.partial_line = bytes.split_off(end);
         let text = String::from_utf8_lossy(&bytes);
         let mut lines = Vec::new();
         for text in text.lines().filter(|text| !text.is_empty()) {
-            self.last = Line::read(self.whose, text, &self.last);
+            self.last = LogLine::parse(self.source, text, &self.last);
             lines.push(self.last.clone());
         }
         Ok(lines)
@@ -55,27 +62,27 @@ impl Tail {
         }
         // If the file was rotated or truncated, start at the beginning of the current one. The rest
         // of the old file has been read above.
-        let there = match tokio::fs::metadata(&self.path).await {
-            Ok(there) => there,
+        let on_disk = match tokio::fs::metadata(&self.path).await {
+            Ok(on_disk) => on_disk,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error),
         };
         if let Some(file) = &self.file {
             use std::os::unix::fs::MetadataExt;
-            let same = file.metadata().await?.ino() == there.ino();
-            if same && there.len() >= self.position {
+            let same = file.metadata().await?.ino() == on_disk.ino();
+            if same && on_disk.len() >= self.position {
                 return Ok(());
             }
             self.position = 0;
         }
-        let within = self.file.is_none() && there.len() > TAIL_BYTES;
+        let starts_mid_file = self.file.is_none() && on_disk.len() > TAIL_BYTES;
         let mut file = File::open(&self.path).await?;
-        if within {
-            self.position = there.len() - TAIL_BYTES;
+        if starts_mid_file {
+            self.position = on_disk.len() - TAIL_BYTES;
             file.seek(SeekFrom::Start(self.position)).await?;
         }
         self.position += (&mut file).take(TAIL_BYTES).read_to_end(bytes).await? as u64;
-        if within {
+        if starts_mid_file {
             // Discard the incomplete first line.
             let end = bytes.iter().position(|byte| *byte == b'\n').map_or(bytes.len(), |at| at + 1);
             bytes.drain(..end);
@@ -96,17 +103,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.log");
         let mut tail = Tail::new(Some(NodeId(1)), path.clone());
-        let read = |lines: Vec<Line>| lines.into_iter().map(|l| l.text).collect::<Vec<_>>();
-        assert!(tail.more().await.unwrap().is_empty());
+        let read = |lines: Vec<LogLine>| lines.into_iter().map(|l| l.text).collect::<Vec<_>>();
+        assert!(tail.read_new_lines().await.unwrap().is_empty());
         let mut file = std::fs::File::create(&path).unwrap();
         write!(file, "one\ntw").unwrap();
-        assert_eq!(read(tail.more().await.unwrap()), ["one"]);
+        assert_eq!(read(tail.read_new_lines().await.unwrap()), ["one"]);
         writeln!(file, "o").unwrap();
-        assert_eq!(read(tail.more().await.unwrap()), ["two"]);
+        assert_eq!(read(tail.read_new_lines().await.unwrap()), ["two"]);
         writeln!(file, "three").unwrap();
         std::fs::rename(&path, directory.path().join("node.1.log")).unwrap();
         std::fs::write(&path, "four\n").unwrap();
-        assert_eq!(read(tail.more().await.unwrap()), ["three", "four"]);
-        assert!(tail.more().await.unwrap().is_empty());
+        assert_eq!(read(tail.read_new_lines().await.unwrap()), ["three", "four"]);
+        assert!(tail.read_new_lines().await.unwrap().is_empty());
     }
 }

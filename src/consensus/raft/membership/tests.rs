@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::consensus::raft::{Message, Raft};
 use crate::consensus::{
-    Config, Configuration, Consensus, Entry, Input, Payload, Saved, SnapshotMark,
+    Config, Configuration, Consensus, Entry, Input, Payload, PersistedState, SnapshotMetadata,
 };
 use crate::types::{Instant, LogIndex, NodeId, Term};
 
@@ -28,9 +28,9 @@ fn append(term: u64, previous: (u64, u64), entries: Vec<Entry>) -> Input<Raft> {
 #[test]
 fn a_configuration_holds_from_its_append_until_its_removal() {
     let born = voters(&[1, 2, 3]);
-    let saved = Saved {
+    let saved = PersistedState {
         hard_state: Default::default(),
-        snapshot: SnapshotMark::default(),
+        snapshot: SnapshotMetadata::default(),
         log_start: (LogIndex(0), Term(0)),
         configurations: vec![(LogIndex(1), born.clone())],
         term_runs: vec![(LogIndex(1), Term(1))],

@@ -16,11 +16,11 @@ const END_HEADERS: u8 = 4;
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
 
 /// Bytes that a client is about to send.
-struct Sent(Vec<u8>);
+struct FrameBuffer(Vec<u8>);
 
-impl Sent {
-    fn begin() -> Sent {
-        let mut sent = Sent(HTTP2.to_vec());
+impl FrameBuffer {
+    fn new() -> FrameBuffer {
+        let mut sent = FrameBuffer(HTTP2_PREFACE.to_vec());
         sent.frame(SETTINGS, 0, 0, &[]);
         sent
     }
@@ -78,10 +78,10 @@ fn a_client_may_name_the_server_by_its_url() {
     // `http://127.0.0.1:2379` in Huffman code, after its length.
     const CODED: &[u8] = b"\x8f\x9d\x29\xae\xe3\x0c\x04\x4e\xae\x05\xc0\xb8\x6e\x09\x97\x5f";
     locally(async {
-        let listening = Listening::begin(GrpcLimits::default()).await;
+        let test_server = TestServer::start(GrpcLimits::default()).await;
         for authority in [AUTHORITY, b"\x15http://127.0.0.1:2379", CODED] {
-            let mut socket = TcpStream::connect(listening.address).await.unwrap();
-            let mut sent = Sent::begin();
+            let mut socket = TcpStream::connect(test_server.address).await.unwrap();
+            let mut sent = FrameBuffer::new();
             sent.call(1, HEALTH, authority);
             socket.write_all(&sent.0).await.unwrap();
             assert_eq!(outcome(&mut socket, 1).await, HEADERS, "{}", authority.escape_ascii());
@@ -93,9 +93,9 @@ fn a_client_may_name_the_server_by_its_url() {
 fn calls_canceled_while_the_node_was_paused_do_not_close_the_connection() {
     const CALLS: u32 = 1000;
     locally(async {
-        let listening = Listening::begin(GrpcLimits::default()).await;
-        let mut socket = std::net::TcpStream::connect(listening.address).unwrap();
-        let mut sent = Sent::begin();
+        let test_server = TestServer::start(GrpcLimits::default()).await;
+        let mut socket = std::net::TcpStream::connect(test_server.address).unwrap();
+        let mut sent = FrameBuffer::new();
         for stream in (1..2 * CALLS).step_by(2) {
             sent.head(stream, "/x", AUTHORITY);
             sent.frame(RESET, 0, stream, &8_u32.to_be_bytes());
@@ -113,9 +113,9 @@ fn calls_canceled_while_the_node_was_paused_do_not_close_the_connection() {
 fn any_number_of_keep_alives_may_wait() {
     const KEEP_ALIVES: usize = 30_000;
     locally(async {
-        let listening = Listening::begin(GrpcLimits::default()).await;
-        let mut socket = TcpStream::connect(listening.address).await.unwrap();
-        let mut sent = Sent::begin();
+        let test_server = TestServer::start(GrpcLimits::default()).await;
+        let mut socket = TcpStream::connect(test_server.address).await.unwrap();
+        let mut sent = FrameBuffer::new();
         sent.head(1, "/etcdserverpb.Lease/LeaseKeepAlive", AUTHORITY);
         for _ in 0..KEEP_ALIVES {
             sent.frame(0, 0, 1, &[0, 0, 0, 0, 2, 8, 7]);
@@ -129,9 +129,9 @@ fn any_number_of_keep_alives_may_wait() {
 
 /// Opens a connection and makes a call. Returns `None` if the server closes the connection instead
 /// of answering.
-async fn answered(listening: &Listening, path: &str) -> Option<TcpStream> {
-    let mut socket = TcpStream::connect(listening.address).await.unwrap();
-    let mut sent = Sent::begin();
+async fn answered(test_server: &TestServer, path: &str) -> Option<TcpStream> {
+    let mut socket = TcpStream::connect(test_server.address).await.unwrap();
+    let mut sent = FrameBuffer::new();
     sent.call(1, path, AUTHORITY);
     socket.write_all(&sent.0).await.ok()?;
     matches!(socket.read(&mut [0; 9]).await, Ok(1..)).then_some(socket)
@@ -143,19 +143,19 @@ fn an_idle_connection_is_evicted_and_a_new_one_is_closed_if_all_are_busy() {
     locally(async {
         let idle = Duration::from_millis(50);
         let limits = GrpcLimits { connections: 2, idle, ..GrpcLimits::default() };
-        let listening = Listening::begin(limits).await;
-        let mut idle = answered(&listening, HEALTH).await.unwrap();
-        let _first = answered(&listening, WATCH).await.unwrap();
+        let test_server = TestServer::start(limits).await;
+        let mut idle = answered(&test_server, HEALTH).await.unwrap();
+        let _first = answered(&test_server, WATCH).await.unwrap();
         let _second = loop {
-            if let Some(socket) = answered(&listening, WATCH).await {
+            if let Some(socket) = answered(&test_server, WATCH).await {
                 break socket;
             }
         };
         let mut rest = Vec::new();
-        let ended = tokio::time::timeout(PATIENCE, idle.read_to_end(&mut rest)).await;
+        let ended = tokio::time::timeout(TIMEOUT, idle.read_to_end(&mut rest)).await;
         assert!(ended.is_ok(), "the idle connection was not evicted");
         for _ in 0..3 {
-            assert!(answered(&listening, HEALTH).await.is_none());
+            assert!(answered(&test_server, HEALTH).await.is_none());
         }
     });
 }

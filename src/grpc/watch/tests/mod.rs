@@ -12,31 +12,32 @@ use bytes::Bytes;
 
 use super::hub::Source;
 use crate::kv::{
-    Change, Command, DeleteRangeRequest, Effect, Machine, Operation, RequestOp, Transaction,
+    Change, Command, DeleteRangeRequest, Operation, OperationResult, RequestOp, StateMachine,
+    Transaction,
 };
 use crate::types::{LogIndex, Revision};
 
 /// State machine with a list of all its changes.
-struct World {
-    machine: RefCell<Machine>,
+struct TestStore {
+    machine: RefCell<StateMachine>,
     changes: RefCell<Vec<Change>>,
 }
 
-impl Source for World {
-    fn look(&self, look: &mut dyn FnMut(&Machine)) {
+impl Source for TestStore {
+    fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
         look(&self.machine.borrow());
     }
 }
 
-impl World {
-    fn new() -> Rc<World> {
-        let world = World { machine: RefCell::default(), changes: RefCell::default() };
-        world.apply(Operation::RaiseVersion { to: 2 });
-        world.apply(Operation::RaiseVersion { to: 3 });
-        Rc::new(world)
+impl TestStore {
+    fn new() -> Rc<TestStore> {
+        let store = TestStore { machine: RefCell::default(), changes: RefCell::default() };
+        store.apply(Operation::RaiseVersion { to: 2 });
+        store.apply(Operation::RaiseVersion { to: 3 });
+        Rc::new(store)
     }
 
-    fn apply(&self, operation: Operation) -> Effect {
+    fn apply(&self, operation: Operation) -> OperationResult {
         let mut machine = self.machine.borrow_mut();
         let coming = Revision(machine.revision().0 + 1);
         let index = LogIndex(machine.applied_index().0 + 1);
@@ -54,13 +55,13 @@ impl World {
 
     fn put(&self, number: usize, bytes: usize) {
         let (key, value) = (name(number), Bytes::from(vec![7; bytes]));
-        assert!(matches!(self.apply(Operation::Put { key, value }), Effect::Put { .. }));
+        assert!(matches!(self.apply(Operation::Put { key, value }), OperationResult::Put { .. }));
     }
 
     fn transaction(&self, success: Vec<RequestOp>) {
         let transaction = Transaction { success, ..Transaction::default() };
         let effect = self.apply(Operation::Transaction(transaction));
-        assert!(matches!(effect, Effect::Transaction(_)), "{effect:?}");
+        assert!(matches!(effect, OperationResult::Transaction(_)), "{effect:?}");
     }
 
     fn delete_from(&self, number: usize) {

@@ -12,16 +12,16 @@ use tonic::transport::Endpoint;
 use tonic_prost::ProstCodec;
 
 use super::super::hub::{Hub, HubOptions};
-use super::World;
+use super::TestStore;
 use super::stream::key;
 use crate::grpc::backend::Backends;
-use crate::grpc::idle;
 use crate::grpc::pb::etcdserverpb as pb;
 use crate::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::grpc::server::{GrpcLimits, Server};
-use crate::grpc::{Meter, MetricsPage};
+use crate::grpc::stub_backend;
+use crate::grpc::{CallMetrics, MetricsPage};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn no_metrics() -> MetricsPage {
     Rc::new(|| http::Response::new(http_body_util::Full::default()))
@@ -31,20 +31,20 @@ fn no_metrics() -> MetricsPage {
 fn progress_notifications_continue_after_the_client_half_closes() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     LocalSet::new().block_on(&runtime, async {
-        let world = World::new();
+        let store = TestStore::new();
         let options = HubOptions { progress: Duration::from_millis(20), ..HubOptions::default() };
-        let hub = Rc::new(Hub::new(world.clone(), options));
+        let hub = Rc::new(Hub::new(store.clone(), options));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let backends: Backends = {
             let hub = hub.clone();
-            Rc::new(move || idle::node(Some(&hub)))
+            Rc::new(move || stub_backend::node(Some(&hub)))
         };
         let server = Rc::new(Server::new(
             GrpcLimits::default(),
             backends,
             no_metrics(),
-            Rc::new(Meter::new()),
+            Rc::new(CallMetrics::new()),
         ));
         let server = tokio::task::spawn_local(server.serve(listener));
         let running = tokio::task::spawn_local(hub.clone().run());
@@ -60,7 +60,7 @@ fn progress_notifications_continue_after_the_client_half_closes() {
         let answers = grpc.streaming(tonic::Request::new(requests), path, codec).await;
         let mut answers = answers.unwrap().into_inner();
         let mut next = async || {
-            let next = tokio::time::timeout(PATIENCE, answers.next()).await;
+            let next = tokio::time::timeout(TIMEOUT, answers.next()).await;
             next.expect("no message arrived").expect("the stream ended").unwrap()
         };
         assert!(next().await.created);
@@ -69,13 +69,13 @@ fn progress_notifications_continue_after_the_client_half_closes() {
             assert_eq!((message.watch_id, message.events.len()), (0, 0));
             assert_eq!(message.header.unwrap().revision, 1);
         }
-        world.put(1, 1);
-        hub.moved(world.revision());
-        let mut heard = next().await;
-        while heard.events.is_empty() {
-            heard = next().await;
+        store.put(1, 1);
+        hub.moved(store.revision());
+        let mut received = next().await;
+        while received.events.is_empty() {
+            received = next().await;
         }
-        assert_eq!(heard.events[0].kv.as_ref().unwrap().mod_revision, 2);
+        assert_eq!(received.events[0].kv.as_ref().unwrap().mod_revision, 2);
         assert_eq!(hub.figures().feeds, 1);
         drop(answers);
         let gone = async {
@@ -83,7 +83,7 @@ fn progress_notifications_continue_after_the_client_half_closes() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, gone).await.expect("the watch was not removed");
+        tokio::time::timeout(TIMEOUT, gone).await.expect("the watch was not removed");
         assert_eq!(hub.figures().watches, 0);
         server.abort();
         running.abort();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{LEAST, MOST, Tree};
+use super::{MAX_FANOUT, MIN_FANOUT, Tree};
 use crate::kv::store::inline_key::InlineKey;
 
 #[derive(Clone, Debug)]
@@ -57,7 +57,7 @@ impl<V> Child<V> {
 }
 
 /// Returns the index of the child that holds a key, if any does.
-pub(super) fn child_of<V>(children: &[Child<V>], key: &[u8]) -> usize {
+pub(super) fn child_index<V>(children: &[Child<V>], key: &[u8]) -> usize {
     children[1..].partition_point(|child| child.from.as_bytes() <= key)
 }
 
@@ -70,20 +70,20 @@ pub(super) fn insert<V: Clone>(node: &mut Node<V>, key: InlineKey, value: V) -> 
     match node {
         Node::Leaf(entries) => match find(entries, key.as_bytes()) {
             Ok(at) => Inserted::Replaced(std::mem::replace(&mut entries[at].1, value)),
-            Err(at) => match place(entries, at, (key, value)) {
+            Err(at) => match insert_or_split(entries, at, (key, value)) {
                 None => Inserted::Added,
                 Some(right) => Inserted::Split(Child::of_leaf(right)),
             },
         },
         Node::Branch(children) => {
-            let at = child_of(children, key.as_bytes());
+            let at = child_index(children, key.as_bytes());
             let child = &mut children[at];
             child.len += 1;
             match insert(Arc::make_mut(&mut child.node), key, value) {
                 Inserted::Added => Inserted::Added,
                 Inserted::Split(right) => {
                     child.len -= right.len;
-                    match place(children, at + 1, right) {
+                    match insert_or_split(children, at + 1, right) {
                         None => Inserted::Added,
                         Some(right) => Inserted::Split(Child::of_branch(right)),
                     }
@@ -99,13 +99,13 @@ pub(super) fn insert<V: Clone>(node: &mut Node<V>, key: InlineKey, value: V) -> 
 
 /// Inserts an element into a list. If the list is full, splits it and returns its end, which is
 /// never empty.
-pub(super) fn place<T>(list: &mut Vec<T>, at: usize, one: T) -> Option<Vec<T>> {
-    if list.len() < MOST {
+pub(super) fn insert_or_split<T>(list: &mut Vec<T>, at: usize, one: T) -> Option<Vec<T>> {
+    if list.len() < MAX_FANOUT {
         list.insert(at, one);
         return None;
     }
     // Keys often arrive in order; this cut then leaves the left node nearly full.
-    let cut = if at == MOST { MOST - LEAST } else { MOST / 2 };
+    let cut = if at == MAX_FANOUT { MAX_FANOUT - MIN_FANOUT } else { MAX_FANOUT / 2 };
     let mut right = list.split_off(cut);
     match at.checked_sub(cut).filter(|at| *at > 0) {
         Some(at) => right.insert(at, one),
@@ -121,11 +121,11 @@ pub(super) fn remove<V: Clone>(node: &mut Node<V>, key: &[u8]) -> Option<(Inline
             Some(entries.remove(at))
         }
         Node::Branch(children) => {
-            let at = child_of(children, key);
+            let at = child_index(children, key);
             let child = &mut children[at];
             let removed = remove(Arc::make_mut(&mut child.node), key)?;
             child.len -= 1;
-            if child.node.size() < LEAST && children.len() > 1 {
+            if child.node.size() < MIN_FANOUT && children.len() > 1 {
                 let left = at.saturating_sub(1);
                 let right = children.remove(left + 1);
                 if let Some(rest) = join(&mut children[left], right) {
@@ -149,12 +149,12 @@ pub(super) fn join<V: Clone>(left: &mut Child<V>, right: Child<V>) -> Option<Chi
 pub(super) fn merge<V: Clone>(left: &mut Node<V>, right: Child<V>) -> Option<Child<V>> {
     match (left, Arc::unwrap_or_clone(right.node)) {
         (Node::Leaf(left), Node::Leaf(mut entries)) => {
-            spread(left, &mut entries);
+            rebalance(left, &mut entries);
             (!entries.is_empty()).then(|| Child::of_leaf(entries))
         }
         (Node::Branch(left), Node::Branch(mut children)) => {
             children[0].from = right.from;
-            spread(left, &mut children);
+            rebalance(left, &mut children);
             (!children.is_empty()).then(|| Child::of_branch(children))
         }
         (Node::Leaf(_), Node::Branch(_)) | (Node::Branch(_), Node::Leaf(_)) => {
@@ -163,9 +163,9 @@ pub(super) fn merge<V: Clone>(left: &mut Node<V>, right: Child<V>) -> Option<Chi
     }
 }
 
-pub(super) fn spread<T>(left: &mut Vec<T>, right: &mut Vec<T>) {
+pub(super) fn rebalance<T>(left: &mut Vec<T>, right: &mut Vec<T>) {
     let all = left.len() + right.len();
-    if all <= MOST {
+    if all <= MAX_FANOUT {
         left.append(right);
     } else if left.len() < all / 2 {
         let missing = all / 2 - left.len();
@@ -191,7 +191,7 @@ pub(super) fn push_back<V: Clone>(
     let all = child.len + right.len;
     let rest = push_back(Arc::make_mut(&mut child.node), levels - 1, right);
     child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
-    place(children, at + 1, rest?).map(Child::of_branch)
+    insert_or_split(children, at + 1, rest?).map(Child::of_branch)
 }
 
 /// Prepends `left`, given as a node and its number of entries, to a node that is `levels` above it
@@ -208,7 +208,7 @@ pub(super) fn push_front<V: Clone>(
             let all = child.len + left.1;
             let rest = push_front(Arc::make_mut(&mut child.node), levels - 1, left, from);
             child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
-            place(children, 1, rest?).map(Child::of_branch)
+            insert_or_split(children, 1, rest?).map(Child::of_branch)
         }
         Node::Branch(_) | Node::Leaf(_) => {
             let node_before = std::mem::replace(node, Arc::unwrap_or_clone(left.0));
@@ -227,7 +227,7 @@ pub(super) fn split<V: Clone>(node: Arc<Node<V>>, height: usize, key: &[u8]) -> 
             (Tree::of_leaf(entries), Tree::of_leaf(right))
         }
         Node::Branch(mut children) => {
-            let behind = children.split_off(child_of(&children, key) + 1);
+            let behind = children.split_off(child_index(&children, key) + 1);
             let cut = children.pop().map(|child| split(child.node, height - 1, key));
             let (middle, mut right) = cut.unwrap_or_default();
             let mut left = Tree::of_children(children, height);

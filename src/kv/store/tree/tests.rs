@@ -60,7 +60,7 @@ fn check(tree: &Tree<u32>) {
 }
 
 fn check_node(node: &Node<u32>, height: usize, is_root: bool) -> usize {
-    assert!(node.size() >= if is_root { 1 } else { LEAST });
+    assert!(node.size() >= if is_root { 1 } else { MIN_FANOUT });
     match node {
         Node::Leaf(entries) => {
             assert_eq!(height, 0);

@@ -10,7 +10,7 @@ use crate::consensus::{Config, Configuration};
 use crate::kv::{Command, Operation, Outcome, SessionId, SessionStamp};
 use crate::replica::{Event, Options, Output, PeerMessage, Replica, Request, Response};
 use crate::storage::{Identity, MemoryDisk, SegmentLog};
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Ticket};
+use crate::types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ struct Group {
     now: Instant,
     nodes: BTreeMap<NodeId, (Replica<Raft, MemoryDisk>, MemoryDisk)>,
     network: VecDeque<(NodeId, NodeId, PeerMessage<Message>)>,
-    answers: BTreeMap<Ticket, Response>,
+    answers: BTreeMap<RequestId, Response>,
 }
 
 impl Group {
@@ -90,7 +90,7 @@ impl Group {
 
     fn ask(&mut self, id: u64, ticket: u64, command: &Bytes) {
         let request = Request::Write { command: command.clone() };
-        let ticket = Ticket(ticket);
+        let ticket = RequestId(ticket);
         self.turn(NodeId(id), Event::Client { ticket, request, timeout: TIMEOUT, trace: None });
     }
 
@@ -99,7 +99,7 @@ impl Group {
     }
 
     fn outcome(&self, ticket: u64) -> Outcome {
-        match self.answers.get(&Ticket(ticket)) {
+        match self.answers.get(&RequestId(ticket)) {
             Some(Response::Written(outcome)) => Outcome::decode(outcome).unwrap(),
             other => panic!("request {ticket}: {other:?}"),
         }

@@ -17,7 +17,7 @@ fn chosen_ports_enter_the_state_and_displace_assigned_ones() {
     };
     state.nodes.get_mut(&NodeId(1)).unwrap().initialised = true;
     let peer = state.nodes[&NodeId(1)].peer.clone();
-    ports.put_into(&mut state).unwrap();
+    ports.apply_to(&mut state).unwrap();
     assert_eq!(state.nodes[&NodeId(1)].grpc, Some(local(taken)));
     assert_ne!(state.http.port(), taken);
     assert_eq!(state.nodes[&NodeId(1)].peer, peer, "the address is in its log");

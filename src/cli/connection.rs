@@ -1,0 +1,421 @@
+//! Connections from commands to their cluster, and error messages that name missing nodes.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::Global;
+use super::failure::{Exit, Failure};
+use super::units;
+use crate::client::{Client, ClientError, Options};
+use crate::config::{Address, ClusterDirectory, Home, NodeConfig};
+use crate::control::{ClusterStatus, ControlError, State, SupervisorClient};
+use crate::kv::Refusal;
+use crate::types::NodeId;
+
+/// Options for reaching the nodes of a cluster.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ConnectOptions {
+    /// Addresses of nodes (`unix:/path` or `tcp:127.0.0.1:PORT`), separated by commas [default:
+    /// those of --name, else KVRAFT_ENDPOINTS in the environment, else those of the default
+    /// cluster]
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS")]
+    pub endpoints: Vec<Address>,
+    /// Time limit for the request. A write that times out reports whether its outcome is unknown.
+    #[arg(
+        long,
+        default_value = "5s",
+        value_name = "TIME",
+        value_parser = units::parse_positive_duration
+    )]
+    pub timeout: Duration,
+}
+
+/// Options for reading from one node, or without contacting the leader.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub struct ReadOptions {
+    /// Read the local state of a replica: fast and possible without a quorum, but possibly outdated
+    #[arg(long)]
+    pub stale: bool,
+    /// Node to contact, instead of any node
+    #[arg(long, value_name = "ID", value_parser = parse_node)]
+    pub node: Option<NodeId>,
+}
+
+/// Parses a node ID.
+pub fn parse_node(text: &str) -> Result<NodeId, String> {
+    match text.parse() {
+        Ok(0) | Err(_) => Err("a node ID must be a number, 1 or greater".to_owned()),
+        Ok(number) => Ok(NodeId(number)),
+    }
+}
+
+impl ReadOptions {
+    pub fn consistency(&self) -> crate::replica::Consistency {
+        match self.stale {
+            true => crate::replica::Consistency::Stale,
+            false => crate::replica::Consistency::Linearizable,
+        }
+    }
+}
+
+/// Returns the directory of the selected cluster.
+pub fn directory(global: &Global) -> Result<ClusterDirectory, Failure> {
+    Ok(Home::from_environment()?.cluster(&global.name))
+}
+
+/// Creates the failure for a cluster that does not exist.
+pub fn no_cluster(global: &Global, directory: &ClusterDirectory) -> Failure {
+    let looked = directory.path().display();
+    Failure::failed(format!("there is no cluster `{}` (looked in {looked})", global.name))
+        .next(format!("start one: kvctl{} cluster up -n 5", global.flag()))
+        .next("or list the existing clusters: kvctl cluster list")
+}
+
+/// Creates the failure for a cluster that exists but is not running.
+pub fn not_running(global: &Global) -> Failure {
+    Failure::failed(format!("the cluster `{}` is not running", global.name))
+        .next(format!("start it: kvctl{} cluster up", global.flag()))
+}
+
+/// Reads the configuration files of all nodes, sorted by node.
+pub fn configurations(
+    global: &Global,
+    directory: &ClusterDirectory,
+) -> Result<Vec<NodeConfig>, Failure> {
+    if !directory.cluster_toml().exists() {
+        return Err(no_cluster(global, directory));
+    }
+    directory.check_owner()?;
+    let mut found = Vec::new();
+    for path in node_files(&directory.nodes()) {
+        found.push(NodeConfig::read(&path)?);
+    }
+    if found.is_empty() {
+        return Err(not_running(global));
+    }
+    found.sort_by_key(|config| config.node);
+    Ok(found)
+}
+
+/// Returns the client address of each node.
+pub fn endpoints(
+    global: &Global,
+    directory: &ClusterDirectory,
+) -> Result<Vec<(NodeId, Address)>, Failure> {
+    let all = configurations(global, directory)?;
+    Ok(all.into_iter().map(|config| (config.node, config.client)).collect())
+}
+
+/// Returns the path of every existing `node.toml`.
+fn node_files(nodes: &Path) -> Vec<std::path::PathBuf> {
+    let entries = std::fs::read_dir(nodes).into_iter().flatten().flatten();
+    entries.map(|entry| entry.path().join("node.toml")).filter(|path| path.exists()).collect()
+}
+
+/// Connection to a cluster, with the context needed to explain its failures.
+pub struct ClusterConnection<'a> {
+    pub client: Client,
+    global: &'a Global,
+    /// Directory of the cluster, if it belongs to this machine.
+    directory: Option<ClusterDirectory>,
+    /// The only node to contact, if one was named.
+    node: Option<NodeId>,
+}
+
+/// Connects to the cluster, or only to `node` if it is given.
+pub async fn connect<'a>(
+    global: &'a Global,
+    reach: &ConnectOptions,
+    node: Option<NodeId>,
+) -> Result<ClusterConnection<'a>, Failure> {
+    let options = Options {
+        timeout: reach.timeout,
+        connect_timeout: reach.timeout.min(Options::default().connect_timeout),
+        ..Options::default()
+    };
+    connect_with(global, reach, node, options).await
+}
+
+/// Connects like [`connect`], with other client options.
+pub async fn connect_with<'a>(
+    global: &'a Global,
+    reach: &ConnectOptions,
+    node: Option<NodeId>,
+    mut options: Options,
+) -> Result<ClusterConnection<'a>, Failure> {
+    let given = explicit_endpoints(global, reach, std::env::var("KVRAFT_ENDPOINTS").ok())?;
+    let (addresses, directory) = if given.is_empty() {
+        let directory = directory(global)?;
+        let all = endpoints(global, &directory)?;
+        (select_addresses(&all, node)?, Some(directory))
+    } else {
+        (given, None)
+    };
+    if let Some(directory) = &directory
+        && !is_listening(&directory.supervisor_address()).await
+    {
+        // The cluster is probably down: fail fast.
+        options.connect_timeout = options.connect_timeout.min(Duration::from_millis(300));
+    }
+    let cluster = |client| ClusterConnection { client, global, directory: directory.clone(), node };
+    let client = match Client::connect(&addresses, options).await {
+        Ok(client) => client,
+        Err(error) => return Err(explain(global, directory.as_ref(), node, error).await),
+    };
+    if directory.is_none()
+        && let Some(node) = node
+    {
+        return restrict_to_node(cluster(client), node, reach).await;
+    }
+    Ok(cluster(client))
+}
+
+/// Returns the endpoints from the command line. If there are none and the command line names no
+/// cluster, returns those from the environment.
+fn explicit_endpoints(
+    global: &Global,
+    reach: &ConnectOptions,
+    environment: Option<String>,
+) -> Result<Vec<Address>, Failure> {
+    match environment {
+        Some(text) if reach.endpoints.is_empty() && !global.is_named => text
+            .split(',')
+            .map(str::trim)
+            .filter(|address| !address.is_empty())
+            .map(|address| {
+                address.parse().map_err(|e| Failure::usage(format!("KVRAFT_ENDPOINTS: {e}")))
+            })
+            .collect(),
+        _ => Ok(reach.endpoints.clone()),
+    }
+}
+
+/// Keeps only the endpoint of `node` among explicitly given endpoints.
+async fn restrict_to_node<'a>(
+    cluster: ClusterConnection<'a>,
+    node: NodeId,
+    reach: &ConnectOptions,
+) -> Result<ClusterConnection<'a>, Failure> {
+    let of = |status: &crate::client::EndpointStatus| status.node == Some(node);
+    let Some(status) = cluster.client.endpoints().into_iter().find(of) else {
+        return Err(Failure::usage(format!("none of the endpoints is node {node}")));
+    };
+    let options = Options { timeout: reach.timeout, ..Options::default() };
+    let client = Client::connect(&[status.address], options).await?;
+    Ok(ClusterConnection { client, ..cluster })
+}
+
+fn select_addresses(
+    all: &[(NodeId, Address)],
+    node: Option<NodeId>,
+) -> Result<Vec<Address>, Failure> {
+    let wanted = all.iter().filter(|(id, _)| node.is_none_or(|node| node == *id));
+    let addresses: Vec<Address> = wanted.map(|(_, address)| address.clone()).collect();
+    match (addresses.is_empty(), node) {
+        (true, Some(node)) => {
+            let ids: Vec<String> = all.iter().map(|(id, _)| id.to_string()).collect();
+            Err(Failure::usage(format!(
+                "there is no node {node}; the nodes are {}",
+                ids.join(", ")
+            )))
+        }
+        _ => Ok(addresses),
+    }
+}
+
+/// Returns true if `address` accepts connections.
+pub async fn is_listening(address: &Address) -> bool {
+    crate::rpc::connect(address).await.is_ok()
+}
+
+impl ClusterConnection<'_> {
+    /// Converts a client error into a failure that names missing nodes and suggests a remedy.
+    pub async fn explain(&self, error: ClientError) -> Failure {
+        let failure = explain(self.global, self.directory.as_ref(), self.node, error).await;
+        if self.directory.is_some() {
+            return add_quota_hints(self.global, failure);
+        }
+        let given: Vec<_> = self.client.endpoints().into_iter().map(|it| it.address).collect();
+        add_quota_hints_for_endpoints(&given, failure)
+    }
+
+    /// Returns the supervisor's view of the cluster, if it runs on this machine and answers.
+    pub async fn status(&self) -> Option<ClusterStatus> {
+        fetch_status(self.directory.as_ref()?).await.ok()
+    }
+}
+
+/// Requests the cluster status from the supervisor, if one runs.
+async fn fetch_status(directory: &ClusterDirectory) -> Result<ClusterStatus, ControlError> {
+    SupervisorClient::connect(&directory.supervisor_address()).await?.status().await
+}
+
+async fn explain(
+    global: &Global,
+    directory: Option<&ClusterDirectory>,
+    node: Option<NodeId>,
+    error: ClientError,
+) -> Failure {
+    let none_reachable = error.details().is_some_and(|t| t.missing().count() == t.endpoints.len());
+    let brief = error.brief();
+    let failure = Failure::from(error);
+    let Some(directory) = directory else { return failure };
+    match fetch_status(directory).await {
+        Ok(status) => match node.and_then(|node| status.node(node)) {
+            Some(target) if failure.exit == Exit::NoQuorum && target.state != State::Running => {
+                node_unavailable(global, target, &status)
+            }
+            _ => add_missing_nodes(global, Failure { message: brief, ..failure }, &status),
+        },
+        Err(_) if none_reachable => not_running(global),
+        Err(_) => failure,
+    }
+}
+
+/// Adds the missing nodes to a failure they may explain. `none_reachable` is true if no node was reachable.
+pub async fn explain_missing_nodes(
+    global: &Global,
+    directory: &ClusterDirectory,
+    failure: Failure,
+    none_reachable: bool,
+) -> Failure {
+    match fetch_status(directory).await {
+        Ok(status) => add_missing_nodes(global, failure, &status),
+        Err(_) if none_reachable => not_running(global),
+        Err(_) => failure,
+    }
+}
+
+/// Suggests how to free space in a cluster of this machine whose quota is exhausted.
+pub fn add_quota_hints(global: &Global, failure: Failure) -> Failure {
+    let flag = global.flag();
+    match is_quota_exhausted(&failure) {
+        true => add_quota_steps(&flag, "", &format!("kvctl{flag} alarm disarm"), failure),
+        false => failure,
+    }
+}
+
+/// Suggests the same for a cluster reached through explicit endpoints. Clearing the alarm requires
+/// the address of etcd's API, which these endpoints do not reveal.
+fn add_quota_hints_for_endpoints(endpoints: &[Address], failure: Failure) -> Failure {
+    match is_quota_exhausted(&failure) {
+        true => {
+            let disarm = "kvctl alarm disarm --endpoints HOST:PORT (of etcd's API)";
+            add_quota_steps("", &endpoints_flag(endpoints), disarm, failure)
+        }
+        false => failure,
+    }
+}
+
+fn is_quota_exhausted(failure: &Failure) -> bool {
+    failure.message.contains(&Refusal::NoSpace.to_string())
+}
+
+fn add_quota_steps(name: &str, endpoints: &str, disarm: &str, failure: Failure) -> Failure {
+    failure
+        .next(format!("first delete unneeded keys; see kvctl{name} del --help"))
+        .next(format!(
+            "then compact the history, which also uses space: kvctl{name} compact{endpoints}"
+        ))
+        .next(format!("then allow writes again: {disarm}"))
+}
+
+/// Returns the `--endpoints` option for these addresses, quoted for a shell, or nothing if there
+/// are none.
+pub fn endpoints_flag(endpoints: &[Address]) -> String {
+    if endpoints.is_empty() {
+        return String::new();
+    }
+    let list = endpoints.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    // Only a NUL byte cannot be quoted, and no address contains one.
+    let quoted = shlex::try_quote(&list).map(String::from).unwrap_or_else(|_| list.clone());
+    format!(" --endpoints {quoted}")
+}
+
+/// Adds the nodes that the supervisor reports as missing, and the commands that bring them back.
+fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStatus) -> Failure {
+    if failure.exit != Exit::NoQuorum {
+        return failure;
+    }
+    let flag = global.flag();
+    let missing: Vec<_> = status.nodes.iter().filter(|n| n.state != State::Running).collect();
+    if !missing.is_empty() {
+        let list: Vec<String> =
+            missing.iter().map(|n| format!("node {} is {}", n.node, n.state)).collect();
+        let (all, need) = (status.nodes.len(), status.nodes.len() / 2 + 1);
+        let rule = match all - missing.len() {
+            // The contacted node may itself be among the missing ones.
+            running if running >= need => {
+                format!("{running} of {all} are running, which is enough")
+            }
+            _ => format!("{need} of {all} nodes must be running"),
+        };
+        failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
+    }
+    failure.hints.extend(missing.into_iter().filter_map(|node| recovery_command(global, node)));
+    if failure.hints.is_empty() {
+        failure.hints.push(format!("check the nodes: kvctl{flag} cluster status"));
+    }
+    failure
+}
+
+/// Explains a failure when the only node contacted is not running. The rest of the cluster may be
+/// healthy.
+fn node_unavailable(
+    global: &Global,
+    target: &crate::control::NodeState,
+    status: &ClusterStatus,
+) -> Failure {
+    let quorum = if status.serves() { "has a quorum" } else { "has no quorum" };
+    let (node, state) = (target.node, target.state);
+    let what = format!("node {node} is {state} and did not answer; the cluster {quorum}");
+    let failure = Failure::new(Exit::NoQuorum, what);
+    let failure = match recovery_command(global, target) {
+        Some(command) => failure.next(command),
+        None => failure,
+    };
+    failure.next("or ask the other nodes: leave out --node")
+}
+
+/// Returns the command that brings a node back.
+fn recovery_command(global: &Global, node: &crate::control::NodeState) -> Option<String> {
+    let (flag, id) = (global.flag(), node.node);
+    match node.state {
+        State::Stopped | State::CrashLooping => Some(format!("kvctl{flag} node start {id}")),
+        State::Paused => Some(format!("kvctl{flag} node resume {id}")),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::output::Format;
+
+    #[test]
+    fn endpoints_come_from_the_flag_then_the_name_then_the_environment() {
+        let address = |text: &str| text.parse::<Address>().unwrap();
+        let global =
+            |is_named| Global { name: Default::default(), is_named, output: Format::Table };
+        let reach = |endpoints| ConnectOptions { endpoints, timeout: Duration::from_secs(1) };
+        let environment = || Some("unix:/a, unix:/b,".to_owned());
+        let of = |is_named, endpoints| {
+            explicit_endpoints(&global(is_named), &reach(endpoints), environment())
+        };
+        assert_eq!(of(true, vec![address("unix:/c")]).unwrap(), [address("unix:/c")]);
+        assert_eq!(of(true, vec![]).unwrap(), []);
+        assert_eq!(of(false, vec![]).unwrap(), ["unix:/a", "unix:/b"].map(address));
+        let wrong = explicit_endpoints(&global(false), &reach(vec![]), Some("nowhere".to_owned()));
+        assert_eq!(wrong.unwrap_err().exit, Exit::Usage);
+    }
+
+    #[test]
+    fn the_error_for_an_unknown_node_lists_the_existing_nodes() {
+        let all =
+            [(NodeId(1), "unix:/1".parse().unwrap()), (NodeId(2), "unix:/2".parse().unwrap())];
+        assert_eq!(select_addresses(&all, Some(NodeId(2))).unwrap(), ["unix:/2".parse().unwrap()]);
+        assert_eq!(select_addresses(&all, None).unwrap().len(), 2);
+        let failure = select_addresses(&all, Some(NodeId(3))).unwrap_err();
+        assert!(failure.message.contains("the nodes are 1, 2"), "{}", failure.message);
+    }
+}

@@ -1,0 +1,198 @@
+//! Checks all known bugs, or shows one of them.
+
+use serde::Serialize;
+
+use super::{Sim, pool, render};
+use crate::cli::Global;
+use crate::cli::failure::{CommandResult, Exit, Failure};
+use crate::cli::interrupt::Interrupt;
+use crate::cli::output::{self, Format};
+use crate::known_bugs::{self, Bug, EnabledBug};
+use crate::sim::bug_search::{BugSearch, search_for};
+use crate::sim::{self, SimulationOptions};
+
+/// Result of the search for a run in which a bug does harm.
+#[derive(Serialize)]
+struct SearchResult {
+    bug: &'static str,
+    number: u32,
+    caught: bool,
+    /// First seed that caught the bug.
+    seed: Option<u64>,
+    /// Number of seeds run, including that one.
+    tried: u64,
+    /// Number of seeds within which the bug must be caught.
+    within: u64,
+    property: Option<&'static str>,
+    rule: &'static str,
+    section: &'static str,
+    /// Number of seeds run in the same way without the bug, if requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest: Option<u64>,
+    /// First of these seeds that failed nevertheless.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    honest_failure: Option<u64>,
+}
+
+/// Minimum number of seeds to run without the bug.
+const MIN_CONTROL_SEEDS: u64 = 100;
+
+async fn find_bug(
+    interrupt: &mut Interrupt,
+    command: &Sim,
+    bug: Bug,
+    search: &BugSearch,
+) -> Result<(SearchResult, bool), Failure> {
+    let seeds = match command.seed {
+        Some(seed) => seed..seed.saturating_add(1),
+        None => command.from..command.from.saturating_add(search.seeds),
+    };
+    let from = seeds.start;
+    let (plan, jobs, what) = (&search.plan, command.jobs(), bug.slug());
+    let totals = pool::run(interrupt, seeds, plan, jobs, what, true).await?;
+    let text = known_bugs::describe(bug);
+    let first = totals.violations.first();
+    let result = SearchResult {
+        bug: bug.slug(),
+        number: bug.number(),
+        caught: first.is_some(),
+        seed: first.map(|report| report.seed),
+        tried: first.map_or(totals.seeds, |report| report.seed - from + 1),
+        within: search.seeds,
+        property: first.and_then(|report| report.broken.as_ref()).map(|(b, _)| b.rule.name),
+        rule: text.rule,
+        section: text.section,
+        honest: None,
+        honest_failure: None,
+    };
+    Ok((result, totals.interrupted))
+}
+
+/// Runs at least the same seeds without the bug. None of them may fail.
+async fn run_without_bug(
+    interrupt: &mut Interrupt,
+    command: &Sim,
+    result: &mut SearchResult,
+    search: &BugSearch,
+) -> Result<bool, Failure> {
+    let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
+    let seeds = command.from..command.from.saturating_add(result.tried.max(MIN_CONTROL_SEEDS));
+    let what = format!("without {}", result.bug);
+    let totals = pool::run(interrupt, seeds, &plan, command.jobs(), &what, true).await?;
+    result.honest = Some(totals.seeds);
+    result.honest_failure = totals.violations.first().map(|report| report.seed);
+    Ok(totals.interrupted)
+}
+
+/// Checks that every bug is caught, and that nothing fails without it.
+pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
+    let table = global.output == Format::Table;
+    if table {
+        output::line(row("BUG", "CAUGHT BY", ["AFTER", "WITHIN", "WITHOUT IT"]))?;
+    }
+    let mut results = Vec::new();
+    let mut interrupt = Interrupt::new()?;
+    let interrupt = &mut interrupt;
+    for bug in Bug::ALL {
+        let search = search_for(*bug);
+        let (mut result, mut interrupted) = find_bug(interrupt, command, *bug, &search).await?;
+        if !interrupted {
+            interrupted = run_without_bug(interrupt, command, &mut result, &search).await?;
+        }
+        if interrupted {
+            output::warn("interrupted: these are the results so far");
+            break;
+        }
+        match global.output {
+            Format::Table => output::line(result.row())?,
+            Format::Name if result.failed() => output::line(result.bug)?,
+            Format::Name | Format::Json => {}
+        }
+        results.push(result);
+    }
+    if global.output == Format::Json {
+        output::json(&serde_json::json!({ "bugs": results }))?;
+    }
+    let failed = results.iter().any(SearchResult::failed);
+    Ok(match (failed, results.len() < Bug::ALL.len()) {
+        (true, _) => Exit::Violated as u8,
+        (false, true) => Exit::Interrupted as u8,
+        (false, false) => 0,
+    })
+}
+
+/// Formats a row of the table. Rows are printed one by one, because the check takes minutes.
+fn row(bug: &str, by: &str, [after, within, without]: [&str; 3]) -> String {
+    format!("{bug:<32}{by:<25}{after:>6}{within:>8}   {without}")
+}
+
+impl SearchResult {
+    fn failed(&self) -> bool {
+        !self.caught || self.honest_failure.is_some()
+    }
+
+    fn row(&self) -> String {
+        let after = if self.caught { self.tried.to_string() } else { "never".to_owned() };
+        let without = match self.honest_failure {
+            None => format!("nothing in {}", self.honest.unwrap_or_default()),
+            Some(seed) => format!("seed {seed} fails"),
+        };
+        let numbers = [&*after, &self.within.to_string(), &without];
+        row(self.bug, self.property.unwrap_or("-"), numbers)
+    }
+}
+
+/// Shows one bug: its description, and the smallest run in which it does harm.
+pub async fn show_one(global: &Global, command: &Sim, bug: Bug) -> CommandResult {
+    let mut search = search_for(bug);
+    if let Some(duration) = command.duration {
+        search.plan.duration = duration;
+    }
+    let mut interrupt = Interrupt::new()?;
+    let interrupt = &mut interrupt;
+    let (result, interrupted) = find_bug(interrupt, command, bug, &search).await?;
+    if interrupted {
+        return Err(Failure::new(Exit::Interrupted, "interrupted"));
+    }
+    let code = if result.caught { 0 } else { Exit::Violated as u8 };
+    match global.output {
+        Format::Table => {}
+        Format::Json => {
+            output::json(&serde_json::json!({ "bugs": [&result] }))?;
+            return Ok(code);
+        }
+        Format::Name => {
+            result.seed.map_or(Ok(()), |seed| output::line(seed.to_string()))?;
+            return Ok(code);
+        }
+    }
+    let text = known_bugs::describe(bug);
+    output::line(format!("{bug} (bug {} of the list)\n\n{}\n", bug.number(), text.what))?;
+    output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
+    output::line(format!("CoverageEvent in: {}.", text.seen))?;
+    if !search.bias.is_empty() {
+        output::line(format!("The search favours these conditions: {}.", search.bias))?;
+    }
+    let Some(seed) = result.seed else {
+        output::line(match command.seed {
+            Some(seed) => format!(
+                "\nThe bug does no harm with seed {seed}.\nnext: kvctl sim --bug {bug} (searches \
+                 for a run in which it does)"
+            ),
+            None => format!("\nNot caught within {} seeds.", result.tried),
+        })?;
+        return Ok(code);
+    };
+    let (tried, within) = (result.tried, result.within);
+    output::line(format!("Caught by seed {seed}, after {tried} of at most {within} seeds.\n"))?;
+    match pool::shrink(interrupt, sim::draw(seed, &search.plan)).await? {
+        Some((schedule, report)) => render::print_shrunk(&schedule, &report, command.trace)?,
+        None => return Err(Failure::failed("cannot reproduce the failed run")),
+    }
+    let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
+    let control = pool::run_one(interrupt, sim::draw(seed, &plan), false).await?;
+    if control.broken.is_none() {
+        output::line(format!("\nWithout the bug, seed {seed} breaks nothing."))?;
+    }
+    Ok(0)
+}

@@ -1,0 +1,137 @@
+//! Locations of the history and the report of a run.
+//!
+//! Every run writes both files, because evidence must not be lost if nobody requested it in
+//! advance. They go to the paths on the command line or else into the cluster's directory, which
+//! keeps the newest few runs and is removed with the cluster. Runs on temporary clusters write them
+//! to the home directory of all clusters.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::cli::failure::Failure;
+use crate::cli::units::unix_millis;
+use crate::config::{ClusterDirectory, Home};
+
+/// Number of runs to keep.
+const KEPT_RUNS: usize = 5;
+
+/// Options for the locations of the files.
+#[derive(Debug, clap::Args)]
+pub struct OutputFileArgs {
+    /// File for the history
+    #[arg(long, value_name = "FILE")]
+    pub history: Option<PathBuf>,
+    /// File for the report, which is a single HTML page
+    #[arg(long, value_name = "FILE")]
+    pub report: Option<PathBuf>,
+}
+
+/// Returns the directory for runs on a cluster.
+pub fn runs_directory(cluster: &ClusterDirectory) -> PathBuf {
+    cluster.path().join("verify")
+}
+
+/// Returns the directory for runs on temporary clusters. No cluster can have this name.
+pub fn temporary_runs_directory(home: &Home) -> PathBuf {
+    home.path().join(".verify")
+}
+
+/// Files of a run.
+#[derive(Debug)]
+pub struct OutputFiles {
+    pub history: PathBuf,
+    pub report: PathBuf,
+}
+
+impl OutputFiles {
+    /// Selects the paths in `files` or else a new directory below `runs`.
+    pub fn choose(files: &OutputFileArgs, runs: &Path, seed: u64) -> Result<OutputFiles, Failure> {
+        let OutputFileArgs { history, report } = files;
+        let own = match (history, report) {
+            (Some(_), Some(_)) => PathBuf::new(),
+            _ => create_run_directory(runs, seed)?,
+        };
+        let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
+        let or = |given: &Option<PathBuf>, name: &str| {
+            given.as_ref().map_or_else(|| own.join(name), absolute)
+        };
+        Ok(OutputFiles { history: or(history, "history.jsonl"), report: or(report, "report.html") })
+    }
+
+    /// Creates both files, and returns that of the history.
+    pub fn create_files(&self) -> Result<File, Failure> {
+        create(&self.report)?;
+        create(&self.history)
+    }
+}
+
+/// Creates a directory for this run, and removes those of old runs.
+fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
+    let failed =
+        |error: io::Error| Failure::failed(format!("cannot use {}: {error}", all.display()));
+    fs::create_dir_all(all).map_err(failed)?;
+    let mut runs: Vec<PathBuf> =
+        fs::read_dir(all).map_err(failed)?.flatten().map(|entry| entry.path()).collect();
+    runs.retain(|path| is_run(path));
+    // The names begin with the time. Its number of digits stays the same for the next two
+    // centuries.
+    runs.sort();
+    for old in runs.iter().take((runs.len() + 1).saturating_sub(KEPT_RUNS)) {
+        fs::remove_dir_all(old).map_err(failed)?;
+    }
+    let new = all.join(format!("{}-seed-{seed}", unix_millis()));
+    fs::create_dir(&new).map_err(failed)?;
+    Ok(new)
+}
+
+/// Creates a file before the run, so that an unwritable path is detected early.
+pub fn create(path: &Path) -> Result<File, Failure> {
+    File::create(path).map_err(|error| cannot_write(path, &error))
+}
+
+pub fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    fs::write(path, text).map_err(|error| cannot_write(path, &error))
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::failed(format!("cannot write {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_runs_are_kept() {
+        let directory = tempfile::tempdir().unwrap();
+        let all = directory.path().join("verify");
+        let made: Vec<PathBuf> = (0..KEPT_RUNS as u64 + 2)
+            .map(|seed| create_run_directory(&all, seed).unwrap())
+            .collect();
+        let left = fs::read_dir(&all).unwrap().count();
+        assert_eq!(left, KEPT_RUNS);
+        assert!(made[2..].iter().all(|run| run.is_dir()) && !made[1].exists());
+    }
+}
+
+/// True for a directory that [`create_run_directory`] created. Anything else belongs to the user.
+fn is_run(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once("-seed-"));
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    parts.is_some_and(|(time, seed)| is_number(time) && is_number(seed)) && path.is_dir()
+}
+
+#[cfg(test)]
+#[test]
+fn only_directories_of_old_runs_are_removed() {
+    let runs = tempfile::tempdir().unwrap();
+    let [file, saved] = [".DS_Store", "1-seed-1.saved"].map(|name| runs.path().join(name));
+    fs::write(&file, "").unwrap();
+    fs::create_dir(&saved).unwrap();
+    for seed in 0..KEPT_RUNS as u64 + 3 {
+        create_run_directory(runs.path(), seed).unwrap();
+    }
+    assert!(file.exists() && saved.exists());
+    assert_eq!(fs::read_dir(runs.path()).unwrap().count(), KEPT_RUNS + 2);
+}

@@ -1,0 +1,403 @@
+//! Linearizable reads that do not write to the log (§8; dissertation §6.4).
+//!
+//! # Problem
+//! A read does not change the state, so writing it to the log would be a waste. But a leader that
+//! simply responds from its own state may have been deposed without knowing it, and return stale
+//! data.
+//!
+//! # Rule
+//! The leader serves a read in these steps:
+//!
+//! 1. It waits until the no-op entry of its term is committed. From then on its commit index is no
+//!    older than that of any previous leader.
+//! 2. It saves the current commit index, the *read index*, and begins a **round**: it sends
+//!    heartbeats with a new round number to all servers.
+//! 3. It waits until a quorum has responded to this round or a later one. This confirms that no
+//!    other leader had been elected when the round began.
+//! 4. The read may be served once the state machine has applied all entries up to the read index.
+//!
+//! Many reads share a round: reads that arrive during one wait for the next.
+//!
+//! **Followers** serve reads from their own state machines. A follower asks the leader for the read
+//! index ([`ReadIndex`](Message::ReadIndex)), once for all waiting reads, and the leader handles
+//! the request like a read of its own. The request has an identifier, so that the follower ignores
+//! delayed responses to older requests, or to requests from before its restart.
+//!
+//! **Leases** make rounds unnecessary most of the time. They are optional
+//! ([`Config::lease`](crate::consensus::Config::lease)). A quorum that responded to a round is
+//! loyal to this leader for the shortest election timeout ([`election`](super::election)). So no
+//! other leader can be elected until that time has passed since the round *began*, and the leader
+//! may serve reads without a round until then:
+//!
+//! ```text
+//!   leader:     round 7 begins ─────────────── lease ends here, minus the clock error
+//!                   │  heartbeat                        │
+//!   follower:       └──► loyal from receipt on ─────────┼──►
+//!                    response │                         │
+//!   leader:                   ▼ the lease counts from the *sending*: the response may be slow
+//! ```
+//!
+//! # What can go wrong
+//! - A deposed leader serves a read:
+//!   1. S1 leads and is cut off. The other servers elect S2, which commits `x = 2`.
+//!   2. A client that still reaches S1 reads `x = 1`, although `x = 2` was already acknowledged.
+//! - A new leader serves a read too early:
+//!   1. S2 has just been elected. Its log has all committed entries, but it does not know yet which
+//!      entries are committed. Its commit index may be older than the previous leader's.
+//!   2. It serves a read at that index, and misses the last acknowledged write.
+//! - A response to a heartbeat from before the read confirms nothing about the time after it.
+//!
+//! # Details
+//! **Leases are the only place where safety depends on clocks.** When two clocks measure an
+//! election timeout, they must not differ by more than the declared error. Three rules protect the
+//! leases:
+//! - A server that restarts has forgotten whether it is loyal to a leader. It therefore votes for
+//!   no candidate during one shortest election timeout.
+//! - A leader that transfers its leadership asks other servers to break their loyalty. It first
+//!   gives up its lease.
+//! - An election on request must not break loyalty, including that of the server that would become
+//!   the candidate: its vote for itself counts like any other.
+//!
+//! **Responses to rounds contain only the term and the round number.** This is sufficient, because
+//! a term has one leader, and a leader that restarts can lead only a later term.
+//!
+//! **With leases every heartbeat begins a round.** Later rounds may have begun before the responses
+//! for a read's round arrive. They still confirm the read.
+//!
+//! **Learners and removed servers have no election timeout**, and never doubt their leader. Their
+//! reads wait until the leader responds, or until the client gives up.
+//!
+//! # Scripts
+//! - No-op entry: `a_read_waits_for_the_no_op`; `museum_read_before_noop` serves a stale read.
+//! - Rounds: `a_cut_off_leader_serves_no_read`, `reads_share_a_round`,
+//!   `a_round_is_confirmed_though_the_next_has_begun`; `museum_unconfirmed_reads` skips the round,
+//!   and serves a stale read.
+//! - Followers: `a_follower_serves_reads`, `a_question_to_a_deposed_leader_is_asked_anew`.
+//! - Leases: `a_lease_ends_before_a_vote`, `a_restarted_voter_waits_with_leases`,
+//!   `a_loyal_server_does_not_stand_on_request`; `museum_lease_from_answer` counts the lease from
+//!   the response, and serves a stale read.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::message::{Message, ReadContext};
+use super::quorum::reached;
+use super::state::{Leader, Raft, RoleState};
+use crate::consensus::{Consensus, Effect, Refusal};
+use crate::known_bugs::Bug;
+use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
+
+/// Maximum number of rounds whose start is stored for the lease.
+const MAX_ROUNDS: usize = 64;
+
+/// Reads that the leader has accepted and not yet confirmed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PendingReads {
+    /// Reads for the next round: they arrived after the current one began, or before the no-op was
+    /// committed.
+    waiting: Vec<ReadOrigin>,
+    current: Option<Round>,
+    newest_round: u64,
+    /// With leases, rounds that no quorum has answered yet, and the start of each.
+    begun: VecDeque<(u64, Instant)>,
+    /// End of the lease: no other leader can be elected before.
+    lease_until: Option<Instant>,
+    /// True if a server may have been asked to break the others' loyalty.
+    forfeited: bool,
+}
+
+/// Origin of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+enum ReadOrigin {
+    Client(RequestId),
+    Follower(NodeId, ReadContext),
+}
+
+/// Reads that are being confirmed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Round {
+    number: u64,
+    at: LogIndex,
+    readers: Vec<ReadOrigin>,
+}
+
+impl PendingReads {
+    /// Returns the round number for heartbeats.
+    pub fn newest_round(&self) -> u64 {
+        self.newest_round
+    }
+
+    /// Returns the number of reads that are not confirmed yet.
+    pub fn pending(&self) -> usize {
+        self.waiting.len() + self.current.as_ref().map_or(0, |round| round.readers.len())
+    }
+
+    /// Ends the lease, and prevents new ones until the server is elected again.
+    pub fn forfeit_lease(&mut self) {
+        self.forfeited = true;
+        self.lease_until = None;
+    }
+
+    fn has_lease(&self, now: Instant) -> bool {
+        self.lease_until.is_some_and(|until| now < until)
+    }
+
+    /// Begins a new round. With leases, stores its start.
+    fn begin(&mut self, now: Instant, leased: bool) {
+        self.newest_round += 1;
+        if leased {
+            self.begun.push_back((self.newest_round, now));
+            if self.begun.len() > MAX_ROUNDS {
+                self.begun.pop_front();
+            }
+        }
+    }
+
+    /// Extends the lease after a quorum has answered round `answered` or later ones.
+    fn extend_lease(&mut self, answered: u64, length: Duration) {
+        while let Some((_, began)) = self.begun.pop_front_if(|round| round.0 <= answered) {
+            if !self.forfeited {
+                self.lease_until = self.lease_until.max(Some(began + length));
+            }
+        }
+    }
+}
+
+/// The leader's side.
+impl Raft {
+    /// Handles a client's read.
+    pub(super) fn read(&mut self, now: Instant, ticket: RequestId) {
+        if self.leading().is_none() {
+            self.forward_read(now, ticket);
+        } else if !self.accept_read(now, ReadOrigin::Client(ticket)) {
+            self.refuse(ticket, Refusal::Busy);
+        }
+    }
+
+    /// Handles a follower's request for the read index. It gets no response if there are too many
+    /// reads; the follower then retries.
+    pub(super) fn read_index(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        term: Term,
+        context: ReadContext,
+    ) {
+        if term == self.term() {
+            self.accept_read(now, ReadOrigin::Follower(from, context));
+        }
+    }
+
+    /// Accepts a read. Returns false if too many are waiting.
+    fn accept_read(&mut self, now: Instant, reader: ReadOrigin) -> bool {
+        let (limit, at) = (self.config.max_pending_reads, self.commit_index);
+        let skips_confirmation = self.has_bug(Bug::UnconfirmedReads);
+        let Some(Leader { reads, first_of_term, .. }) = self.leading_mut() else { return false };
+        if (reads.has_lease(now) || skips_confirmation) && at >= *first_of_term {
+            self.serve(at, [reader]);
+            return true;
+        }
+        if reads.pending() >= limit {
+            return false;
+        }
+        reads.waiting.push(reader);
+        self.start_round(now);
+        true
+    }
+
+    /// Begins a round for the waiting reads, unless another round is in progress or the no-op is
+    /// not committed.
+    pub(super) fn start_round(&mut self, now: Instant) {
+        let (at, leased) = (self.commit_index, self.config.lease.is_some());
+        let skips_noop = self.has_bug(Bug::ReadBeforeNoop);
+        let Some(Leader { reads, first_of_term, .. }) = self.leading_mut() else { return };
+        let early = at < *first_of_term && !skips_noop;
+        if reads.waiting.is_empty() || reads.current.is_some() || early {
+            return;
+        }
+        reads.begin(now, leased);
+        let (number, readers) = (reads.newest_round, std::mem::take(&mut reads.waiting));
+        reads.current = Some(Round { number, at, readers });
+        self.send_heartbeats();
+        self.confirm_reads(now);
+    }
+
+    /// Begins a round with each heartbeat if leases are enabled, so that the lease continues
+    /// without reads.
+    pub(super) fn begin_lease_round(&mut self, now: Instant) {
+        let leased = self.config.lease.is_some();
+        if let Some(leader) = self.leading_mut().filter(|_| leased) {
+            leader.reads.begin(now, leased);
+        }
+    }
+
+    /// Serves the reads of the current round once a quorum has answered it.
+    pub(super) fn confirm_reads(&mut self, now: Instant) {
+        let id = self.id();
+        let length = self.lease_length();
+        let from_answer = self.has_bug(Bug::LeaseFromAnswer);
+        let Raft { role: RoleState::Leader(leader), log, .. } = self else { return };
+        let Leader { progress, reads, .. } = &mut **leader;
+        let newest = reads.newest_round;
+        let answered_by = |other| match progress.get(&other) {
+            Some(progress) => progress.acknowledged_round,
+            None if other == id => newest,
+            None => 0,
+        };
+        let answered = reached(log.configuration(), answered_by);
+        if let Some(length) = length {
+            let heard = reads.begun.front().is_some_and(|round| round.0 <= answered);
+            reads.extend_lease(answered, length);
+            if from_answer && heard {
+                reads.lease_until = Some(now + length);
+            }
+        }
+        // With leases, later rounds have often begun before the responses arrive. They confirm this
+        // one, too.
+        if let Some(Round { at, readers, .. }) =
+            reads.current.take_if(|round| round.number <= answered)
+        {
+            self.serve(at, readers);
+            self.start_round(now);
+        }
+    }
+
+    fn lease_length(&self) -> Option<Duration> {
+        let lease = self.config.lease?;
+        Some(self.config.election_timeout.start.saturating_sub(lease.clock_error))
+    }
+
+    fn serve(&mut self, at: LogIndex, readers: impl IntoIterator<Item = ReadOrigin>) {
+        let term = self.term();
+        for reader in readers {
+            match reader {
+                ReadOrigin::Client(ticket) => self.effect(Effect::ServeRead { ticket, at }),
+                ReadOrigin::Follower(id, context) => {
+                    self.send(id, Message::ReadIndexReply { term, context, at });
+                }
+            }
+        }
+    }
+
+    /// Refuses all waiting reads after the leadership has ended. Clients retry at the new leader.
+    pub(super) fn abandon_reads(&mut self, reads: &mut PendingReads) {
+        let leader = self.leader();
+        let current = reads.current.take().map(|round| round.readers).unwrap_or_default();
+        for reader in current.into_iter().chain(std::mem::take(&mut reads.waiting)) {
+            if let ReadOrigin::Client(ticket) = reader {
+                self.refuse(ticket, Refusal::NotLeader { leader });
+            }
+        }
+    }
+}
+
+/// Reads of a follower.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ForwardedReads {
+    last: ReadContext,
+    /// Reads that arrived after the current request was sent.
+    waiting: Vec<RequestId>,
+    pub(super) open: Option<ReadIndexRequest>,
+}
+
+/// Request for the read index that has no response yet.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct ReadIndexRequest {
+    context: ReadContext,
+    readers: Vec<RequestId>,
+    pub(super) again_at: Instant,
+}
+
+impl ForwardedReads {
+    /// Returns an empty set of reads. `seed` determines the identifiers of the requests.
+    pub fn new(seed: u64) -> ForwardedReads {
+        let last = ReadContext { incarnation: Random::from_seed(!seed).bits(), counter: 0 };
+        ForwardedReads { last, waiting: Vec::new(), open: None }
+    }
+
+    /// Returns the time at which the current request is retried.
+    pub fn ask_again_at(&self) -> Option<Instant> {
+        self.open.as_ref().map(|request| request.again_at)
+    }
+
+    /// Returns the number of waiting reads.
+    pub fn pending(&self) -> usize {
+        self.waiting.len() + self.open.as_ref().map_or(0, |request| request.readers.len())
+    }
+}
+
+/// The follower's side.
+impl Raft {
+    fn forward_read(&mut self, now: Instant, ticket: RequestId) {
+        let leader = self.leader();
+        if leader.is_none() {
+            self.refuse(ticket, Refusal::NotLeader { leader });
+        } else if self.questions.pending() >= self.config.max_pending_reads {
+            self.refuse(ticket, Refusal::Busy);
+        } else {
+            self.questions.waiting.push(ticket);
+            self.request_read_index(now);
+        }
+    }
+
+    /// Sends a request for all waiting reads, unless one is in flight.
+    fn request_read_index(&mut self, now: Instant) {
+        let Some(to) = self.leader() else { return };
+        if self.questions.open.is_some() || self.questions.waiting.is_empty() {
+            return;
+        }
+        self.questions.last.counter += 1;
+        let context = self.questions.last;
+        let readers = std::mem::take(&mut self.questions.waiting);
+        let again_at = now + self.config.heartbeat_interval;
+        self.questions.open = Some(ReadIndexRequest { context, readers, again_at });
+        self.send(to, Message::ReadIndex { term: self.term(), context });
+    }
+
+    /// Retries the current request when it is due: it or its response may be lost.
+    pub(super) fn retry_read_index(&mut self, now: Instant) {
+        let (leader, interval) = (self.leader(), self.config.heartbeat_interval);
+        let Some(open) = self.questions.open.as_mut().filter(|open| now >= open.again_at) else {
+            return;
+        };
+        open.again_at = now + interval;
+        let context = open.context;
+        if let Some(to) = leader {
+            self.send(to, Message::ReadIndex { term: self.term(), context });
+        }
+    }
+
+    /// Handles the leader's response.
+    pub(super) fn read_index_reply(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        term: Term,
+        context: ReadContext,
+        at: LogIndex,
+    ) {
+        let current = term == self.term() && self.leader() == Some(from);
+        let open = &mut self.questions.open;
+        let Some(ReadIndexRequest { readers, .. }) =
+            open.take_if(|it| current && it.context == context)
+        else {
+            return;
+        };
+        // A leader that responds by its lease has sent no heartbeat with this commit index.
+        self.learn_commit_index(at, LogIndex(0));
+        readers.into_iter().for_each(|ticket| self.effect(Effect::ServeRead { ticket, at }));
+        self.request_read_index(now);
+    }
+
+    /// Refuses all waiting reads after the leader has changed. Clients retry at the new leader.
+    pub(super) fn abandon_forwarded_reads(&mut self) {
+        let leader = self.leader();
+        let open = self.questions.open.take().map(|request| request.readers);
+        let waiting = std::mem::take(&mut self.questions.waiting);
+        for ticket in open.unwrap_or_default().into_iter().chain(waiting) {
+            self.refuse(ticket, Refusal::NotLeader { leader });
+        }
+    }
+}

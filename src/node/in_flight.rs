@@ -1,0 +1,493 @@
+//! Clients' requests that wait for their responses.
+//!
+//! This table passes each request to the replica under a unique ID, and keeps a slot for the
+//! response, which arrives some turns later. It also limits the requests in flight: their number
+//! per connection, their total number, and their size in bytes. Beyond these limits the client is
+//! told "busy, retry after …" at once, before anything is stored for it.
+//!
+//! Within these limits, a write waits if the cluster cannot accept it yet. A large write waits for
+//! its turn (`write_gate`). Any write is submitted again if the replica reports that it is busy,
+//! which means that nothing was written. Both kinds of waiting end with the client's timeout.
+//!
+//! If a client disconnects, the library drops the call. The table then informs the replica that the
+//! response is not needed, and frees the slot.
+//!
+//! Slots are reused, and each request ID contains a generation number. So a late response to a
+//! forgotten request ID is discarded and never reaches the wrong client.
+
+use std::cell::{Cell, RefCell};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use tokio::time::{Instant, Sleep, sleep_until};
+
+use super::inbox::Inbox;
+use crate::observe::trace;
+use crate::replica::{Event, RefusalReason, Request, Response};
+use crate::rpc::client_messages::request_size;
+use crate::types::{RequestId, TraceContext};
+
+mod write_gate;
+
+use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
+
+/// Limits for the requests in flight, including writes that wait.
+#[derive(Clone, Copy, Debug)]
+pub struct InFlightLimits {
+    pub requests: usize,
+    pub requests_of_one_connection: usize,
+    pub bytes: usize,
+}
+
+impl Default for InFlightLimits {
+    fn default() -> InFlightLimits {
+        InFlightLimits { requests: 16_384, requests_of_one_connection: 4096, bytes: 256 << 20 }
+    }
+}
+
+/// Retry delay returned when too many requests are in flight.
+const RETRY_AFTER_MILLIS: u32 = 20;
+
+/// Maximum delay before a write is submitted again. The replica determines the first delay, and
+/// each further one is twice as long.
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+enum Slot {
+    Free,
+    Waiting(Option<Waker>),
+    Answered(Response),
+}
+
+/// Clients' requests in flight, and the limits for them.
+#[derive(Debug)]
+pub struct InFlightRequests {
+    inbox: Rc<Inbox>,
+    limits: InFlightLimits,
+    slots: RefCell<Vec<(u32, Slot)>>,
+    free: RefCell<Vec<u32>>,
+    waiting: Cell<usize>,
+    bytes: Cell<usize>,
+    write_gate: Rc<WriteGate>,
+    closed: Cell<bool>,
+}
+
+/// Number of requests in flight on one connection.
+#[derive(Debug, Default)]
+pub struct ConnectionShare {
+    waiting: Cell<usize>,
+}
+
+impl InFlightRequests {
+    /// Creates a table that passes requests to `inbox`.
+    pub fn new(inbox: Rc<Inbox>, limits: InFlightLimits) -> InFlightRequests {
+        InFlightRequests {
+            inbox,
+            limits,
+            slots: RefCell::default(),
+            free: RefCell::default(),
+            waiting: Cell::new(0),
+            bytes: Cell::new(0),
+            write_gate: Rc::default(),
+            closed: Cell::new(false),
+        }
+    }
+
+    /// Number of requests in flight.
+    pub fn waiting(&self) -> usize {
+        self.waiting.get()
+    }
+
+    /// True if new requests are refused.
+    pub fn is_closed(&self) -> bool {
+        self.closed.get()
+    }
+
+    /// Refuses all further requests and the writes that are still waiting.
+    pub fn close(&self) {
+        self.closed.set(true);
+        self.write_gate.wake_all();
+    }
+
+    /// Submits a request. The returned future resolves to the response. If it is dropped, the
+    /// request is forgotten.
+    pub fn submit(
+        self: &Rc<InFlightRequests>,
+        share: &Rc<ConnectionShare>,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<ResponseFuture, Response> {
+        if self.closed.get() {
+            return Err(stopping());
+        }
+        let size = request_size(&request);
+        if share.waiting.get() >= self.limits.requests_of_one_connection {
+            return Err(busy("too many requests are in flight on this connection"));
+        }
+        if self.waiting.get() >= self.limits.requests || self.bytes.get() + size > self.limits.bytes
+        {
+            return Err(busy("too many requests are in flight on this node"));
+        }
+        share.waiting.set(share.waiting.get() + 1);
+        self.waiting.set(self.waiting.get() + 1);
+        self.bytes.set(self.bytes.get() + size);
+        let (in_flight, share, trace) = (self.clone(), share.clone(), trace::current());
+        let write = matches!(request, Request::Write { .. }).then(|| {
+            let permit = (size > LARGE_WRITE_BYTES).then(|| self.write_gate.enqueue(size));
+            let (request, deadline) = (request.clone(), Instant::now() + timeout);
+            let backoff = Duration::ZERO;
+            Box::new(RetryableWrite { request, trace, deadline, permit, backoff, timer: None })
+        });
+        let mut answer = ResponseFuture { in_flight, share, request_id: None, size, write };
+        if answer.write.as_mut().is_none_or(|write| write.may_begin(None)) {
+            answer.request_id = Some(self.enqueue(request, timeout, trace));
+        }
+        Ok(answer)
+    }
+
+    fn enqueue(
+        &self,
+        request: Request,
+        timeout: Duration,
+        trace: Option<TraceContext>,
+    ) -> RequestId {
+        let ticket = self.open_slot();
+        self.inbox.push(Event::Client { ticket, request, timeout, trace });
+        ticket
+    }
+
+    /// Delivers a response. The client may have disconnected.
+    pub fn answer(&self, ticket: RequestId, response: Response) {
+        if let Some((_, slot)) =
+            self.slots.borrow_mut().get_mut(index(ticket)).filter(|(generation, slot)| {
+                *generation == generation_of(ticket) && matches!(slot, Slot::Waiting(_))
+            })
+            && let Slot::Waiting(Some(waker)) = std::mem::replace(slot, Slot::Answered(response))
+        {
+            waker.wake();
+        }
+    }
+
+    fn open_slot(&self) -> RequestId {
+        let mut slots = self.slots.borrow_mut();
+        let at = self.free.borrow_mut().pop().unwrap_or_else(|| {
+            slots.push((0, Slot::Free));
+            slots.len() as u32 - 1
+        });
+        let (generation, slot) = &mut slots[at as usize];
+        *generation = generation.wrapping_add(1);
+        *slot = Slot::Waiting(None);
+        RequestId(u64::from(*generation) << 32 | u64::from(at))
+    }
+
+    /// Takes the response to `ticket`, if there is one, and frees its slot.
+    fn take(&self, ticket: RequestId, waker: &Waker) -> Poll<Response> {
+        let mut slots = self.slots.borrow_mut();
+        let (_, slot) = &mut slots[index(ticket)];
+        match std::mem::replace(slot, Slot::Free) {
+            Slot::Answered(response) => {
+                self.free.borrow_mut().push(index(ticket) as u32);
+                Poll::Ready(response)
+            }
+            Slot::Waiting(_) | Slot::Free => {
+                *slot = Slot::Waiting(Some(waker.clone()));
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Frees the slot of `ticket`, whose response is not needed.
+    fn forget(&self, ticket: RequestId) {
+        let slot = std::mem::replace(&mut self.slots.borrow_mut()[index(ticket)].1, Slot::Free);
+        self.free.borrow_mut().push(index(ticket) as u32);
+        if matches!(slot, Slot::Waiting(_)) {
+            self.inbox.push(Event::Forget { ticket });
+        }
+    }
+}
+
+fn index(ticket: RequestId) -> usize {
+    (ticket.0 & u64::from(u32::MAX)) as usize
+}
+
+fn generation_of(ticket: RequestId) -> u32 {
+    (ticket.0 >> 32) as u32
+}
+
+/// Returns a refusal with the given message.
+pub fn refused(why: RefusalReason, message: &str) -> Response {
+    Response::Refused { why, message: message.to_owned() }
+}
+
+fn busy(message: &str) -> Response {
+    refused(RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS }, message)
+}
+
+fn stopping() -> Response {
+    refused(RefusalReason::Stopping, "this node is stopping; try another node")
+}
+
+/// Future response to a request.
+#[derive(Debug)]
+pub struct ResponseFuture {
+    in_flight: Rc<InFlightRequests>,
+    share: Rc<ConnectionShare>,
+    /// `None` while a write waits, and after the response was taken.
+    request_id: Option<RequestId>,
+    size: usize,
+    write: Option<Box<RetryableWrite>>,
+}
+
+/// Data for submitting a write later or again.
+#[derive(Debug)]
+struct RetryableWrite {
+    request: Request,
+    trace: Option<TraceContext>,
+    deadline: Instant,
+    /// Place of a large write in the queue.
+    permit: Option<WritePermit>,
+    /// Last delay; zero before the first.
+    backoff: Duration,
+    /// Ends the current delay, or otherwise the time for the write.
+    timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl RetryableWrite {
+    fn may_begin(&mut self, waker: Option<&Waker>) -> bool {
+        self.permit.as_mut().is_none_or(|permit| permit.try_start(waker))
+    }
+
+    /// Schedules another attempt after the replica was busy and wrote nothing. Returns false if the
+    /// deadline comes first.
+    fn schedule_retry(&mut self, retry_after_millis: u32) -> bool {
+        let first = Duration::from_millis(retry_after_millis.into());
+        self.backoff = (self.backoff * 2).max(first).min(MAX_BACKOFF);
+        let end = Instant::now() + self.backoff;
+        if end >= self.deadline {
+            return false;
+        }
+        if let Some(permit) = &mut self.permit {
+            permit.requeue();
+        }
+        self.timer = Some(Box::pin(sleep_until(end)));
+        true
+    }
+
+    /// Waits until the write may be submitted. Returns the remaining time, or `None` if the
+    /// deadline has passed.
+    fn poll_begin(&mut self, cx: &mut Context<'_>) -> Poll<Option<Duration>> {
+        loop {
+            let deadline = self.deadline;
+            let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline)));
+            let is_pause = timer.deadline() < deadline;
+            if timer.as_mut().poll(cx).is_pending() {
+                if !is_pause && self.may_begin(Some(cx.waker())) {
+                    return Poll::Ready(Some(deadline.saturating_duration_since(Instant::now())));
+                }
+                return Poll::Pending;
+            }
+            if !is_pause {
+                return Poll::Ready(None);
+            }
+            self.timer = None;
+        }
+    }
+}
+
+impl Future for ResponseFuture {
+    type Output = Response;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
+        let ResponseFuture { in_flight, request_id: ticket, write, .. } = self.get_mut();
+        loop {
+            if let Some(asked) = *ticket {
+                let response = ready!(in_flight.take(asked, cx.waker()));
+                *ticket = None;
+                let Some(write) = write else { return Poll::Ready(response) };
+                match &response {
+                    Response::Refused {
+                        why: RefusalReason::Busy { retry_after_millis }, ..
+                    } if write.schedule_retry(*retry_after_millis) => {}
+                    _ => {
+                        if let (Some(permit), Response::Written(_)) = (&mut write.permit, &response)
+                        {
+                            permit.on_success();
+                        }
+                        return Poll::Ready(response);
+                    }
+                }
+            }
+            if in_flight.is_closed() {
+                return Poll::Ready(stopping());
+            }
+            let Some(write) = write else { return Poll::Pending };
+            let Some(left) = ready!(write.poll_begin(cx)) else {
+                return Poll::Ready(busy("the write timed out while waiting behind other writes"));
+            };
+            *ticket = Some(in_flight.enqueue(write.request.clone(), left, write.trace));
+        }
+    }
+}
+
+impl Drop for ResponseFuture {
+    fn drop(&mut self) {
+        let in_flight = &self.in_flight;
+        self.share.waiting.set(self.share.waiting.get() - 1);
+        in_flight.waiting.set(in_flight.waiting.get() - 1);
+        in_flight.bytes.set(in_flight.bytes.get() - self.size);
+        self.request_id.into_iter().for_each(|ticket| in_flight.forget(ticket));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn fixture(limits: InFlightLimits) -> (Rc<Inbox>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
+        let inbox = Rc::new(Inbox::default());
+        (inbox.clone(), Rc::new(InFlightRequests::new(inbox, limits)), Rc::default())
+    }
+
+    fn write() -> Request {
+        Request::Write { command: Bytes::from_static(b"12345678") }
+    }
+
+    fn ask(
+        in_flight: &Rc<InFlightRequests>,
+        share: &Rc<ConnectionShare>,
+    ) -> Result<ResponseFuture, Response> {
+        in_flight.submit(share, write(), Duration::from_secs(1))
+    }
+
+    fn is_busy(result: Result<ResponseFuture, Response>) -> bool {
+        matches!(result, Err(Response::Refused { why: RefusalReason::Busy { .. }, .. }))
+    }
+
+    #[test]
+    fn each_response_reaches_its_caller() {
+        let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+        let mut first = ask(&in_flight, &share).unwrap();
+        let mut second = ask(&in_flight, &share).unwrap();
+        assert!((&mut first).now_or_never().is_none());
+        in_flight.answer(second.request_id.unwrap(), Response::Unknown("b".into()));
+        in_flight.answer(first.request_id.unwrap(), Response::Unknown("a".into()));
+        assert_eq!((&mut first).now_or_never(), Some(Response::Unknown("a".into())));
+        assert_eq!((&mut second).now_or_never(), Some(Response::Unknown("b".into())));
+        drop((first, second));
+        assert_eq!(in_flight.waiting(), 0);
+        let events: Vec<_> = std::iter::from_fn(|| inbox.pop()).collect();
+        assert!(matches!(events[..], [Event::Client { .. }, Event::Client { .. }]), "{events:?}");
+    }
+
+    #[test]
+    fn a_late_response_to_a_dropped_request_is_discarded() {
+        let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+        let gone = ask(&in_flight, &share).unwrap();
+        let ticket = gone.request_id.unwrap();
+        drop(gone);
+        let mut next = ask(&in_flight, &share).unwrap();
+        assert_eq!(index(next.request_id.unwrap()), index(ticket), "the slot is used again");
+        in_flight.answer(ticket, Response::Unknown("late".into()));
+        assert!((&mut next).now_or_never().is_none());
+        let events: Vec<_> = std::iter::from_fn(|| inbox.pop()).collect();
+        assert_eq!(events[1], Event::Forget { ticket });
+    }
+
+    #[test]
+    fn requests_beyond_each_limit_are_refused_as_busy() {
+        let limits = InFlightLimits { requests: 3, requests_of_one_connection: 2, bytes: 20 };
+        let (_inbox, in_flight, share) = fixture(limits);
+        let kept = [ask(&in_flight, &share).unwrap(), ask(&in_flight, &share).unwrap()];
+        assert!(is_busy(ask(&in_flight, &share)), "two of one connection");
+        let other = Rc::default();
+        assert!(is_busy(ask(&in_flight, &other)), "twenty bytes");
+        drop(kept);
+        assert!(ask(&in_flight, &share).is_ok());
+    }
+
+    fn large() -> Request {
+        Request::Write { command: Bytes::from(vec![0; 3 << 20]) }
+    }
+
+    /// Returns the IDs of the requests submitted since the last call.
+    fn submitted_ids(inbox: &Inbox) -> Vec<RequestId> {
+        let ticket = |event| match event {
+            Event::Client { ticket, .. } => Some(ticket),
+            _ => None,
+        };
+        std::iter::from_fn(|| inbox.pop()).filter_map(ticket).collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_of_large_writes_waits_and_small_ones_overtake_it() {
+        let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+        let time = Duration::from_secs(5);
+        let mut writes: Vec<_> =
+            (0..10).map(|_| in_flight.submit(&share, large(), time).unwrap()).collect();
+        let small = ask(&in_flight, &share).unwrap();
+        let first = submitted_ids(&inbox);
+        assert_eq!(first.len(), 3, "two large ones fill the window");
+        assert_eq!(first[2], small.request_id.unwrap());
+        let done = Response::Written(Bytes::new());
+        for ticket in &first[..2] {
+            in_flight.answer(*ticket, done.clone());
+        }
+        for write in writes.drain(..2) {
+            assert_eq!(write.await, done);
+        }
+        assert!(writes.iter_mut().all(|write| write.now_or_never().is_none()));
+        assert_eq!(submitted_ids(&inbox).len(), 2, "the next two");
+        // Without responses, the waiting writes end at their deadlines and report that nothing was
+        // written.
+        let last = writes.pop().unwrap().await;
+        assert!(
+            matches!(last, Response::Refused { why: RefusalReason::Busy { .. }, .. }),
+            "{last:?}"
+        );
+        drop((writes, small));
+        assert_eq!((in_flight.waiting(), in_flight.bytes.get()), (0, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_is_resubmitted_while_the_replica_is_busy() {
+        for request in [write(), large()] {
+            let (inbox, in_flight, share) = fixture(InFlightLimits::default());
+            let mut answer = in_flight.submit(&share, request, Duration::from_secs(5)).unwrap();
+            let refusal = refused(RefusalReason::Busy { retry_after_millis: 25 }, "busy");
+            for _ in 0..5 {
+                in_flight.answer(submitted_ids(&inbox)[0], refusal.clone());
+                assert!((&mut answer).now_or_never().is_none());
+                assert!(submitted_ids(&inbox).is_empty(), "not at once");
+                tokio::time::sleep(MAX_BACKOFF).await;
+                assert!((&mut answer).now_or_never().is_none());
+            }
+            let done = Response::Written(Bytes::new());
+            in_flight.answer(submitted_ids(&inbox)[0], done.clone());
+            assert_eq!(answer.await, done);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn closing_refuses_the_waiting_writes() {
+        let (_inbox, in_flight, share) = fixture(InFlightLimits::default());
+        let time = Duration::from_secs(5);
+        let mut writes: Vec<_> =
+            (0..4).map(|_| in_flight.submit(&share, large(), time).unwrap()).collect();
+        let last = writes.pop().unwrap();
+        in_flight.close();
+        assert!(matches!(last.await, Response::Refused { why: RefusalReason::Stopping, .. }));
+    }
+
+    #[test]
+    fn new_requests_are_refused_after_closing() {
+        let (_inbox, in_flight, share) = fixture(InFlightLimits::default());
+        in_flight.close();
+        let response = ask(&in_flight, &share).unwrap_err();
+        assert!(matches!(response, Response::Refused { why: RefusalReason::Stopping, .. }));
+    }
+}

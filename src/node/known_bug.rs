@@ -1,0 +1,21 @@
+//! Activates a known bug in a running node, to test whether the checkers detect it.
+//!
+//! This code is compiled only with `--features museum`, and no release contains it. An environment
+//! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
+//! kvctl cluster up`.
+
+use crate::known_bugs::{Bug, EnabledBug};
+
+/// Environment variable that names the bug.
+pub const VARIABLE: &str = "KVRAFT_BUG";
+
+/// Returns the bug that the environment names, or no bugs.
+///
+/// # Errors
+/// Fails if there is no bug of that name.
+pub fn from_environment() -> Result<EnabledBug, String> {
+    let Some(name) = std::env::var_os(VARIABLE) else { return Ok(EnabledBug::none()) };
+    let bug: Bug = name.to_string_lossy().parse()?;
+    tracing::warn!("the known bug `{bug}` is deliberately enabled on this node");
+    Ok(EnabledBug::only(bug))
+}

@@ -1,0 +1,189 @@
+//! Linearizable reads that share one confirmation by the replica.
+//!
+//! # The problem
+//!
+//! A linearizable read needs confirmation that this replica is up to date. That takes a round of
+//! messages, which the core already shares among all reads. But if each read were a separate
+//! request to the replica, it would also need a request ID, two deadlines and entries in five maps.
+//! Its query and answer would be encoded and decoded, although neither leaves the node.
+//!
+//! # The rule
+//!
+//! Reads gather here. The node sends the replica a single request for all of them, which reads the
+//! store's revision. After the response, each read accesses the state directly. Reads that arrive
+//! while a request is in flight wait for the next one, as in the core.
+//!
+//! This is linearizable: each read began before its request was sent, and accesses the state after
+//! the response. The state is then at least as new as the one that the response describes.
+//!
+//! `GrpcLimits` limits the number of waiting reads, because it limits the number of calls.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+
+use super::in_flight::{ConnectionShare, InFlightRequests, refused};
+use crate::kv::Query;
+use crate::replica::{Consistency, RefusalReason, Request, Response};
+
+/// Permission to access the state, or the reason for a refusal.
+type Confirmation = Result<(), Response>;
+
+/// Linearizable reads that wait for a confirmation.
+#[derive(Debug)]
+pub struct ReadBatcher {
+    in_flight: Rc<InFlightRequests>,
+    share: Rc<ConnectionShare>,
+    waiting: RefCell<Vec<WaitingRead>>,
+    notify: Notify,
+}
+
+#[derive(Debug)]
+struct WaitingRead {
+    timeout: Duration,
+    answer: oneshot::Sender<Confirmation>,
+}
+
+impl ReadBatcher {
+    /// Creates a queue whose requests go through `in_flight`. Reads are answered only while
+    /// [`ReadBatcher::run`] runs.
+    pub fn new(in_flight: Rc<InFlightRequests>) -> ReadBatcher {
+        let (share, waiting, notify) = Default::default();
+        ReadBatcher { in_flight, share, waiting, notify }
+    }
+
+    /// Waits until the local state contains everything that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// Returns the replica's refusal, or a timeout after `timeout`.
+    pub async fn confirm(&self, timeout: Duration) -> Result<(), Response> {
+        let (answer, confirmed) = oneshot::channel();
+        self.waiting.borrow_mut().push(WaitingRead { timeout, answer });
+        self.notify.notify_one();
+        match tokio::time::timeout(timeout, confirmed).await {
+            Ok(Ok(confirmed)) => confirmed,
+            Ok(Err(_)) => {
+                Err(refused(RefusalReason::Stopping, "this node is stopping; try another node"))
+            }
+            Err(_) => Err(refused(RefusalReason::TimedOut, "the read was not confirmed in time")),
+        }
+    }
+
+    /// Sends requests for the waiting reads, one at a time.
+    pub async fn run(self: Rc<ReadBatcher>) {
+        let query = Query::Revision.encode();
+        loop {
+            let mut readers = self.waiting.take();
+            readers.retain(|reader| !reader.answer.is_closed());
+            let Some(timeout) = readers.iter().map(|reader| reader.timeout).max() else {
+                self.notify.notified().await;
+                continue;
+            };
+            let consistency = Consistency::Linearizable;
+            let request = Request::Read { query: query.clone(), consistency };
+            let response = match self.in_flight.submit(&self.share, request, timeout) {
+                Ok(answer) => answer.await,
+                Err(response) => response,
+            };
+            let confirmed = match response {
+                Response::Answer(_) => Ok(()),
+                other => Err(other),
+            };
+            for reader in readers {
+                let _ = reader.answer.send(confirmed.clone());
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use tokio::task::{LocalSet, yield_now};
+
+    use super::*;
+    use crate::node::in_flight::InFlightLimits;
+    use crate::node::inbox::Inbox;
+    use crate::replica::Event;
+    use crate::types::RequestId;
+
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
+    /// Request table without a replica. The test sends the responses.
+    struct Fixture {
+        inbox: Rc<Inbox>,
+        in_flight: Rc<InFlightRequests>,
+        reads: Rc<ReadBatcher>,
+    }
+
+    impl Fixture {
+        fn new() -> Fixture {
+            let inbox = Rc::new(Inbox::default());
+            let in_flight =
+                Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
+            let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
+            tokio::task::spawn_local(reads.clone().run());
+            Fixture { inbox, in_flight, reads }
+        }
+
+        fn read(&self) -> tokio::task::JoinHandle<Confirmation> {
+            let reads = self.reads.clone();
+            tokio::task::spawn_local(async move { reads.confirm(TIMEOUT).await })
+        }
+
+        /// Returns the requests that have reached the replica.
+        async fn requests(&self) -> Vec<RequestId> {
+            // Every task that can continue does so.
+            for _ in 0..10 {
+                yield_now().await;
+            }
+            let asked = |event| match event {
+                Event::Client { ticket, .. } => ticket,
+                other => panic!("{other:?}"),
+            };
+            std::iter::from_fn(|| self.inbox.pop()).map(asked).collect()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmation_covers_only_reads_that_began_before_it() {
+        let within = LocalSet::new();
+        let test = async {
+            let fixture = Fixture::new();
+            let early = [fixture.read(), fixture.read(), fixture.read()];
+            let requests = fixture.requests().await;
+            assert_eq!(requests.len(), 1);
+            // This read began after the request was sent, so the response does not cover it.
+            let late = fixture.read();
+            assert!(fixture.requests().await.is_empty(), "one at a time");
+            fixture.in_flight.answer(requests[0], Response::Answer(Bytes::new()));
+            for read in early {
+                assert_eq!(read.await.unwrap(), Ok(()));
+            }
+            assert!(!late.is_finished());
+            let requests = fixture.requests().await;
+            let why = Response::Unknown("no".to_owned());
+            fixture.in_flight.answer(requests[0], why.clone());
+            assert_eq!(late.await.unwrap(), Err(why));
+        };
+        within.run_until(test).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reads_time_out_and_dropped_reads_send_no_request() {
+        let within = LocalSet::new();
+        let test = async {
+            let fixture = Fixture::new();
+            let first = fixture.read();
+            assert_eq!(fixture.requests().await.len(), 1);
+            let gone = fixture.read();
+            gone.abort();
+            let refusal = first.await.unwrap().unwrap_err();
+            assert!(matches!(refusal, Response::Refused { why: RefusalReason::TimedOut, .. }));
+            assert!(fixture.requests().await.is_empty());
+        };
+        within.run_until(test).await;
+    }
+}

@@ -1,0 +1,260 @@
+//! Messages that wait to be sent to one peer.
+//!
+//! # The problem
+//!
+//! If a follower is paused for ten minutes, its leader must not keep ten minutes of log in memory.
+//! And when the follower answers again, a heartbeat must not wait behind eight megabytes of
+//! entries.
+//!
+//! # The rule
+//!
+//! There are two queues with a common limit. *Urgent* messages are small, and other nodes wait for
+//! them: votes, replies and heartbeats. They are sent first. *Bulk* messages carry entries or
+//! clients' requests. At the limit, the oldest bulk messages are dropped first, then the oldest
+//! urgent ones. Any message between nodes may be lost: Raft sends entries again, and a relayed
+//! request has a deadline at its origin. Dropped messages are counted.
+//!
+//! A heartbeat may overtake entries, because it refers only to entries that its receiver certainly
+//! has.
+
+use std::collections::VecDeque;
+use std::time::Instant;
+
+use crate::consensus::raft::Message;
+use crate::link::Class;
+use crate::replica::PeerMessage;
+use crate::rpc::peer_messages;
+
+/// Limits for the messages that wait for one peer.
+#[derive(Clone, Copy, Debug)]
+pub struct SendQueueLimits {
+    pub messages: usize,
+    pub bytes: usize,
+}
+
+impl Default for SendQueueLimits {
+    fn default() -> SendQueueLimits {
+        SendQueueLimits { messages: 4096, bytes: 16 << 20 }
+    }
+}
+
+/// Limits for the messages taken at once.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchLimits {
+    pub messages: usize,
+    /// Maximum size, unless a single message is larger.
+    pub bytes: usize,
+    pub urgent_only: bool,
+}
+
+/// Queue of messages to one peer.
+#[derive(Debug, Default)]
+pub struct SendQueue {
+    limits: SendQueueLimits,
+    urgent: VecDeque<QueuedMessage>,
+    bulk: VecDeque<QueuedMessage>,
+    bytes: usize,
+    dropped: u64,
+}
+
+/// Message with its approximate size, measured once, and the time at which it was ready. The
+/// delivery time counts from then, and so includes delays by faults.
+#[derive(Clone, Debug)]
+pub struct QueuedMessage {
+    pub size: usize,
+    pub since: Instant,
+    pub message: PeerMessage<Message>,
+}
+
+impl From<PeerMessage<Message>> for QueuedMessage {
+    fn from(message: PeerMessage<Message>) -> QueuedMessage {
+        QueuedMessage { size: peer_messages::size(&message), since: Instant::now(), message }
+    }
+}
+
+/// Messages that are sent at once.
+#[derive(Debug, Default)]
+pub struct OutgoingBatch {
+    pub bytes: usize,
+    /// Time at which the first message was ready; `None` if there are no messages.
+    pub since: Option<Instant>,
+    pub messages: Vec<PeerMessage<Message>>,
+}
+
+/// Maximum size of an urgent reply to a relayed request. A client waits for the reply. Behind
+/// entries on a slow link, it would arrive after the client's deadline.
+const SMALL_REPLY: usize = 1024;
+
+impl QueuedMessage {
+    /// Returns the urgency of the message for the link.
+    pub fn class(&self) -> Class {
+        if is_urgent(self) { Class::Control } else { Class::Bulk }
+    }
+}
+
+/// True if the message is small and other nodes wait for it.
+fn is_urgent(QueuedMessage { size, message, .. }: &QueuedMessage) -> bool {
+    match message {
+        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => entries.is_empty(),
+        PeerMessage::Consensus(Message::InstallSnapshot { .. }) => false,
+        PeerMessage::Consensus(_) => true,
+        PeerMessage::RelayReply { .. } => *size <= SMALL_REPLY,
+        PeerMessage::Relay { .. }
+        | PeerMessage::StateHash { .. }
+        | PeerMessage::Supports { .. }
+        | PeerMessage::SnapshotRequest { .. }
+        | PeerMessage::SnapshotReply { .. }
+        | PeerMessage::RepairRequest { .. }
+        | PeerMessage::RepairReply { .. } => false,
+    }
+}
+
+impl SendQueue {
+    /// Creates a queue with the given limits.
+    pub fn with_limits(limits: SendQueueLimits) -> SendQueue {
+        SendQueue { limits, ..SendQueue::default() }
+    }
+
+    /// Adds a message, and drops older ones if the queue is full.
+    pub fn push(&mut self, queued: QueuedMessage) {
+        self.bytes += queued.size;
+        match is_urgent(&queued) {
+            true => self.urgent.push_back(queued),
+            false => self.bulk.push_back(queued),
+        }
+        while self.len() > 1
+            && (self.len() > self.limits.messages || self.bytes > self.limits.bytes)
+        {
+            let oldest = self.bulk.pop_front().or_else(|| self.urgent.pop_front());
+            self.count_dropped(oldest.map_or(0, |message| message.size));
+        }
+    }
+
+    /// Takes the next messages to send, oldest first. Urgent messages precede bulk messages.
+    pub fn take(&mut self, limit: BatchLimits) -> OutgoingBatch {
+        let mut batch = OutgoingBatch::default();
+        let queues = [&mut self.urgent, &mut self.bulk];
+        for queue in queues.into_iter().take(if limit.urgent_only { 1 } else { 2 }) {
+            while let Some(QueuedMessage { size, .. }) = queue.front() {
+                let messages = batch.messages.len();
+                let full = messages >= limit.messages || batch.bytes + size > limit.bytes;
+                if full && messages > 0 {
+                    break;
+                }
+                let Some(QueuedMessage { size, since, message }) = queue.pop_front() else { break };
+                batch.bytes += size;
+                batch.since = Some(batch.since.map_or(since, |first| first.min(since)));
+                batch.messages.push(message);
+            }
+        }
+        self.bytes -= batch.bytes;
+        batch
+    }
+
+    /// Drops all bulk messages while the peer is unreachable. Waiting entries would be outdated
+    /// when it returns.
+    pub fn drop_bulk(&mut self) {
+        while let Some(message) = self.bulk.pop_front() {
+            self.count_dropped(message.size);
+        }
+    }
+
+    fn count_dropped(&mut self, size: usize) {
+        self.bytes -= size;
+        self.dropped += 1;
+    }
+
+    /// Number of messages dropped since the start.
+    pub fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Size of the waiting messages in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Number of waiting messages.
+    pub fn len(&self) -> usize {
+        self.urgent.len() + self.bulk.len()
+    }
+
+    /// True if no message waits.
+    pub fn is_empty(&self) -> bool {
+        self.urgent.is_empty() && self.bulk.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::consensus::{Entry, Payload};
+    use crate::types::{LogIndex, Term};
+
+    fn vote(term: u64) -> PeerMessage<Message> {
+        PeerMessage::Consensus(Message::RequestVoteReply { term: Term(term), granted: true })
+    }
+
+    fn entries(index: u64, bytes: usize) -> PeerMessage<Message> {
+        let payload = Payload::Command(Bytes::from(vec![0; bytes]));
+        PeerMessage::Consensus(Message::AppendEntries {
+            term: Term(1),
+            prev_log_index: LogIndex(index - 1),
+            prev_log_term: Term(1),
+            entries: vec![Entry { term: Term(1), index: LogIndex(index), payload }],
+            leader_commit: LogIndex(0),
+            round: 0,
+        })
+    }
+
+    const ALL: BatchLimits = BatchLimits { messages: 100, bytes: 1 << 20, urgent_only: false };
+
+    #[test]
+    fn urgent_messages_overtake_bulk_messages() {
+        let mut queue = SendQueue::default();
+        queue.push(entries(1, 10).into());
+        queue.push(vote(1).into());
+        queue.push(entries(2, 10).into());
+        queue.push(vote(2).into());
+        let urgent = queue.take(BatchLimits { urgent_only: true, messages: 1, ..ALL });
+        assert_eq!(urgent.messages, [vote(1)]);
+        assert_eq!(queue.take(ALL).messages, [vote(2), entries(1, 10), entries(2, 10)]);
+        assert!(queue.is_empty());
+        assert_eq!(queue.bytes(), 0);
+    }
+
+    #[test]
+    fn a_full_queue_drops_the_oldest_bulk_and_stays_full() {
+        let limits = SendQueueLimits { messages: 1000, bytes: 10_000 };
+        let mut queue = SendQueue::with_limits(limits);
+        queue.push(vote(1).into());
+        for index in 1..=1000 {
+            queue.push(entries(index, 1000).into());
+            assert!(queue.bytes() <= 10_000);
+        }
+        let left = queue.take(ALL).messages;
+        assert_eq!(left.first(), Some(&vote(1)));
+        assert_eq!(left.last(), Some(&entries(1000, 1000)));
+        assert_eq!(queue.dropped() as usize, 1001 - left.len());
+    }
+
+    #[test]
+    fn the_oldest_urgent_message_is_dropped_if_there_is_no_bulk() {
+        let limits = SendQueueLimits { messages: 3, bytes: 1 << 20 };
+        let mut queue = SendQueue::with_limits(limits);
+        (1..=5).for_each(|term| queue.push(vote(term).into()));
+        assert_eq!(queue.take(ALL).messages, [vote(3), vote(4), vote(5)]);
+    }
+
+    #[test]
+    fn a_message_larger_than_a_batch_goes_alone() {
+        let mut queue = SendQueue::default();
+        queue.push(entries(1, 5000).into());
+        queue.push(entries(2, 5000).into());
+        let batch = queue.take(BatchLimits { bytes: 100, ..ALL });
+        assert_eq!(batch.messages, [entries(1, 5000)]);
+        assert!(batch.bytes > 5000);
+    }
+}

@@ -1,0 +1,118 @@
+//! Data types of a parsed and valid scenario.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::action::{AdminStep, StepAction};
+use super::command_line::Mentions;
+use super::expectation::Expectation;
+use super::trigger::Trigger;
+use crate::chaos::Flap;
+
+/// Scenario, as its file describes it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Scenario {
+    /// Name of the file, for messages.
+    pub file: String,
+    pub name: String,
+    /// Lesson of the scenario.
+    pub teaches: String,
+    /// Number of nodes in the initial cluster, with ids from 1 on.
+    pub nodes: u64,
+    /// Position of `nodes` in the file; empty for the default.
+    pub nodes_at: Range<usize>,
+    pub seed: u64,
+    /// Duration, starting when the cluster is ready.
+    pub lasts: Duration,
+    /// Enables lease reads on leaders.
+    pub lease: bool,
+    pub workload: Workload,
+    pub steps: Vec<Step>,
+    /// Expectations about the whole run.
+    pub expect: Vec<Expected>,
+    /// Nodes that the scenario mentions, with their positions.
+    pub mentions: Mentions,
+}
+
+/// Workload of the clients.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Workload {
+    pub clients: u64,
+    /// Number of keys that the clients share.
+    pub keys: u64,
+    /// Fraction of reads among the operations.
+    pub reads: f64,
+    /// Average pause between two operations.
+    pub pause: Duration,
+    /// Time that a client waits for a response before it tries another node.
+    pub timeout: Duration,
+}
+
+/// Step of a scenario.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Step {
+    /// Position in the file.
+    pub at: Range<usize>,
+    /// Line number, from 1.
+    pub line: usize,
+    pub moment: Trigger,
+    pub deed: StepAction,
+    /// Text of the action in the file.
+    pub text: String,
+    /// Duration of a fault. Without one, the fault lasts until it is healed.
+    pub lasts: Option<Duration>,
+    pub flap: Option<Flap>,
+    /// Expectations for the time while the fault lasts.
+    pub expect: Vec<Expected>,
+    /// Expectations for the time after that.
+    pub then: Vec<Expected>,
+}
+
+impl Step {
+    /// Returns true if the step is a fault that happens in one moment, such as a clock's jump.
+    pub fn is_momentary(&self) -> bool {
+        matches!(&self.deed, StepAction::Fault(wish) if wish.is_momentary())
+    }
+}
+
+/// Expectation with its position.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Expected {
+    pub at: Range<usize>,
+    /// Line number, from 1.
+    pub line: usize,
+    /// Text in the file.
+    pub text: String,
+    pub what: Expectation,
+}
+
+impl Scenario {
+    /// Returns the number of nodes that join.
+    pub fn joins(&self) -> u64 {
+        let adds = |step: &&Step| matches!(step.deed, StepAction::Order(AdminStep::Add { .. }));
+        self.steps.iter().filter(adds).count() as u64
+    }
+
+    /// Returns all expectations, each with its period.
+    pub fn expected(&self) -> impl Iterator<Item = (ExpectationScope, &Expected)> {
+        let steps = self.steps.iter().enumerate().flat_map(|(step, it)| {
+            let during =
+                it.expect.iter().map(move |expected| (ExpectationScope::Step(step), expected));
+            during.chain(
+                it.then.iter().map(move |expected| (ExpectationScope::After(step), expected)),
+            )
+        });
+        steps.chain(self.expect.iter().map(|expected| (ExpectationScope::Whole, expected)))
+    }
+}
+
+/// Period that an expectation applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpectationScope {
+    Whole,
+    /// From the start of this step until its fault ends or, if it has none, until the next step
+    /// begins.
+    Step(usize),
+    /// From the end of this step's fault until the next step begins.
+    After(usize),
+}

@@ -1,0 +1,235 @@
+//! Parser that turns the text of a file into a scenario.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use toml::de::DeTable;
+
+use super::action::{self, StepAction};
+use super::command_line::SelectorParser;
+use super::diagnostic::{Diagnostic, Source};
+use super::expectation;
+use super::lint;
+use super::model::{Expected, Scenario, Step, Workload};
+use super::table_reader::{TableReader, TomlString, WithSpan};
+use super::trigger::{self, Condition, Trigger};
+
+/// Maximum timeout of a client. With a longer one, the client would observe too little.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum pause of a client. With a longer one, the client would do too little.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Maximum duration of a scenario.
+const MAX_DURATION: Duration = Duration::from_secs(3_600);
+
+/// Parses a scenario. Returns all errors in the order of the file.
+pub fn read(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
+    let (table, errors) = DeTable::parse_recoverable(source.text);
+    let mut diagnostics: Vec<Diagnostic> = errors.iter().map(syntax_error).collect();
+    if diagnostics.is_empty() {
+        let scenario = parse_scenario(source, table.get_ref(), &mut diagnostics);
+        lint::check(&scenario, &mut diagnostics);
+        if diagnostics.is_empty() {
+            return Ok(scenario);
+        }
+    }
+    diagnostics.sort_by_key(|diagnostic| (diagnostic.at.start, diagnostic.at.end));
+    diagnostics.dedup();
+    Err(diagnostics)
+}
+
+fn syntax_error(error: &toml::de::Error) -> Diagnostic {
+    let at = error.span().unwrap_or(0..0);
+    Diagnostic::new(at, format!("invalid TOML: {}", error.message().trim_end()))
+}
+
+fn parse_scenario<'t>(
+    source: Source<'t>,
+    table: &DeTable<'t>,
+    diagnostics: &mut Vec<Diagnostic>,
+) -> Scenario {
+    let mut nested = Vec::new();
+    let mut reader = SelectorParser::default();
+    let mut fields = TableReader::new(source.text, "scenario", table, 0..0, diagnostics);
+    let name = fields.text("name").map(|text| text.text);
+    let teaches = fields.text("teaches").map(|text| text.text);
+    let lasts = fields.time("lasts");
+    for (is_missing, key, example) in [
+        (name.is_none(), "name", "name = \"half-dead-leader\""),
+        (teaches.is_none(), "teaches", "teaches = \"What happens, and why.\""),
+        (lasts.is_none(), "lasts", "lasts = \"20s\""),
+    ] {
+        if is_missing && !table.contains_key(key) {
+            fields.missing(key, example);
+        }
+    }
+    if let Some((long, at)) = lasts.clone().filter(|(lasts, _)| *lasts > MAX_DURATION) {
+        fields.report(Diagnostic::new(at, format!("{long:?} is longer than an hour")));
+    }
+    let (nodes, nodes_at) = fields.number("nodes", 1..=31).unwrap_or((5, 0..0));
+    let seed = fields.number("seed", 0..=u64::MAX).map_or(0, |(seed, _)| seed);
+    let lease = fields.boolean("lease").unwrap_or(false);
+    let workload = fields.table("workload").map(|(table, at)| {
+        workload(TableReader::new(source.text, "workload", table, at, &mut nested))
+    });
+    let texts = fields.texts("expect");
+    let expect = expected(source, texts, &mut nested);
+    let steps = fields
+        .tables("step")
+        .into_iter()
+        .map(|(table, at)| step(source, (table, at), &mut reader, &mut nested));
+    let steps = steps.collect();
+    fields.finish();
+    diagnostics.append(&mut nested);
+    Scenario {
+        file: source.name.to_owned(),
+        name: name.unwrap_or_default(),
+        teaches: teaches.unwrap_or_default().trim().to_owned(),
+        nodes,
+        nodes_at,
+        seed,
+        lasts: lasts.map_or(MAX_DURATION, |(lasts, _)| lasts),
+        lease,
+        workload: workload.unwrap_or_default(),
+        steps,
+        expect,
+        mentions: reader.mentions,
+    }
+}
+
+impl Default for Workload {
+    fn default() -> Workload {
+        Workload {
+            clients: 4,
+            keys: 5,
+            reads: 0.5,
+            pause: Duration::from_millis(25),
+            timeout: Duration::from_millis(500),
+        }
+    }
+}
+
+/// Reads a duration of at most `most`.
+fn bounded_duration(
+    fields: &mut TableReader<'_, '_>,
+    key: &'static str,
+    most: Duration,
+) -> Option<Duration> {
+    let (time, at) = fields.time(key)?;
+    if time > most {
+        fields.report(Diagnostic::new(at, format!("{time:?} is too long: at most {most:?}")));
+    }
+    Some(time)
+}
+
+fn workload(mut fields: TableReader<'_, '_>) -> Workload {
+    let defaults = Workload::default();
+    let workload = Workload {
+        clients: fields.number("clients", 1..=64).map_or(defaults.clients, |(n, _)| n),
+        keys: fields.number("keys", 1..=10_000).map_or(defaults.keys, |(n, _)| n),
+        reads: fields.share("reads").map_or(defaults.reads, |(share, _)| share),
+        pause: bounded_duration(&mut fields, "pause", MAX_PAUSE).unwrap_or(defaults.pause),
+        timeout: bounded_duration(&mut fields, "timeout", MAX_TIMEOUT).unwrap_or(defaults.timeout),
+    };
+    fields.finish();
+    workload
+}
+
+fn step<'t>(
+    source: Source<'t>,
+    (table, at): WithSpan<&DeTable<'t>>,
+    reader: &mut SelectorParser,
+    diagnostics: &mut Vec<Diagnostic>,
+) -> Step {
+    let mut nested = Vec::new();
+    let mut fields = TableReader::new(source.text, "step", table, at.clone(), diagnostics);
+    let moment = parse_trigger(&mut fields);
+    let text = fields.text("do");
+    let deed = text.as_ref().map(|text| {
+        action::parse(text.word(), reader).unwrap_or_else(|diagnostic| {
+            nested.push(text.locate_error(diagnostic));
+            StepAction::Nothing
+        })
+    });
+    let lasts = fields.time("for");
+    let flap = fields.parsed("flap", "two durations, as in \"2s/500ms\"", str::parse);
+    let texts = fields.texts("expect");
+    let expect = expected(source, texts, &mut nested);
+    let texts = fields.texts("then");
+    let then = expected(source, texts, &mut nested);
+    let deed = deed.unwrap_or(StepAction::Nothing);
+    if nested.is_empty() {
+        check_fault_only_keys(
+            &mut fields,
+            &deed,
+            [&lasts.clone().map(|it| it.1), &flap.clone().map(|it| it.1)],
+        );
+    }
+    fields.finish();
+    diagnostics.append(&mut nested);
+    Step {
+        line: source.place(at.start).line,
+        at: text.as_ref().map_or(at, TomlString::span),
+        moment,
+        deed,
+        text: text.map_or_else(String::new, |text| text.text),
+        lasts: lasts.map(|(lasts, _)| lasts),
+        flap: flap.map(|(flap, _)| flap),
+        expect,
+        then,
+    }
+}
+
+/// Reports a duration on a step that is not a fault.
+fn check_fault_only_keys(
+    fields: &mut TableReader<'_, '_>,
+    deed: &StepAction,
+    keys: [&Option<Range<usize>>; 2],
+) {
+    if matches!(deed, StepAction::Fault(_)) {
+        return;
+    }
+    for (key, at) in ["for", "flap"].iter().zip(keys) {
+        if let Some(at) = at {
+            let what = format!("only a fault can have `{key}`, and this step is not a fault");
+            let help = "leave it out; `wait` in the next step makes that one begin later";
+            fields.report(Diagnostic::new(at.clone(), what).help(help));
+        }
+    }
+}
+
+fn parse_trigger(fields: &mut TableReader<'_, '_>) -> Trigger {
+    let at = fields.any_time("at");
+    let when = fields.text("when");
+    let wait = fields.any_time("wait");
+    if let (Some((_, span)), Some(_)) = (&at, &when) {
+        let diagnostic = Diagnostic::new(span.clone(), "a step has `at` or `when`, not both");
+        fields.report(diagnostic.help("`wait` is added to either"));
+    }
+    let condition = match (at, when) {
+        (Some((at, _)), _) => Condition::At(at),
+        (None, Some(text)) => trigger::parse(text.word()).unwrap_or_else(|diagnostic| {
+            fields.report(text.locate_error(diagnostic));
+            Condition::Next
+        }),
+        (None, None) => Condition::Next,
+    };
+    Trigger { condition, wait: wait.map_or(Duration::ZERO, |(wait, _)| wait) }
+}
+
+fn expected(
+    source: Source<'_>,
+    texts: Vec<TomlString>,
+    diagnostics: &mut Vec<Diagnostic>,
+) -> Vec<Expected> {
+    let read = |text: TomlString| match expectation::parse(text.word()) {
+        Ok(what) => {
+            let (at, line) = (text.span(), source.place(text.span().start).line);
+            Some(Expected { at, line, text: text.text, what })
+        }
+        Err(diagnostic) => {
+            diagnostics.push(text.locate_error(diagnostic));
+            None
+        }
+    };
+    texts.into_iter().filter_map(read).collect()
+}

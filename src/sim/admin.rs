@@ -1,0 +1,275 @@
+//! Simulated operators, who change the membership, transfer leadership and take snapshots while
+//! faults occur. This module also manages the nodes that join and leave.
+
+use std::time::Duration;
+
+use super::coverage::CoverageEvent;
+use super::node::Node;
+use super::properties::PropertyResult;
+use super::schedule::{CrashLoss, OperatorRequest, Target};
+use super::simulation::{ScheduledEvent, Simulation, unsound};
+use crate::consensus::raft::Raft;
+use crate::consensus::{Configuration, Consensus, MembershipChange, Payload};
+use crate::known_bugs::Bug;
+use crate::replica::{AdminRequest, AdminResult, Event, Observation};
+use crate::types::{LogIndex, NodeId, RequestId};
+
+/// Timeout of an operator's request.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Longest time in milliseconds that a removed node keeps running. In practice, an operator stops
+/// its process some time after the removal.
+const MAX_LINGER_MILLIS: u64 = 2_000;
+
+impl Simulation {
+    /// Sends an operator's request to the leader, or to the first node if no node leads. A snapshot
+    /// request goes to its target.
+    pub fn send_admin_request(&mut self, request: OperatorRequest) -> PropertyResult {
+        let leader = self.leader();
+        let (node_index, order) = match request {
+            OperatorRequest::Snapshot { target } => {
+                (self.find(target), Some(AdminRequest::TakeSnapshot))
+            }
+            OperatorRequest::Transfer { to } => {
+                let to = to.map(|to| self.nodes[self.find(to)].id);
+                (leader, Some(AdminRequest::Transfer { to }))
+            }
+            _ => {
+                let changes = self.changes(request, leader)?;
+                (leader, changes.map(|changes| AdminRequest::ChangeMembership { changes }))
+            }
+        };
+        let node = &self.nodes[node_index];
+        let (Some(order), true) = (order, node.is_up() && node.paused == 0) else { return Ok(()) };
+        // Clients' request ids count up from zero, operators' ids down from the maximum.
+        let ticket = RequestId(u64::MAX - self.steps);
+        self.turn(node_index, Event::Order { ticket, order, timeout: TIMEOUT })
+    }
+
+    /// Translates a request into membership changes, based on the leader's configuration.
+    fn changes(
+        &mut self,
+        request: OperatorRequest,
+        leader: usize,
+    ) -> Result<Option<Vec<MembershipChange>>, super::PropertyViolation> {
+        let Some(core) = self.nodes[leader].core() else { return Ok(None) };
+        let current = core.status().configuration;
+        let learner = |nth: u64| {
+            let count = current.learners.len().max(1) as u64;
+            current.learners.iter().nth((nth % count) as usize).copied()
+        };
+        let promote = |nth| learner(nth).map(|node| MembershipChange::Promote { node });
+        // At least two voters must remain, and most of them must have an intact disk. A crashed
+        // node comes back, but a damaged one may not.
+        let voter = |target: Target| {
+            let id = self.nodes[self.find(target)].id;
+            let rest = current.voters.iter().filter(|other| **other != id);
+            let sound = rest.clone().filter(|id| self.has_intact_disk(**id)).count();
+            let enough = current.voters.len() > 2 && sound * 2 > rest.count();
+            (current.voters.contains(&id) && enough).then_some(id)
+        };
+        Ok(match request {
+            OperatorRequest::AddLearner => {
+                let joining = self.next_spare(&current)?;
+                joining.map(|node| {
+                    vec![MembershipChange::AddLearner { node, address: format!("sim:{node}") }]
+                })
+            }
+            OperatorRequest::Promote { nth } => promote(nth).map(|change| vec![change]),
+            OperatorRequest::Demote { target } => {
+                voter(target).map(|node| vec![MembershipChange::Demote { node }])
+            }
+            OperatorRequest::Remove { target: Target::Node(node) }
+                if current.learners.contains(&node) =>
+            {
+                Some(vec![MembershipChange::Remove { node }])
+            }
+            OperatorRequest::Remove { target } => {
+                voter(target).map(|node| vec![MembershipChange::Remove { node }])
+            }
+            OperatorRequest::Replace { target } => match (promote(0), voter(target)) {
+                (Some(change), Some(node)) => Some(vec![change, MembershipChange::Remove { node }]),
+                _ => None,
+            },
+            OperatorRequest::Transfer { .. } | OperatorRequest::Snapshot { .. } => None,
+        })
+    }
+
+    fn has_intact_disk(&self, id: NodeId) -> bool {
+        self.nodes.iter().any(|node| node.id == id && !node.damaged)
+    }
+
+    /// Returns true if the cluster keeps a majority without `id`, in every configuration that a
+    /// node knows.
+    fn can_spare(&self, id: NodeId) -> bool {
+        let cores = self.nodes.iter().filter_map(Node::core);
+        let known = cores.map(|core| core.status().configuration);
+        let is_left = |other: &&NodeId| **other != id && self.has_intact_disk(**other);
+        known.chain([self.members.1.clone()]).all(|configuration| {
+            [&configuration.voters, &configuration.outgoing].iter().all(|voters| {
+                voters.is_empty() || voters.iter().filter(is_left).count() * 2 > voters.len()
+            })
+        })
+    }
+
+    /// Returns a running node that is not a member and never was. Creates its empty log if needed.
+    fn next_spare(
+        &mut self,
+        current: &Configuration,
+    ) -> Result<Option<NodeId>, super::PropertyViolation> {
+        let members = current.members();
+        let fresh = |node_index: &usize| {
+            let node = &self.nodes[*node_index];
+            !node.retired && !node.removed && !members.contains(&node.id)
+        };
+        let first = self.schedule.nodes as usize;
+        let Some(node_index) = (first..self.nodes.len()).find(fresh) else { return Ok(None) };
+        if !self.nodes[node_index].born && self.disk_is_at_fault(node_index) {
+            return Ok(None);
+        }
+        let node = &mut self.nodes[node_index];
+        let id = node.id;
+        if !node.born {
+            node.create_log(None)
+                .map_err(|error| unsound(format!("node {id} cannot be created: {error}")))?;
+            self.properties.created_empty(id);
+            self.coverage.count(CoverageEvent::Joined);
+            self.start(node_index)?;
+        }
+        Ok(Some(id))
+    }
+
+    /// Records the response to an operator's request.
+    pub fn order_done(&mut self, ticket: RequestId, result: &AdminResult) {
+        let now = self.now;
+        let request = u64::MAX - ticket.0;
+        self.coverage.count(match result {
+            AdminResult::Done(_) => CoverageEvent::OrderDone,
+            AdminResult::Refused { .. } => CoverageEvent::OrderRefused,
+            AdminResult::Unknown(_) => CoverageEvent::OrderUnknown,
+        });
+        self.story.record(now, || match result {
+            AdminResult::Done(says) => format!("operator {request} receives: {says}"),
+            AdminResult::Refused { message, .. } => {
+                format!("operator {request} is refused: {message}")
+            }
+            AdminResult::Unknown(why) => format!("operator {request} gets no result: {why}"),
+        });
+    }
+
+    /// Stops the process of a removed node permanently.
+    pub fn retire(&mut self, node_index: usize) {
+        self.crash(node_index, CrashLoss::Nothing);
+        self.nodes[node_index].retired = true;
+    }
+
+    /// Crashes a node and corrupts or empties its disk. If its peers cannot repair it, the cluster
+    /// loses it permanently, so only one node may be damaged at a time.
+    pub fn damage(&mut self, node_index: usize, corrupt_at: Option<f64>) {
+        let bug = self.schedule.setting.bugs.has(Bug::WipedNodeReturns);
+        let once = self.nodes.iter().all(|node| !node.damaged) || bug;
+        if !once || !self.nodes[node_index].born || !self.can_spare(self.nodes[node_index].id) {
+            return;
+        }
+        self.crash(node_index, CrashLoss::Nothing);
+        let node = &mut self.nodes[node_index];
+        match corrupt_at {
+            Some(share) => node.damaged = node.flip_bit(share),
+            None => {
+                node.wipe();
+                node.damaged = true;
+                self.coverage.count(CoverageEvent::Wiped);
+                if bug && self.nodes[node_index].create_log(None).is_ok() {
+                    self.nodes[node_index].damaged = false;
+                    self.properties.wiped(self.nodes[node_index].id);
+                }
+            }
+        }
+    }
+
+    /// Counts what an observation shows. Returns true if the state machine applied something.
+    pub fn count_observation(
+        &mut self,
+        node_index: usize,
+        observation: &Observation<Raft>,
+    ) -> bool {
+        match observation {
+            Observation::Asked(persist) => {
+                self.coverage
+                    .add(CoverageEvent::Truncation, u64::from(persist.truncate_from.is_some()));
+                self.coverage.add(CoverageEvent::LogDiscarded, u64::from(persist.discard_log));
+                let leads = self.nodes[node_index].leads;
+                for entry in &persist.entries {
+                    if let Payload::Configuration(configuration) = &entry.payload
+                        && leads
+                        && !configuration.outgoing.is_empty()
+                    {
+                        self.coverage.count(CoverageEvent::JointChange);
+                    }
+                }
+                false
+            }
+            Observation::ReadLog { .. } => {
+                self.coverage.count(CoverageEvent::LogRead);
+                false
+            }
+            Observation::SnapshotSaved { .. } => {
+                self.coverage.count(CoverageEvent::SnapshotTaken);
+                false
+            }
+            Observation::Compacted { .. } => {
+                self.coverage.count(CoverageEvent::Compacted);
+                false
+            }
+            Observation::Durable(_) => false,
+            Observation::Installed { .. } => {
+                self.coverage.count(CoverageEvent::SnapshotInstalled);
+                true
+            }
+            Observation::Applied { index, payload, .. } => {
+                if let Payload::Configuration(configuration) = payload {
+                    self.membership_applied(*index, configuration);
+                }
+                true
+            }
+        }
+    }
+
+    /// Handles a committed configuration: counts the changes and schedules the shutdown of removed
+    /// nodes.
+    fn membership_applied(&mut self, index: LogIndex, now: &Configuration) {
+        if index <= self.members.0 {
+            return;
+        }
+        let (_, before) = std::mem::replace(&mut self.members, (index, now.clone()));
+        if !now.outgoing.is_empty() || index == LogIndex(1) {
+            return;
+        }
+        self.coverage.count(CoverageEvent::ChangeDone);
+        let leader = self.nodes[self.leader()].id;
+        let was: Vec<NodeId> = before.members().into_iter().collect();
+        for id in was {
+            let voted = before.voters.contains(&id) || before.outgoing.contains(&id);
+            let (votes, learns) = (now.voters.contains(&id), now.learners.contains(&id));
+            let kind = match (voted, votes, learns) {
+                (true, false, true) => CoverageEvent::Demoted,
+                (_, false, false) => CoverageEvent::Removed,
+                _ if before.learners.contains(&id) && votes => CoverageEvent::Promoted,
+                _ if votes && !before.outgoing.is_empty() && !before.outgoing.contains(&id) => {
+                    CoverageEvent::Promoted
+                }
+                _ => continue,
+            };
+            self.coverage.count(kind);
+            if !votes && voted && id == leader {
+                self.coverage.count(CoverageEvent::LeaderRemoved);
+            }
+            if kind == CoverageEvent::Removed {
+                let node = (id.0 - 1) as usize;
+                self.nodes[node].removed = true;
+                let lingers = Duration::from_millis(self.digest % MAX_LINGER_MILLIS);
+                self.enqueue(self.now + lingers, ScheduledEvent::Retire { node });
+            }
+        }
+    }
+}

@@ -1,0 +1,360 @@
+//! Text descriptions of messages, entries and requests.
+
+use std::time::Duration;
+
+use std::collections::BTreeSet;
+
+use crate::consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
+use crate::consensus::{Configuration, Entry, Payload, Persist};
+use crate::kv::{
+    AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
+    Transaction, after,
+};
+use crate::link::Class;
+use crate::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
+use crate::types::NodeId;
+
+/// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
+pub fn entry(entry: &Entry) -> String {
+    format!("{}/{} {}", entry.index, entry.term, payload(&entry.payload))
+}
+
+/// Describes the content of an entry.
+pub fn payload(payload: &Payload) -> String {
+    match payload {
+        Payload::Noop => "no-op".to_owned(),
+        Payload::Command(bytes) => command(bytes),
+        Payload::Configuration(c) => configuration(c),
+    }
+}
+
+/// Formats a key or a value. Dots at the end are padding and left out.
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim_end_matches('.').to_owned()
+}
+
+/// Describes the operation of a command.
+pub fn command(bytes: &[u8]) -> String {
+    match Command::decode(bytes).map(|command| command.operation) {
+        Ok(Operation::Put { key, value }) => format!("{} := {}", text(&key), text(&value)),
+        Ok(Operation::Delete { key }) => format!("delete {}", text(&key)),
+        Ok(Operation::CompareAndSwap { key, expected, value }) => {
+            let expected = match expected {
+                Expected::Absent => "absent".to_owned(),
+                Expected::Value(value) => text(&value),
+                Expected::ModRevision(revision) => format!("revision {revision}"),
+            };
+            format!("{} := {} if {expected}", text(&key), text(&value))
+        }
+        Ok(Operation::RaiseVersion { to }) => format!("state machine version {to}"),
+        Ok(Operation::Transaction(transaction)) => self::transaction(&transaction),
+        Ok(Operation::Compact { revision }) => format!("compact to revision {revision}"),
+        Ok(Operation::LeaseGrant { id, ttl }) => format!("lease {id} for {ttl} s"),
+        Ok(Operation::LeaseRevoke { id }) => format!("lease {id} ends"),
+        Ok(Operation::LeaseCheckpoint(leases)) => format!("checkpoint of {} leases", leases.len()),
+        Ok(Operation::Alarm(AlarmUpdate { alarm, is_on })) => {
+            format!(
+                "alarm {:?} of node {} {}",
+                alarm.kind,
+                alarm.member,
+                if is_on { "on" } else { "off" }
+            )
+        }
+        Ok(Operation::Announce(it)) => format!("node {} is called {}", it.node, it.name),
+        Ok(Operation::Enlist { node }) => format!("node {node} is to become a voter"),
+        Err(_) => "an undecodable command".to_owned(),
+    }
+}
+
+/// Formats a transaction as `{k1 := c1-3, k1?}`, or as `if all 2 hold {…} else {…}` if it has
+/// comparisons.
+fn transaction(transaction: &Transaction) -> String {
+    let list = |operations: &[RequestOp]| {
+        let parts: Vec<_> = operations.iter().map(operation).collect();
+        format!("{{{}}}", parts.join(", "))
+    };
+    let (success, failure) = (list(&transaction.success), list(&transaction.failure));
+    match transaction.compare.len() {
+        0 => success,
+        count => format!("if all {count} hold {success} else {failure}"),
+    }
+}
+
+fn operation(operation: &RequestOp) -> String {
+    match operation {
+        RequestOp::Range(range) => format!("{}?", span_of_keys(&range.start, &range.end)),
+        RequestOp::Put(put) => format!("{} := {}", text(&put.key), text(&put.value)),
+        RequestOp::DeleteRange(it) => format!("delete {}", span_of_keys(&it.start, &it.end)),
+        RequestOp::Transaction(inner) => transaction(inner),
+    }
+}
+
+/// Formats a single key, or a range with its exclusive end.
+fn span_of_keys(start: &[u8], end: &[u8]) -> String {
+    if *end == after(start)[..] { text(start) } else { format!("{}..{}", text(start), text(end)) }
+}
+
+/// Formats a configuration as `members 1,2,3`, or as `members 1,2,3,4 and 1,2,3` during a change.
+/// Learners follow a plus sign.
+pub fn configuration(c: &Configuration) -> String {
+    let ids =
+        |ids: &BTreeSet<NodeId>| ids.iter().map(|id| id.to_string()).collect::<Vec<_>>().join(",");
+    let mut parts = format!("members {}", ids(&c.voters));
+    if !c.outgoing.is_empty() {
+        parts += &format!(" and {}", ids(&c.outgoing));
+    }
+    if !c.learners.is_empty() {
+        parts += &format!(" + learners {}", ids(&c.learners));
+    }
+    parts
+}
+
+/// Describes a change of a node's log or state machine, if it belongs in the trace.
+pub fn observation(observation: &Observation<Raft>) -> Option<String> {
+    match observation {
+        Observation::Asked(persist) => Some(write(persist)),
+        Observation::Durable(_) | Observation::ReadLog { .. } => None,
+        Observation::SnapshotSaved { index } => Some(format!("has taken a snapshot of {index}")),
+        Observation::Compacted { to } => Some(format!("may compact its log up to {to}")),
+        Observation::Installed { index } => Some(format!("installs the snapshot of {index}")),
+        Observation::Applied { index, term, payload: says, .. } => {
+            Some(format!("applies {index}/{term} {}", payload(says)))
+        }
+    }
+}
+
+/// Describes the changes that a write makes to the log.
+pub fn write(persist: &Persist<HardState>) -> String {
+    let mut parts = Vec::new();
+    if let Some(mark) = &persist.snapshot {
+        let log = if persist.discard_log { ", and drops its log" } else { "" };
+        parts.push(format!("begins its log with snapshot {}/{}{log}", mark.index, mark.term));
+    }
+    if let Some(from) = persist.truncate_from {
+        parts.push(format!("removes its entries from {from} on"));
+    }
+    if !persist.entries.is_empty() {
+        let entries: Vec<_> = persist.entries.iter().map(entry).collect();
+        parts.push(format!("appends {}", entries.join(", ")));
+    }
+    if let Some(hard) = &persist.hard_state {
+        parts.push(match hard.voted_for {
+            Some(candidate) => format!("is in term {} and votes for {candidate}", hard.term),
+            None => format!("is in term {}", hard.term),
+        });
+    }
+    parts.join(", ")
+}
+
+/// Formats a duration with few digits.
+pub fn duration(time: Duration) -> String {
+    match time.as_secs_f64() * 1e3 {
+        millis if millis < 1.0 => "less than 1 ms".to_owned(),
+        millis if millis < 1e3 => format!("{millis:.0} ms"),
+        millis => format!("{:.1} s", millis / 1e3),
+    }
+}
+
+/// Returns true if a message belongs in the trace. Heartbeats and their responses do not.
+pub fn is_notable(message: &PeerMessage<Message>) -> bool {
+    match message {
+        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => !entries.is_empty(),
+        PeerMessage::Consensus(Message::AppendEntriesReply { result, .. }) => {
+            matches!(result, AppendResult::Conflict { .. })
+        }
+        PeerMessage::Consensus(_) => true,
+        _ => false,
+    }
+}
+
+/// Describes a message between nodes.
+pub fn peer_message(message: &PeerMessage<Message>) -> String {
+    match message {
+        PeerMessage::Consensus(message) => consensus(message),
+        PeerMessage::Relay { request, .. } => format!("for a client: {}", self::request(request)),
+        PeerMessage::RelayReply { response, .. } => {
+            format!("to a client: {}", self::response(response))
+        }
+        PeerMessage::StateHash { index, hash } => format!("state {hash:x} at {index}"),
+        PeerMessage::Supports { version } => format!("knows version {version}"),
+        PeerMessage::RepairRequest { index, .. } => format!("who has entry {index}?"),
+        PeerMessage::RepairReply { index, .. } => format!("about entry {index}"),
+        PeerMessage::SnapshotRequest { covers, offset, .. } => {
+            format!("who has a snapshot that covers {covers}? from byte {offset}")
+        }
+        PeerMessage::SnapshotReply { index, offset, .. } => {
+            format!("chunk of the snapshot of {index}, from byte {offset}")
+        }
+    }
+}
+
+/// Describes a client's request.
+pub fn request(request: &Request) -> String {
+    match request {
+        Request::Write { command } => self::command(command),
+        Request::Member(order) => format!("{order:?}"),
+        Request::Read { consistency, query } => {
+            let key = match Query::decode(query) {
+                Ok(Query::Get { key }) => text(&key),
+                _ => "many keys".to_owned(),
+            };
+            format!("{key}? ({})", format!("{consistency:?}").to_lowercase())
+        }
+        Request::Lease { id, ask: LeaseRequest::KeepAlive } => format!("keep lease {id} alive"),
+        Request::Lease { id, ask: LeaseRequest::TimeToLive } => {
+            format!("how long does lease {id} last?")
+        }
+    }
+}
+
+/// Describes the response to a client.
+pub fn response(response: &Response) -> String {
+    match response {
+        Response::Written(outcome) => match Outcome::decode(outcome) {
+            Ok(Outcome { revision, effect: OperationResult::Unchanged { found } }) => {
+                let found = found.map_or("absent".to_owned(), |found| text(&found.value));
+                format!("unchanged: it is {found} (revision {revision})")
+            }
+            Ok(Outcome { revision, effect: OperationResult::Refused(why) }) => {
+                format!("not done: {why} (revision {revision})")
+            }
+            Ok(outcome) => format!("written (revision {})", outcome.revision),
+            Err(_) => "written".to_owned(),
+        },
+        Response::Member(result) => format!("{result:?}"),
+        Response::Answer(answer) => match Answer::decode(answer) {
+            Ok(answer) => {
+                let item = answer.items.first();
+                let value = item.map_or("absent".to_owned(), |item| text(&item.value));
+                format!("{value} (revision {})", answer.revision)
+            }
+            Err(_) => "answered".to_owned(),
+        },
+        Response::Refused { message, .. } => format!("refused: {message}"),
+        Response::Unknown(why) => format!("unknown: {why}"),
+    }
+}
+
+/// Describes a Raft message.
+pub fn consensus(message: &Message) -> String {
+    match message {
+        Message::PreVote { next_term, last_log_index, last_log_term } => {
+            format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
+        }
+        Message::PreVoteReply { term, next_term, granted } => {
+            let said = if *granted { "granted" } else { "denied" };
+            format!("pre-vote for term {next_term} {said} in term {term}")
+        }
+        Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
+            let transfer = if *transfer { ", on request" } else { "" };
+            format!("RequestVote term {term}, last {last_log_index}/{last_log_term}{transfer}")
+        }
+        Message::RequestVoteReply { term, granted } => {
+            format!("vote {} in term {term}", if *granted { "granted" } else { "denied" })
+        }
+        Message::AppendEntries { term, prev_log_index, prev_log_term, entries, .. } => {
+            let entries: Vec<_> = entries.iter().map(entry).collect();
+            let after = format!("after {prev_log_index}/{prev_log_term}");
+            format!("AppendEntries term {term}, {after} [{}]", entries.join(", "))
+        }
+        Message::AppendEntriesReply { term, result, .. } => match result {
+            AppendResult::Stale => format!("stale: it is term {term}"),
+            AppendResult::Matched(index) => format!("matched {index} in term {term}"),
+            AppendResult::Conflict { rejected, term: theirs, index } if theirs.0 > 0 => {
+                format!("conflict at {rejected} in term {term}: term {theirs} there since {index}")
+            }
+            AppendResult::Conflict { rejected, index, .. } => {
+                format!("conflict at {rejected} in term {term}: log ends before {index}")
+            }
+        },
+        Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done } => {
+            let end = if *done { ", the end" } else { "" };
+            format!(
+                "InstallSnapshot {snapshot_index}/{snapshot_term} term {term}, bytes {offset} to \
+                 {}{end}",
+                offset + data.len() as u64
+            )
+        }
+        Message::InstallSnapshotReply { term, snapshot_index, result } => match result {
+            SnapshotResult::Received { bytes } => {
+                format!("has {bytes} bytes of snapshot {snapshot_index} in term {term}")
+            }
+            SnapshotResult::Installed => format!("has all of {snapshot_index} in term {term}"),
+        },
+        Message::TimeoutNow { term } => format!("TimeoutNow term {term}"),
+        Message::ReadIndex { term, context } => {
+            format!("ReadIndex question {} in term {term}", context.counter)
+        }
+        Message::ReadIndexReply { term, context, at } => {
+            format!("ReadIndex question {}: {at} in term {term}", context.counter)
+        }
+    }
+}
+
+/// Returns the class and the size of a message on a link. The class is the same as in a real node
+/// (`node::send_queue`). The size is approximately that on the wire.
+pub fn class_and_size(message: &PeerMessage<Message>) -> (Class, usize) {
+    match message {
+        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => {
+            match entries.is_empty() {
+                true => (Class::Control, 80),
+                false => (Class::Bulk, 80 + entries.iter().map(|e| 40 + e.size()).sum::<usize>()),
+            }
+        }
+        PeerMessage::Consensus(Message::InstallSnapshot { data, .. }) => {
+            (Class::Bulk, 80 + data.len())
+        }
+        PeerMessage::Consensus(_) => (Class::Control, 64),
+        PeerMessage::Relay { request, .. } => {
+            let payload = match request {
+                Request::Write { command: bytes } | Request::Read { query: bytes, .. } => {
+                    bytes.len()
+                }
+                Request::Lease { .. } => 0,
+                Request::Member(_) => 64,
+            };
+            (Class::Bulk, 64 + payload)
+        }
+        PeerMessage::RelayReply { response, .. } => match response {
+            Response::Written(bytes) | Response::Answer(bytes) => (Class::Bulk, 64 + bytes.len()),
+            Response::Refused { .. } | Response::Unknown(_) | Response::Member(_) => {
+                (Class::Bulk, 128)
+            }
+        },
+        PeerMessage::SnapshotReply { chunk, .. } => (Class::Bulk, 80 + chunk.data.len()),
+        PeerMessage::StateHash { .. }
+        | PeerMessage::Supports { .. }
+        | PeerMessage::SnapshotRequest { .. }
+        | PeerMessage::RepairRequest { .. }
+        | PeerMessage::RepairReply { .. } => (Class::Bulk, 64),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{PutRequest, RangeRequest, Refusal};
+    use crate::types::Revision;
+
+    #[test]
+    fn a_transaction_lists_its_operations() {
+        let put = |key: &'static str| {
+            let (key, value) = (key.into(), "1..".into());
+            RequestOp::Put(PutRequest { key, value, ..PutRequest::default() })
+        };
+        let (start, end) = ("k1".into(), after(b"k1"));
+        let range = RequestOp::Range(RangeRequest { start, end, ..RangeRequest::default() });
+        let success = vec![put("k1"), range, put("k2")];
+        let operation = Operation::Transaction(Transaction { success, ..Transaction::default() });
+        let bytes = Command { session: None, operation }.encode();
+        assert_eq!(command(&bytes), "{k1 := 1, k1?, k2 := 1}");
+    }
+
+    #[test]
+    fn a_refused_write_is_not_described_as_written() {
+        let effect = OperationResult::Refused(Refusal::UnknownVersion);
+        let outcome = Outcome { revision: Revision(7), effect };
+        let description = response(&Response::Written(outcome.encode()));
+        assert!(description.starts_with("not done: "), "{description}");
+    }
+}

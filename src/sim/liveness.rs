@@ -1,0 +1,227 @@
+//! Liveness check: once the faults end, the cluster must make progress.
+//!
+//! First only a random majority runs, drawn from the seed, which shows that no single node is
+//! needed. Then all nodes run. In both phases, a write through every live node must be
+//! acknowledged. In the end, all replicas must be equal.
+//!
+//! Raft guarantees progress only if messages take much less time than an election timeout (paper
+//! §5.6). A bare majority needs all of its links, so a single late message deposes the leader. The
+//! network's delays therefore vary less during this check.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::node::Node;
+use super::properties::{PropertyResult, PropertyViolation, progress};
+use super::schedule::CrashLoss;
+use super::simulation::{ScheduledEvent, Simulation};
+use crate::consensus::{Configuration, Consensus};
+use crate::link::{Distribution, Policy};
+use crate::types::{NodeId, Random};
+
+/// Returns true if the nodes in `left` form a quorum.
+fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>) -> bool {
+    [&configuration.voters, &configuration.outgoing]
+        .into_iter()
+        .all(|voters| voters.is_empty() || voters.intersection(left).count() > voters.len() / 2)
+}
+
+/// Longest message delay after the faults end: half of the shortest election timeout.
+const LONGEST_DELAY: Duration = Duration::from_millis(75);
+
+/// Returns `network` with so little jitter that no delay exceeds 75 ms.
+pub fn limit_jitter(network: Policy) -> Policy {
+    let room = LONGEST_DELAY.saturating_sub(network.delay);
+    let jitters = match network.distribution {
+        Distribution::Uniform => 1,
+        Distribution::Normal => 6,
+        Distribution::LongTail => 127,
+    };
+    Policy { jitter: network.jitter.min(room / jitters), ..network }
+}
+
+/// Time limit for each condition that a healed cluster must reach.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Simulation {
+    /// Ends all faults and checks that the cluster makes progress.
+    pub fn heal(&mut self) -> PropertyResult {
+        self.story.record(self.now, || "— the faults end".to_owned());
+        self.clients.closing = true;
+        self.end_all_faults()?;
+        for node_index in 0..self.nodes.len() {
+            self.start(node_index)?;
+        }
+        self.run_until("every damaged log is repaired", |simulation| {
+            simulation.nodes.iter().all(|node| !node.repairing)
+        })?;
+        let down = self.minority();
+        let ids: Vec<_> =
+            down.iter().map(|node_index| self.nodes[*node_index].id.to_string()).collect();
+        if !ids.is_empty() {
+            self.story.record(self.now, || {
+                format!(
+                    "— the others must continue without {}, which may stay down",
+                    ids.join(", ")
+                )
+            });
+        }
+        for node_index in &down {
+            self.nodes[*node_index].held_down += 1;
+            self.crash(*node_index, CrashLoss::Nothing);
+        }
+        self.settle("there is a leader and no pending membership change (a majority alone)")?;
+        let up = self.live_members();
+        self.probe(&up, "a majority alone")?;
+        for node_index in &down {
+            self.nodes[*node_index].held_down -= 1;
+            self.start(*node_index)?;
+        }
+        self.settle("there is a leader and no pending membership change (all nodes)")?;
+        let all = self.live_members();
+        self.probe(&all, "all nodes")?;
+        self.run_until("all replicas are equal", |simulation| simulation.are_equal())
+    }
+
+    /// Selects as many random nodes as the cluster can lose while keeping a quorum in every
+    /// configuration that a node knows.
+    fn minority(&self) -> Vec<usize> {
+        let mut random = Random::from_seed(self.schedule.seed ^ 0xacce_55ed);
+        let cores = self.nodes.iter().filter_map(Node::core);
+        let mut known: Vec<Configuration> = cores.map(|core| core.status().configuration).collect();
+        known.push(self.members.1.clone());
+        let takes_part = |node: &&Node| node.core().is_some();
+        let mut left: BTreeSet<NodeId> =
+            self.nodes.iter().filter(takes_part).map(|node| node.id).collect();
+        let mut indexes: Vec<usize> = (0..self.nodes.len()).collect();
+        let mut down = Vec::new();
+        while !indexes.is_empty() {
+            let node_index = indexes.swap_remove(random.below(indexes.len() as u64) as usize);
+            let id = self.nodes[node_index].id;
+            if left.remove(&id) {
+                match known.iter().all(|configuration| has_quorum(configuration, &left)) {
+                    true => down.push(node_index),
+                    false => drop(left.insert(id)),
+                }
+            }
+        }
+        down
+    }
+
+    /// Waits until there is a leader whose configuration is committed.
+    fn settle(&mut self, what: &str) -> PropertyResult {
+        let mut turns = 0;
+        self.run_until(what, |simulation| {
+            turns += 1;
+            let node_index = simulation.leader();
+            let node = &simulation.nodes[node_index];
+            let Some(core) = node.core().filter(|_| node.leads && turns % 32 == 0) else {
+                return false;
+            };
+            let status = core.status();
+            status.configuration.outgoing.is_empty() && status.configuration == simulation.members.1
+        })
+    }
+
+    /// Returns the members that are running.
+    fn live_members(&self) -> Vec<usize> {
+        let members = self.members.1.members();
+        let is_live = |node_index: &usize| {
+            let node = &self.nodes[*node_index];
+            node.is_up() && members.contains(&node.id)
+        };
+        (0..self.nodes.len()).filter(is_live).collect()
+    }
+
+    /// Checks that a write through each of these nodes is acknowledged.
+    fn probe(&mut self, indexes: &[usize], who: &str) -> PropertyResult {
+        let keys = self.schedule.setting.keys;
+        let probers: Vec<usize> =
+            indexes.iter().map(|node_index| self.clients.add_prober(*node_index, keys)).collect();
+        for client in &probers {
+            self.enqueue(self.now, ScheduledEvent::Client { client: *client });
+        }
+        let what = format!("a write through every live node is acknowledged ({who})");
+        self.run_until(&what, |simulation| {
+            probers.iter().all(|client| simulation.clients.is_done(*client))
+        })
+    }
+
+    pub fn run_until(
+        &mut self,
+        what: &str,
+        done: impl FnMut(&mut Simulation) -> bool,
+    ) -> PropertyResult {
+        let until = self.now + TIMEOUT;
+        if self.run(until, done)? {
+            return Ok(());
+        }
+        let how = format!("not true after {TIMEOUT:?} without faults: {what}\n{}", self.describe());
+        Err(PropertyViolation { rule: &progress::RULE, how })
+    }
+
+    /// Returns true if all members have applied every committed entry and their logs hold no
+    /// others.
+    fn are_equal(&mut self) -> bool {
+        let committed = self.properties.committed();
+        let members = self.live_members();
+        self.clients.are_idle()
+            && members.iter().all(|node_index| {
+                let node = &self.nodes[*node_index];
+                let applied = node.replica.as_ref().map(|r| r.machine().applied_index());
+                let held = self.properties.mirror(node.id).map(|m| m.held.tail().index);
+                applied == Some(committed) && held == Some(committed)
+            })
+    }
+
+    /// Describes the state of each node in one line.
+    pub fn describe(&self) -> String {
+        let line = |node: &Node| match node.core() {
+            None if node.repairing => {
+                let repair = node.replica.as_ref().and_then(|replica| replica.status().repair);
+                format!("  {}", repair.map(|repair| repair.waits_for).unwrap_or_default())
+            }
+            None => format!("  node {} is down", node.id),
+            Some(core) => {
+                let c = core.status();
+                format!(
+                    "  node {} {} term {} leader {} last {}/{} durable {} commit {} applied {}",
+                    node.id,
+                    c.role,
+                    c.term,
+                    c.leader.map_or("none".into(), |id| id.to_string()),
+                    c.last_index,
+                    c.last_term,
+                    c.durable_index,
+                    c.commit_index,
+                    c.applied_index,
+                )
+            }
+        };
+        self.nodes.iter().map(line).collect::<Vec<_>>().join("\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::link::{Class, Link};
+    use crate::sim::{SimulationOptions, draw};
+
+    #[test]
+    fn during_recovery_messages_arrive_well_within_an_election_timeout() {
+        for seed in 0..50 {
+            let mut simulation =
+                Simulation::new(draw(seed, &SimulationOptions::default()), false).unwrap();
+            simulation.end_all_faults().unwrap();
+            let policy = simulation.links[1].policy().clone();
+            let mut link = Link::new(Random::from_seed(seed));
+            link.set_policy(policy.clone(), simulation.now).unwrap();
+            for message in 0..1000 {
+                link.admit(message, Class::Control, 64, simulation.now);
+            }
+            link.due(simulation.now + LONGEST_DELAY).for_each(drop);
+            assert_eq!(link.waiting().messages, 0, "seed {seed}: {policy}");
+        }
+    }
+}

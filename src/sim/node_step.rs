@@ -1,0 +1,294 @@
+//! Processing of one event by one node, with all its immediate effects.
+
+use std::time::Duration;
+
+use super::coverage::CoverageEvent;
+use super::format;
+use super::properties::{PropertyResult, PropertyViolation, check_quorum};
+use super::schedule::CrashLoss;
+use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
+use crate::consensus::Consensus;
+use crate::consensus::raft::{Message, Raft};
+use crate::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
+use crate::storage::LogError;
+use crate::types::{NodeId, RequestId};
+
+/// Event processing of the nodes.
+impl Simulation {
+    /// Starts a node, unless a fault keeps it down.
+    pub fn start(&mut self, node_index: usize) -> PropertyResult {
+        let (now, setting) = (self.now, &self.schedule.setting);
+        let node = &mut self.nodes[node_index];
+        if node.is_up() || node.held_down > 0 || !node.born || node.retired {
+            return Ok(());
+        }
+        let id = node.id;
+        let report = match node.open(now, setting) {
+            Ok(report) if node.repairing && node.damaged => {
+                let count = report.damaged.len();
+                self.story.record(now, || {
+                    format!("{id} finds {count} entries damaged, and asks the others for them")
+                });
+                self.coverage.count(CoverageEvent::Damaged);
+                return self.turn(node_index, Event::Elapsed);
+            }
+            Ok(report) if node.repairing => {
+                let first = report.damaged.first().map(|damaged| damaged.index);
+                return Err(unsound(format!("node {id} finds entry {first:?} damaged")));
+            }
+            Ok(report) => report,
+            // The disk still fails or is full, so the node's supervisor tries again later.
+            Err(error @ LogError::Disk(_)) if self.disk_is_at_fault(node_index) => {
+                self.story.record(now, || format!("{id} cannot start: {error}"));
+                self.nodes[node_index].crash(CrashLoss::Unsynced);
+                self.enqueue(now + RESTART_DELAY, ScheduledEvent::Start { node: node_index });
+                return Ok(());
+            }
+            // The node has lost durable data and reports it. The cluster must continue without the
+            // node.
+            Err(error @ (LogError::Corrupt { .. } | LogError::NotInitialised))
+                if self.nodes[node_index].damaged =>
+            {
+                self.story.record(now, || format!("{id} refuses to start: {error}"));
+                self.coverage.count(CoverageEvent::Rotten);
+                self.nodes[node_index].retired = true;
+                return Ok(());
+            }
+            Err(error) => return Err(unsound(format!("node {id} does not start: {error}"))),
+        };
+        // Any other damage was outside the log entries and had no effect.
+        node.damaged = false;
+        let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
+        if node.life > 1 {
+            self.coverage.count(CoverageEvent::Restart);
+        }
+        self.coverage.add(CoverageEvent::TornTail, u64::from(report.tear.is_some()));
+        let torn = if report.tear.is_some() { ", after a torn tail was cut" } else { "" };
+        self.story.record(now, || {
+            format!(
+                "{id} starts in term {}, its log ends with {}/{}{torn}",
+                status.term, status.last_index, status.last_term
+            )
+        });
+        let lost = self.properties.started(&status, false)?;
+        self.coverage.add(CoverageEvent::LostTail, u64::from(lost > 0));
+        self.turn(node_index, Event::Elapsed)
+    }
+
+    /// Completes the repair of a node's log. The node takes part in the cluster from here on.
+    fn repaired(&mut self, node_index: usize) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        (node.repairing, node.damaged) = (false, false);
+        let (now, id) = (self.now, node.id);
+        let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
+        self.coverage.count(CoverageEvent::Repaired);
+        self.story.record(now, || {
+            format!(
+                "{id} is repaired, its log ends with {}/{}",
+                status.last_index, status.last_term
+            )
+        });
+        self.properties.started(&status, true).map(drop)
+    }
+
+    /// Crashes a node.
+    pub fn crash(&mut self, node_index: usize, loss: CrashLoss) {
+        let node = &mut self.nodes[node_index];
+        if !node.is_up() {
+            return;
+        }
+        let (now, id) = (self.now, node.id);
+        if let Some(replica) = &node.replica {
+            self.coverage.count_replica(&replica.status().counters);
+        }
+        self.coverage.add(CoverageEvent::RepairCutShort, u64::from(node.repairing));
+        let asked = node.crash(loss);
+        self.properties.follows(id);
+        self.coverage.count(CoverageEvent::Crash);
+        self.story.record(now, || format!("{id} crashes"));
+        for ticket in asked {
+            self.client_loses(ticket);
+        }
+    }
+
+    /// Sends a client's request to a node. Returns false if the node is down.
+    pub fn ask(
+        &mut self,
+        node_index: usize,
+        ticket: RequestId,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<bool, PropertyViolation> {
+        let node = &mut self.nodes[node_index];
+        if !node.is_up() {
+            return Ok(false);
+        }
+        node.asked.insert(ticket);
+        let event = Event::Client { ticket, request, timeout, trace: None };
+        if node.paused > 0 {
+            node.keep(event);
+        } else {
+            self.turn(node_index, event)?;
+        }
+        Ok(true)
+    }
+
+    /// Processes one event at one node, with all its immediate effects.
+    pub fn turn(&mut self, node_index: usize, event: Event<Message>) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        let id = node.id;
+        let local = node.clock.local(self.now);
+        let Some(replica) = &mut node.replica else { return Ok(()) };
+        replica.handle(local, event);
+        let outputs = replica.finish_turn(local);
+        let observations = replica.take_observations();
+        let repair_done = node.repairing && !replica.is_repairing() && outputs.is_ok();
+        self.mix(id.0);
+        if repair_done {
+            self.repaired(node_index)?;
+        }
+        self.trace_commit(node_index);
+        self.observe(node_index, &observations)?;
+        match outputs {
+            Ok(outputs) => {
+                self.track_leadership(node_index)?;
+                if let Some(since) = self.nodes[node_index].superseded {
+                    check_quorum::leads_since(id, since, self.now)?;
+                }
+                for output in outputs {
+                    self.handle_output(node_index, output)?;
+                }
+                self.arrange_disk(node_index);
+                self.arrange_wake(node_index);
+                Ok(())
+            }
+            Err(
+                fatal @ (Fatal::Outgrown { .. } | Fatal::Diverged { .. } | Fatal::Snapshot { .. }),
+            ) => Err(unsound(format!("node {id} stops: {fatal}"))),
+            Err(fatal) => {
+                self.story.record(self.now, || format!("{id} stops itself: {fatal}"));
+                self.coverage.count(CoverageEvent::FailedSync);
+                // Data that the failed sync should have made durable is lost.
+                self.crash(node_index, CrashLoss::Unsynced);
+                self.enqueue(self.now + RESTART_DELAY, ScheduledEvent::Start { node: node_index });
+                Ok(())
+            }
+        }
+    }
+
+    fn observe(&mut self, node_index: usize, observations: &[Observation<Raft>]) -> PropertyResult {
+        let id = self.nodes[node_index].id;
+        let mut applied = false;
+        for observation in observations {
+            if self.story.is_wanted()
+                && let Some(words) = format::observation(observation)
+            {
+                self.story.record(self.now, || format!("{id} {words}"));
+            }
+            self.properties.observe(id, observation)?;
+            applied |= self.count_observation(node_index, observation);
+        }
+        if let (true, Some(replica)) = (applied, &self.nodes[node_index].replica) {
+            let machine = replica.machine();
+            let (index, hash) = (machine.applied_index(), machine.state_hash());
+            self.mix(index.0 ^ hash as u64);
+            self.properties.state(id, index, hash)?;
+        }
+        Ok(())
+    }
+
+    /// Detects whether a node has started or stopped leading.
+    fn track_leadership(&mut self, node_index: usize) -> PropertyResult {
+        let node = &mut self.nodes[node_index];
+        let id = node.id;
+        let Some(core) = node.core() else { return Ok(()) };
+        let leads = core.leader() == Some(id);
+        if leads == node.leads {
+            return Ok(());
+        }
+        let status = core.status();
+        (node.leads, node.superseded) = (leads, None);
+        if !leads {
+            let same_term =
+                self.properties.mirror(id).is_some_and(|m| m.leads == Some(m.held.hard.term));
+            self.coverage.count(if same_term {
+                CoverageEvent::StepDown
+            } else {
+                CoverageEvent::LeaderReplaced
+            });
+            self.story.record(self.now, || format!("{id} steps down"));
+            self.properties.follows(id);
+            return Ok(());
+        }
+        self.coverage.count(CoverageEvent::Leader);
+        self.story.record(self.now, || format!("{id} leads term {}", status.term));
+        self.trace_logs();
+        self.mix(status.term.0);
+        let now = self.now;
+        self.elected.push((now, id));
+        // Leaders of newer terms are not superseded: this node may have been elected by a late
+        // vote.
+        let properties = &self.properties;
+        let is_older = |other: NodeId| {
+            properties.mirror(other).and_then(|m| m.leads).is_some_and(|term| term < status.term)
+        };
+        for other in self.nodes.iter_mut().filter(|other| other.leads && is_older(other.id)) {
+            other.superseded.get_or_insert(now);
+        }
+        self.arrange_faults_after_election();
+        self.properties.leads(id, status.term)
+    }
+
+    fn handle_output(&mut self, node_index: usize, output: Output<Message>) -> PropertyResult {
+        match output {
+            Output::Send { to, message } => self.send(node_index, to, message),
+            Output::Reply { ticket, response } => {
+                if !self.nodes[node_index].asked.remove(&ticket) {
+                    return Err(unsound(format!("request {ticket} is answered twice")));
+                }
+                self.client_hears(ticket, response)
+            }
+            Output::OrderDone { ticket, result } => {
+                self.order_done(ticket, &result);
+                Ok(())
+            }
+            Output::Configuration(_) => Ok(()),
+            Output::PeerRejected { from, why } => {
+                let id = self.nodes[node_index].id;
+                Err(unsound(format!("node {id} rejects a message from node {from}: {why}")))
+            }
+        }
+    }
+
+    fn send(&mut self, node_index: usize, to: NodeId, message: InFlightMessage) -> PropertyResult {
+        let (from, size) = (self.nodes[node_index].id, self.nodes.len());
+        if let PeerMessage::Consensus(message) = &message {
+            self.properties.sends(from, to, message)?;
+            if let Message::TimeoutNow { .. } = message {
+                self.properties.hands_over(from, to)?;
+            }
+            self.coverage.count_message(message);
+        }
+        let Some(target) = to.0.checked_sub(1).map(|to| to as usize).filter(|to| *to < size) else {
+            return Ok(());
+        };
+        let link = node_index * size + target;
+        let (class, bytes) = format::class_and_size(&message);
+        let leaves = self.links[link].admit(message, class, bytes, self.now);
+        self.arrange_arrival(link);
+        if let Some(message) = leaves {
+            self.at_once.push_back((node_index, target, message));
+            self.enqueue(self.now, ScheduledEvent::AtOnce);
+        }
+        Ok(())
+    }
+
+    /// Adds an event to the digest of the run.
+    pub fn mix(&mut self, what: u64) {
+        let mixed = self.digest ^ what ^ (self.now.0.as_nanos() as u64).rotate_left(17);
+        self.digest = mixed.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+    }
+}
+
+/// Time for which a node that stopped by itself stays down.
+const RESTART_DELAY: Duration = Duration::from_millis(300);

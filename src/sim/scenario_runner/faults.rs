@@ -1,0 +1,318 @@
+//! Faults of a scenario. Links, clocks and disks use the same fault tables as real nodes. Process
+//! faults are applied directly.
+//!
+//! # Caveats
+//! A simulated process has no memory that could be limited. A simulated disk can fail its syncs,
+//! but not its reads or single writes. [`unsupported_steps`] reports such steps by line. The clock of a
+//! restarted node is correct until its faults are applied again, which happens at once.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::{RESTART_DELAY, SimScenarioRunner, millis};
+use crate::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
+use crate::link::Policy;
+use crate::scenario::action::StepAction;
+use crate::scenario::{Diagnostic, Scenario, Step};
+use crate::sim::properties::{PropertyResult, PropertyViolation};
+use crate::sim::schedule::CrashLoss;
+use crate::sim::simulation::{ScheduledEvent, Simulation};
+use crate::storage::DiskFaultPolicy;
+use crate::types::NodeId;
+
+/// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
+const PERIOD: u64 = 100;
+
+/// Returns an error for each step that the simulator does not support.
+pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
+    let why = |step: &Step| match &step.deed {
+        StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(fault),
+        _ => None,
+    };
+    let refusal = |step: &Step| {
+        let error = Diagnostic::new(
+            step.at.clone(),
+            format!("not supported in the simulator: {}", why(step)?),
+        );
+        Some(error.help("run it on a real cluster: kvctl chaos run FILE"))
+    };
+    scenario.steps.iter().filter_map(refusal).collect()
+}
+
+fn unsupported_reason(fault: &NodeFault) -> Option<&'static str> {
+    match fault {
+        NodeFault::Memory { .. } => Some("its nodes have no memory that could be limited"),
+        NodeFault::Corrupt { segment: Some(_) } => Some("the seed decides where the bit flips"),
+        NodeFault::Disk(trouble) if trouble.read_errors > 0.0 || trouble.write_errors > 0.0 => {
+            Some("its disks can fail syncs, but not reads or writes")
+        }
+        _ => None,
+    }
+}
+
+/// Predicate that selects faults of a node.
+type FaultFilter = fn(&NodeFault) -> bool;
+
+fn index_of(id: NodeId) -> usize {
+    (id.0 - 1) as usize
+}
+
+impl Simulation {
+    fn table(&self, of: usize) -> FaultTable {
+        Fault::table(0, self.injected.iter().map(|(_, fault)| fault), self.nodes[of].id)
+    }
+
+    /// Adds the effects of the scenario's faults to a link's policy.
+    pub fn with_injected(&self, policy: Policy, from: usize, to: usize) -> Policy {
+        if self.injected.is_empty() {
+            return policy;
+        }
+        let faults = self.injected.iter().map(|(_, fault)| fault);
+        let table = Fault::table(0, faults, self.nodes[from].id);
+        policy.and(&table.policy(self.nodes[to].id, millis(self.now)))
+    }
+
+    /// Returns the effects of the scenario's faults on a disk.
+    pub fn trouble(&self, index: usize) -> DiskFaultPolicy {
+        match self.injected.is_empty() {
+            true => DiskFaultPolicy::default(),
+            false => self.table(index).disk_faults(millis(self.now)),
+        }
+    }
+
+    /// Returns the data that the disk would lose if the node crashed at this moment.
+    pub(super) fn loss(&self, index: usize) -> CrashLoss {
+        match self.trouble(index) {
+            DiskFaultPolicy { torn: true, .. } => CrashLoss::Some,
+            DiskFaultPolicy { lose_unsynced: true, .. } => CrashLoss::Unsynced,
+            _ => CrashLoss::Nothing,
+        }
+    }
+
+    pub(super) fn inject(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        index: usize,
+        step: &Step,
+        wish: &FaultSpec,
+    ) -> Result<Option<String>, PropertyViolation> {
+        let injection = Injection {
+            wish: wish.clone(),
+            flap: step.flap,
+            duration_millis: step.lasts.map(|lasts| lasts.as_millis() as u64),
+            by: runner.scenario.name.clone(),
+            blind: false,
+        };
+        let fault = match injection.begin(FaultId(runner.faults), &self.view(), millis(self.now)) {
+            Ok(fault) => fault,
+            Err(why) => return Ok(Some(why)),
+        };
+        runner.faults += 1;
+        self.story.record(self.now, || format!("— {fault}"));
+        self.mix(runner.faults);
+        self.injected.push((index, fault.clone()));
+        self.begin_on_nodes(&fault);
+        self.apply_injected(runner);
+        Ok(None)
+    }
+
+    fn begin_on_nodes(&mut self, fault: &Fault) {
+        for index in fault.nodes.iter().map(|id| index_of(*id)) {
+            let loss = self.loss(index);
+            match fault.on(self.nodes[index].id) {
+                Some(NodeFault::Pause) => self.nodes[index].paused += 1,
+                Some(NodeFault::Kill | NodeFault::Terminate) => {
+                    self.nodes[index].held_down += 1;
+                    self.crash(index, loss);
+                }
+                Some(NodeFault::Corrupt { .. }) => {
+                    self.nodes[index].held_down += 1;
+                    // The seed determines the position of the flipped bit.
+                    let share = (self.digest % 1000) as f64 / 1000.0;
+                    self.damage(index, Some(share));
+                    self.crash(index, loss);
+                }
+                Some(NodeFault::Disk(DiskFaultPolicy { sync_error: true, .. })) => {
+                    self.nodes[index].disk.fail_one_sync_after(0);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Applies the faults in their current state to links, clocks and disks.
+    pub(super) fn apply_injected(&mut self, runner: &mut SimScenarioRunner) {
+        let now = millis(self.now);
+        let tables: Vec<FaultTable> =
+            (0..self.nodes.len()).map(|index| self.table(index)).collect();
+        runner.changes_at = tables.iter().filter_map(|table| table.next_change(now)).min();
+        runner.incarnations = self.nodes.iter().map(|node| node.life).collect();
+        self.apply_policies();
+        self.apply_disks();
+        for (index, table) in tables.iter().enumerate() {
+            let rate = table.clock_rate(now);
+            let was_wrong = runner.jumps.contains_key(&index);
+            let mut made = runner.jumps.remove(&index).unwrap_or_default();
+            let jumps = table.clock_jumps(now, &mut made);
+            let is_wrong = rate != 1.0 || !made.is_empty();
+            if is_wrong || was_wrong {
+                self.disturb_clock(index, rate, &jumps, table.sets_clock_back(now));
+            }
+            if is_wrong {
+                runner.jumps.insert(index, made);
+            }
+        }
+    }
+
+    fn disturb_clock(&mut self, index: usize, rate: f64, jumps: &[i64], set_back: bool) {
+        let (now, clock) = (self.now, &mut self.nodes[index].clock);
+        if !set_back {
+            clock.resume(now);
+        }
+        clock.set_rate(now, rate);
+        for jump in jumps {
+            let by = Duration::from_millis(jump.unsigned_abs());
+            match *jump > 0 {
+                true => clock.jump(now, by),
+                false => clock.set_back(now, by),
+            }
+        }
+        self.clock_changed(index);
+    }
+
+    /// Ends the faults whose time is over, and switches flapping faults on and off. Returns true if
+    /// any fault ended.
+    pub(super) fn end_faults(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        at: Duration,
+    ) -> Result<bool, PropertyViolation> {
+        let now = millis(self.now);
+        let before = self.injected.len();
+        while let Some(over) = self.injected.iter().position(|(_, fault)| fault.is_over(now)) {
+            let (step, fault) = self.injected.remove(over);
+            runner.timeline.ended(step, at);
+            self.end_on_nodes(runner, &fault)?;
+            self.apply_injected(runner);
+        }
+        let is_new = |(index, node): (usize, &crate::sim::node::Node)| {
+            runner.incarnations.get(index).is_some_and(|life| *life != node.life)
+        };
+        let restarted = !runner.jumps.is_empty() && self.nodes.iter().enumerate().any(is_new);
+        if restarted || runner.changes_at.is_some_and(|change| change <= now) {
+            self.apply_injected(runner);
+        }
+        Ok(self.injected.len() < before)
+    }
+
+    /// Releases a node from the faults that pause it or keep it down, because an operator starts,
+    /// kills or stops it. The end of these faults will not affect the node. Returns their number.
+    pub(super) fn release_from_faults(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        index: usize,
+        is: FaultFilter,
+    ) -> u32 {
+        let (id, now) = (self.nodes[index].id, self.now);
+        let hinders = |fault: &mut Fault| fault.on(id).is_some_and(is) && fault.nodes.remove(&id);
+        let count = self.injected.iter_mut().map(|(_, it)| u32::from(hinders(it))).sum();
+        for (step, _) in self.injected.extract_if(.., |(_, it)| {
+            matches!(it.wish, FaultSpec::Node { .. }) && it.nodes.is_empty()
+        }) {
+            let at = runner.began.map_or(Duration::ZERO, |began| now.since(began));
+            runner.timeline.ended(step, at);
+        }
+        count
+    }
+
+    fn end_on_nodes(&mut self, runner: &mut SimScenarioRunner, fault: &Fault) -> PropertyResult {
+        self.story.record(self.now, || format!("— fault ends: {fault}"));
+        runner.kills.remove(&fault.id);
+        for index in runner.throttled.remove(&fault.id).unwrap_or_default() {
+            self.unpause(index)?;
+        }
+        for index in fault.nodes.iter().map(|id| index_of(*id)) {
+            match fault.on(self.nodes[index].id) {
+                Some(NodeFault::Pause) => self.unpause(index)?,
+                Some(fault) if fault.keeps_down() => {
+                    self.nodes[index].held_down -= 1;
+                    self.start(index)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn unpause(&mut self, index: usize) -> PropertyResult {
+        self.nodes[index].paused -= 1;
+        self.nodes[index].superseded = None;
+        self.resume(index)
+    }
+
+    /// Continues the faults that act repeatedly: crash loops and CPU limits.
+    pub(super) fn advance_periodic_faults(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+    ) -> PropertyResult {
+        let now = millis(self.now);
+        for (_, fault) in self.injected.clone() {
+            let after = now.saturating_sub(fault.since_millis);
+            let first = fault.nodes.iter().next().and_then(|id| fault.on(*id));
+            match first {
+                Some(NodeFault::CrashLoop { every_millis }) => {
+                    let due = after / every_millis + 1;
+                    let killed = runner.kills.insert(fault.id, due).unwrap_or(0);
+                    if killed < due {
+                        self.kill_again(&fault);
+                    }
+                }
+                Some(NodeFault::SlowCpu { share }) => {
+                    let pause = (after % PERIOD) as f64 >= share * PERIOD as f64;
+                    self.throttle(runner, &fault, pause)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn kill_again(&mut self, fault: &Fault) {
+        for index in fault.nodes.iter().map(|id| index_of(*id)) {
+            let loss = self.loss(index);
+            self.crash(index, loss);
+            self.enqueue(self.now + RESTART_DELAY, ScheduledEvent::Start { node: index });
+        }
+    }
+
+    fn throttle(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        fault: &Fault,
+        pause: bool,
+    ) -> PropertyResult {
+        let starved = runner.throttled.entry(fault.id).or_default();
+        if pause == starved.is_empty() {
+            let indexes: BTreeSet<usize> = fault.nodes.iter().map(|id| index_of(*id)).collect();
+            *starved = if pause { indexes.clone() } else { BTreeSet::new() };
+            for index in indexes {
+                match pause {
+                    true => self.nodes[index].paused += 1,
+                    false => self.unpause(index)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn heal_injected(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
+        for (step, fault) in std::mem::take(&mut self.injected) {
+            if let Some(began) = runner.began {
+                runner.timeline.ended(step, self.now.since(began));
+            }
+            self.end_on_nodes(runner, &fault)?;
+        }
+        self.apply_injected(runner);
+        Ok(())
+    }
+}

@@ -1,0 +1,247 @@
+//! Runs a scenario in the simulator.
+//!
+//! The faults are those of [`chaos`](crate::chaos), and the links receive them in the same tables
+//! as in real nodes. Operators' requests are repeated until they succeed. The scenario begins when
+//! the cluster is ready. Its expectations are evaluated after the faults have ended and all
+//! histories have been checked.
+//!
+//! [`faults`] starts and ends faults, `admin` carries out operators' requests, and `verdict`
+//! evaluates the expectations.
+
+mod admin;
+pub mod faults;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::admin::PendingAction;
+use super::properties::{PropertyResult, PropertyViolation};
+use super::simulation::{ScheduledEvent, Simulation};
+use crate::chaos::{ClusterView, FaultId};
+use crate::consensus::Consensus;
+use crate::scenario::action::StepAction;
+use crate::scenario::{ClusterObservation, Finding, Scenario, Step, StepScheduler, Timeline};
+use crate::types::{Instant, LogIndex, NodeId};
+
+/// Interval between two observations of the cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Time that the supervisor takes to restart a node.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+/// Maximum lag of a member that follows closely: it has applied what was committed this long ago.
+const MAX_LAG: Duration = Duration::from_millis(200);
+
+/// Scenario in progress.
+#[derive(Debug)]
+pub struct SimScenarioRunner {
+    scenario: Arc<Scenario>,
+    scheduler: StepScheduler,
+    timeline: Timeline,
+    /// Time at which the cluster was ready and the scenario began.
+    began: Option<Instant>,
+    /// Time of the latest step or end of a fault. The cluster may not be ready right after it.
+    touched: Instant,
+    /// Number of faults started so far.
+    faults: u64,
+    /// Indexes of the stopped nodes.
+    stopped: BTreeSet<usize>,
+    /// Unfinished tasks of operators, with the time of the next request.
+    pending_actions: Vec<(PendingAction, Instant)>,
+    /// Time of the latest reading of the commit index, its result, and the result before it.
+    commit_samples: (Instant, LogIndex, LogIndex),
+    /// Time at which a fault next changes by itself, in milliseconds of simulated time.
+    changes_at: Option<u64>,
+    /// Number of clock jumps made, by node index and fault. A node without an entry has a correct
+    /// clock.
+    jumps: BTreeMap<usize, BTreeMap<FaultId, u64>>,
+    /// Number of kills by each crash loop.
+    kills: BTreeMap<FaultId, u64>,
+    /// Indexes of the nodes that a CPU limit has paused, by fault.
+    throttled: BTreeMap<FaultId, BTreeSet<usize>>,
+    /// Start counters of the nodes when the faults were last applied.
+    incarnations: Vec<u64>,
+    findings: Vec<Finding>,
+}
+
+impl SimScenarioRunner {
+    /// Prepares the run of a scenario.
+    pub fn new(scenario: Arc<Scenario>) -> SimScenarioRunner {
+        SimScenarioRunner {
+            scheduler: StepScheduler::default(),
+            timeline: Timeline::new(&scenario),
+            scenario,
+            began: None,
+            touched: Instant::default(),
+            faults: 0,
+            stopped: BTreeSet::new(),
+            pending_actions: Vec::new(),
+            commit_samples: (Instant::default(), LogIndex(0), LogIndex(0)),
+            changes_at: None,
+            jumps: BTreeMap::new(),
+            kills: BTreeMap::new(),
+            throttled: BTreeMap::new(),
+            incarnations: Vec::new(),
+            findings: Vec::new(),
+        }
+    }
+
+    /// Records a change that may keep the cluster from being ready.
+    fn touch(&mut self, now: Instant, since_the_beginning: Duration) {
+        self.touched = now;
+        self.timeline.is_ready(since_the_beginning, false);
+    }
+
+    /// Returns the results of the expectations.
+    pub fn into_findings(self) -> Vec<Finding> {
+        self.findings
+    }
+}
+
+fn millis(now: Instant) -> u64 {
+    now.0.as_millis() as u64
+}
+
+/// Execution of a scenario.
+impl Simulation {
+    /// Runs the scenario from beginning to end.
+    pub fn run_scenario(&mut self) -> PropertyResult {
+        self.enqueue(self.now, ScheduledEvent::Scene);
+        self.run_until("all nodes follow a leader, so that the scenario can begin", |world| {
+            world.stage.as_ref().is_some_and(|runner| runner.began.is_some())
+        })?;
+        let lasts = self.schedule.duration;
+        self.run(self.now + lasts, |_| false)?;
+        Ok(())
+    }
+
+    /// Observes the cluster and begins the step that is due.
+    pub fn poll_scenario(&mut self) -> PropertyResult {
+        if self.peace {
+            return Ok(());
+        }
+        // Takes the runner out of `self`, because the runner needs `self` mutably.
+        let Some(mut runner) = self.stage.take() else { return Ok(()) };
+        let done = self.advance_scenario(&mut runner);
+        self.stage = Some(runner);
+        self.enqueue(self.now + POLL_INTERVAL, ScheduledEvent::Scene);
+        done
+    }
+
+    fn advance_scenario(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
+        let ready = self.is_ready(runner);
+        let mut observation = ClusterObservation {
+            now: Duration::ZERO,
+            ready,
+            elections: self.elected.len() as u64,
+            writes: self.clients.acknowledged,
+            faults: self.injected.len(),
+        };
+        let Some(began) = runner.began else {
+            if ready {
+                runner.began = Some(self.now);
+                runner.scheduler = StepScheduler::new(&observation);
+                runner.timeline.leads(Duration::ZERO, self.leading());
+                self.story.record(self.now, || {
+                    format!("— the scenario begins: {}", runner.scenario.name)
+                });
+            }
+            return Ok(());
+        };
+        observation.now = self.now.since(began);
+        runner.timeline.is_ready(observation.now, ready);
+        runner.timeline.leads(observation.now, self.leading());
+        if self.members.1.outgoing.is_empty() {
+            runner.timeline.has_voters(observation.now, self.members.1.voters.len() as u64);
+        }
+        if self.end_faults(runner, observation.now)? {
+            runner.touch(self.now, observation.now);
+        }
+        self.advance_periodic_faults(runner)?;
+        self.retry_pending_actions(runner)?;
+        let scenario = Arc::clone(&runner.scenario);
+        if let Some(index) = runner.scheduler.due(&scenario, &observation) {
+            match self.begin_step(runner, index, &scenario.steps[index])? {
+                None => {
+                    runner.touch(self.now, observation.now);
+                    runner.timeline.begun(index, observation.now);
+                    runner.scheduler.begun(&observation);
+                }
+                Some(why) => runner.scheduler.refused(why),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the leader of the newest term.
+    fn leading(&self) -> Option<NodeId> {
+        let node = &self.nodes[self.leader()];
+        node.leads.then_some(node.id)
+    }
+
+    /// Returns true if there is a leader and every member follows it closely.
+    fn is_ready(&self, runner: &mut SimScenarioRunner) -> bool {
+        if self.now >= runner.commit_samples.0 + MAX_LAG {
+            runner.commit_samples =
+                (self.now, self.properties.committed(), runner.commit_samples.1);
+        }
+        if runner.began.is_some() && self.now < runner.touched + MAX_LAG {
+            return false;
+        }
+        let Some(leader) = self.leading() else { return false };
+        let follows = |id: &NodeId| {
+            let node = &self.nodes[(id.0 - 1) as usize];
+            let applied = node.replica.as_ref().map(|replica| replica.machine().applied_index());
+            node.paused == 0
+                && node.core().is_some_and(|core| core.leader() == Some(leader))
+                && applied >= Some(runner.commit_samples.2)
+        };
+        self.members.0 > LogIndex(0) && self.members.1.members().iter().all(follows)
+    }
+
+    fn view(&self) -> ClusterView {
+        let is_there = |node: &&super::node::Node| node.born && !node.retired && !node.removed;
+        ClusterView {
+            all: self.nodes.iter().filter(is_there).map(|node| node.id).collect(),
+            voters: self.members.1.voters.clone(),
+            leader: self.leading(),
+            ..ClusterView::default()
+        }
+    }
+
+    /// Begins a step, or returns the reason why it cannot begin yet.
+    fn begin_step(
+        &mut self,
+        runner: &mut SimScenarioRunner,
+        index: usize,
+        step: &Step,
+    ) -> Result<Option<String>, PropertyViolation> {
+        match &step.deed {
+            StepAction::Nothing => {}
+            StepAction::Heal => {
+                self.story.record(self.now, || "— all faults are healed".to_owned());
+                self.heal_injected(runner)?;
+            }
+            StepAction::Fault(spec) => return self.inject(runner, index, step, spec),
+            StepAction::Order(order) => {
+                let done = self.begin_admin_step(runner, order);
+                self.story.record(self.now, || format!("— {}", step.text));
+                return done;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Ends everything that the scenario started, before the liveness check.
+    pub fn end_the_scenario(&mut self) -> PropertyResult {
+        let Some(mut runner) = self.stage.take() else { return Ok(()) };
+        runner.timeline.lasted = self.schedule.duration;
+        runner.pending_actions.clear();
+        let healed = self.heal_injected(&mut runner);
+        for index in std::mem::take(&mut runner.stopped) {
+            self.nodes[index].held_down -= 1;
+        }
+        self.stage = Some(runner);
+        healed
+    }
+}

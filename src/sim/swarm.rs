@@ -1,0 +1,440 @@
+//! Draws a schedule from a seed, by swarm testing (Groce et al. 2012).
+//!
+//! # The problem
+//! Faults mask each other. If every run had every kind of fault, most runs would look alike: a
+//! cluster that is constantly partitioned, crashed and slowed down never reaches the state in which
+//! one more fault would do harm.
+//!
+//! # The rule
+//! Each seed draws a *profile*: the kinds and number of faults, the behaviour of the network and
+//! the disks, and the clients' workload. A [`Bias`] narrows the choice for a known bug that needs
+//! rare circumstances. [`combinations`](super::combinations) adds faults that cause failures only
+//! together.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::combinations::combine;
+use super::fault_patterns::FaultPattern;
+use super::schedule::{
+    ClientPlan, CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
+    SimFaultKind, Target,
+};
+use crate::known_bugs::EnabledBug;
+use crate::link::{Distribution, Policy};
+use crate::scenario::Scenario;
+use crate::types::{NodeId, Random};
+
+/// Options shared by a series of runs.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SimulationOptions {
+    /// Smallest and largest cluster size.
+    pub nodes: (u64, u64),
+    /// Time during which faults occur in each run.
+    pub duration: Duration,
+    /// False for runs without faults.
+    pub faults: bool,
+    pub bugs: EnabledBug,
+    pub lying_disks: bool,
+    pub bias: Bias,
+    /// Scenario to run instead of random faults.
+    pub scenario: Option<Arc<Scenario>>,
+}
+
+impl Default for SimulationOptions {
+    /// Returns options for three to seven nodes and 30 seconds of faults.
+    fn default() -> SimulationOptions {
+        SimulationOptions {
+            nodes: (3, 7),
+            duration: Duration::from_secs(30),
+            faults: true,
+            bugs: EnabledBug::none(),
+            lying_disks: false,
+            bias: Bias::default(),
+            scenario: None,
+        }
+    }
+}
+
+/// Circumstances that are made more likely than by chance. The default changes nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Bias {
+    /// Kinds of fault to use, all of them in every run. Empty for a random selection.
+    pub kinds: &'static [FaultCategory],
+    /// Number of faults per second. `None` for a random rate.
+    pub rate: Option<f64>,
+    /// Fraction of faults that start right after an election, on its winner or on other nodes.
+    pub after_election: f64,
+    /// Factor that lengthens the clients' pauses. Zero leaves them as they are.
+    pub idle: f64,
+    /// Takes snapshots constantly and keeps no log entries that they cover.
+    pub snapshots: bool,
+    /// Fault sequence to use instead of random faults, in an order that chance would not produce.
+    pub script: Option<FaultPattern>,
+}
+
+/// Kind of fault that a profile enables or disables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FaultCategory {
+    Crash,
+    PowerCut,
+    Pause,
+    Partition,
+    OneWay,
+    Noise,
+    Disk,
+    FullDisk,
+    FailedSync,
+    Clock,
+    Campaign,
+    Membership,
+    Transfer,
+    Snapshot,
+    Upgrade,
+    Rot,
+    Wipe,
+}
+
+/// All kinds of fault.
+pub const KINDS: &[FaultCategory] = &[
+    FaultCategory::Crash,
+    FaultCategory::PowerCut,
+    FaultCategory::Pause,
+    FaultCategory::Partition,
+    FaultCategory::OneWay,
+    FaultCategory::Noise,
+    FaultCategory::Disk,
+    FaultCategory::FullDisk,
+    FaultCategory::FailedSync,
+    FaultCategory::Clock,
+    FaultCategory::Campaign,
+    FaultCategory::Membership,
+    FaultCategory::Transfer,
+    FaultCategory::Snapshot,
+    FaultCategory::Upgrade,
+    FaultCategory::Rot,
+    FaultCategory::Wipe,
+];
+
+/// Converts milliseconds to a duration.
+pub const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+/// Draws the schedule of `seed`.
+pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
+    // Neighbouring seeds must not produce similar runs.
+    let mut random = Random::from_seed(seed ^ 0x5eed_0f11_fe00_0000);
+    let random = &mut random;
+    random.bits();
+    if let Some(scenario) = &options.scenario {
+        return scenario_schedule(seed, options, random, scenario);
+    }
+    let (least, most) = options.nodes;
+    let nodes = least + random.below(most.max(least) - least + 1);
+    let kinds = if options.faults { kinds(random, options) } else { Vec::new() };
+    let has = |kind| kinds.contains(&kind);
+    let spares = if has(FaultCategory::Membership) { 1 + random.below(4) } else { 0 };
+    let mut setting = setting(random, options);
+    // Lease reads are safe only if clocks stay within their error bound.
+    setting.lease = !has(FaultCategory::Clock) && random.chance(0.4);
+    if options.bias.snapshots {
+        setting.snapshot_log_bytes = 1_000;
+        setting.keep_entries = 0;
+    }
+    setting.old_programs = has(FaultCategory::Upgrade);
+    let faults = match options.bias.script {
+        Some(script) => script.faults(random, options.duration, nodes, &mut setting),
+        None => faults(random, options, nodes, &kinds),
+    };
+    let clients = clients(random, options);
+    let duration = options.duration;
+    let mut schedule =
+        Schedule { seed, nodes, spares, duration, setting, faults, clients, scenario: None };
+    if options.faults && options.bias == Bias::default() {
+        combine(random, &mut schedule);
+    }
+    schedule
+}
+
+/// Draws the schedule of a scenario: its steps and clients, with random settings.
+fn scenario_schedule(
+    seed: u64,
+    options: &SimulationOptions,
+    random: &mut Random,
+    scenario: &Arc<Scenario>,
+) -> Schedule {
+    let workload = &scenario.workload;
+    let delay = Duration::from_micros([50, 200, 1_000][random.below(3) as usize]);
+    let fast = Duration::from_micros(50)..Duration::from_micros(500);
+    // Only the scenario causes faults, so the machines are healthy and keep up with the load.
+    let setting = RunSettings {
+        network: Policy { delay, jitter: delay / 2, ..Policy::default() },
+        disk: [fast, ms(1)..ms(3)][random.below(2) as usize].clone(),
+        // A follower accepts a message only if it fits into half a segment.
+        segment_bytes: 64 << 10,
+        max_message_bytes: 10_000,
+        max_in_flight: 8,
+        keys: workload.keys,
+        value_bytes: 100,
+        snapshot_log_bytes: [20_000, 64 << 20][random.below(2) as usize],
+        snapshot_chunk_bytes: [5_000, 100_000][random.below(2) as usize],
+        keep_entries: [10, 10_000][random.below(2) as usize],
+        lease: scenario.lease,
+        ..setting(random, options)
+    };
+    let client = |index| ClientPlan {
+        seed: random.bits(),
+        // Only half of the clients have a session. A client with a session repeats its request
+        // until it succeeds, so an expectation learns nothing from it meanwhile.
+        session: index % 2 == 0,
+        pause: workload.pause / 2..workload.pause * 3 / 2,
+        timeout: workload.timeout,
+        reads: workload.reads,
+        stale: 0.0,
+        operations: u64::MAX,
+    };
+    Schedule {
+        seed,
+        nodes: scenario.nodes,
+        spares: scenario.joins(),
+        duration: scenario.lasts,
+        setting,
+        faults: Vec::new(),
+        clients: (0..workload.clients).map(client).collect(),
+        scenario: Some(Arc::clone(scenario)),
+    }
+}
+
+fn setting(random: &mut Random, options: &SimulationOptions) -> RunSettings {
+    let delays = [100, 300, 1_000, 5_000];
+    let delay = Duration::from_micros(delays[random.below(4) as usize]);
+    let distribution = match random.below(3) {
+        0 => Distribution::Normal,
+        1 => Distribution::LongTail,
+        _ => Distribution::Uniform,
+    };
+    let network = Policy { delay, jitter: delay / 2, distribution, ..Policy::default() };
+    let fast = Duration::from_micros(50)..Duration::from_micros(500);
+    let disks = [fast, ms(1)..ms(3), ms(1)..ms(25)];
+    let value_bytes = [0, 100, 700, 2_500][random.below(4) as usize];
+    // If a message held less than one value, followers would catch up too slowly.
+    let messages = match value_bytes {
+        0..=100 => [600, 1_700, 5_000],
+        101..=1_000 => [5_000; 3],
+        _ => [10_000; 3],
+    };
+    // Each snapshot chunk takes a round trip, and the size of a snapshot depends on its values.
+    let chunks = match value_bytes {
+        0..=100 => [200, 2_000, 100_000],
+        _ => [5_000, 20_000, 100_000],
+    };
+    let disk = random.below(3);
+    RunSettings {
+        network,
+        disk: disks[disk as usize].clone(),
+        // A follower accepts a message only if it fits into half a segment.
+        segment_bytes: 24 << (10 + random.below(2)),
+        cache_bytes: [200, 4_000, 1 << 20][random.below(3) as usize],
+        max_message_bytes: messages[random.below(3) as usize],
+        max_in_flight: [1, 2, 8][random.below(3) as usize],
+        keys: 1 + random.below(6),
+        value_bytes,
+        snapshot_log_bytes: [1_000, 10_000, 64 << 20][random.below(3) as usize],
+        snapshot_chunk_bytes: chunks[random.below(3) as usize],
+        keep_entries: [0, 10, 10_000][random.below(3) as usize],
+        hash_every: [1, 16, 1024][random.below(3) as usize],
+        lease: false,
+        old_programs: false,
+        lying_disks: options.lying_disks,
+        bugs: options.bugs,
+        strict: options.bugs == EnabledBug::none() && !options.lying_disks,
+    }
+}
+
+fn clients(random: &mut Random, options: &SimulationOptions) -> Vec<ClientPlan> {
+    let idle = if options.bias.idle > 0.0 { options.bias.idle } else { 1.0 };
+    let busy = [5, 50, 300][random.below(3) as usize];
+    let longest = ms(busy).mul_f64(idle).max(ms(1));
+    let count = 1 + random.below(5);
+    let client = |_| ClientPlan {
+        seed: random.bits(),
+        session: random.chance(0.7),
+        pause: longest / 5..longest * (1 + random.below(4) as u32),
+        timeout: ms([200, 500, 2_000][random.below(3) as usize]),
+        reads: [0.2, 0.5, 0.8][random.below(3) as usize],
+        stale: [0.0, 0.3][random.below(2) as usize],
+        operations: 400,
+    };
+    (0..count).map(client).collect()
+}
+
+fn kinds(random: &mut Random, options: &SimulationOptions) -> Vec<FaultCategory> {
+    let mut kinds: Vec<FaultCategory> = match options.bias.kinds {
+        [] => KINDS.iter().copied().filter(|_| random.chance(0.35)).collect(),
+        kinds => kinds.to_vec(),
+    };
+    // Corruption or loss of a disk may cost the cluster a node permanently. It can afford that only
+    // with three nodes or more and without membership changes.
+    let gone = |kind: &FaultCategory| matches!(kind, FaultCategory::Rot | FaultCategory::Wipe);
+    if options.nodes.0 < 3
+        || kinds.contains(&FaultCategory::Membership) && options.bias.kinds.is_empty()
+    {
+        kinds.retain(|kind| !gone(kind));
+    }
+    if kinds.is_empty() {
+        kinds.push(FaultCategory::Crash);
+    }
+    kinds
+}
+
+fn faults(
+    random: &mut Random,
+    options: &SimulationOptions,
+    nodes: u64,
+    kinds: &[FaultCategory],
+) -> Vec<Fault> {
+    if kinds.is_empty() {
+        return Vec::new();
+    }
+    let seconds = options.duration.as_secs_f64();
+    let usual = [0.1, 0.5, 1.0, 2.0][random.below(4) as usize];
+    let count = (options.bias.rate.unwrap_or(usual) * seconds).ceil() as u64;
+    let mut elections = 0;
+    let mut faults: Vec<Fault> = (0..count)
+        .map(|_| {
+            let kind = kinds[random.below(kinds.len() as u64) as usize];
+            let what = draw_fault(random, kind, nodes);
+            let when = if random.chance(options.bias.after_election) {
+                elections += u64::from(elections == 0 || random.chance(0.6));
+                FaultTrigger::AfterElection { nth: elections, wait: random.duration(ms(0)..ms(30)) }
+            } else {
+                FaultTrigger::At(random.duration(ms(0)..options.duration))
+            };
+            Fault { when, lasts: draw_duration(random), what }
+        })
+        .collect();
+    faults.sort_by_key(|fault| match fault.when {
+        FaultTrigger::At(at) => (at, 0),
+        FaultTrigger::AfterElection { nth, wait } => (wait, nth),
+    });
+    faults
+}
+
+/// Draws the duration of a fault: mostly about as long as an election, sometimes much shorter or
+/// longer.
+fn draw_duration(random: &mut Random) -> Duration {
+    let spans: [Range<Duration>; 4] =
+        [ms(1)..ms(50), ms(50)..ms(600), ms(300)..ms(2_000), ms(1_000)..ms(8_000)];
+    let span = spans[random.below(4) as usize].clone();
+    random.duration(span)
+}
+
+fn target(random: &mut Random, nodes: u64) -> Target {
+    match random.below(10) {
+        0..4 => Target::Leader,
+        4..6 => Target::Follower(random.below(nodes)),
+        _ => Target::Node(NodeId(1 + random.below(nodes))),
+    }
+}
+
+/// Draws how much the disk loses in a crash.
+pub fn loss(random: &mut Random) -> CrashLoss {
+    match random.below(5) {
+        0 => CrashLoss::Nothing,
+        1 => CrashLoss::Unsynced,
+        _ => CrashLoss::Some,
+    }
+}
+
+fn draw_fault(random: &mut Random, kind: FaultCategory, nodes: u64) -> SimFaultKind {
+    let target = target(random, nodes);
+    match kind {
+        FaultCategory::Crash => SimFaultKind::Crash { target, loss: loss(random) },
+        FaultCategory::PowerCut => SimFaultKind::PowerCut { loss: loss(random) },
+        FaultCategory::Pause => SimFaultKind::Pause { target },
+        FaultCategory::Partition => match random.below(4) {
+            0 => SimFaultKind::Isolate { target: Target::Leader },
+            1 => SimFaultKind::Isolate { target },
+            2 if nodes > 2 => SimFaultKind::Ring,
+            _ => {
+                let mut group: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
+                group.retain(|_| random.chance(0.5));
+                SimFaultKind::Split { group }
+            }
+        },
+        FaultCategory::OneWay => match random.below(4) {
+            0 => SimFaultKind::Deafen { target },
+            1 => SimFaultKind::Mute { target },
+            _ => {
+                let to = Target::Node(NodeId(1 + random.below(nodes)));
+                SimFaultKind::Cut { from: target, to, both: random.chance(0.3) }
+            }
+        },
+        FaultCategory::Noise => {
+            let policy = noise(random);
+            if random.chance(0.5) {
+                SimFaultKind::Noise { policy }
+            } else {
+                SimFaultKind::NoiseAround { target, policy }
+            }
+        }
+        FaultCategory::Disk => {
+            let slow = ms([10, 50, 300][random.below(3) as usize]);
+            SimFaultKind::SlowDisk { target, latency: slow / 4..slow }
+        }
+        FaultCategory::FullDisk => SimFaultKind::FullDisk { target },
+        FaultCategory::FailedSync => SimFaultKind::FailedSync { target },
+        FaultCategory::Clock if random.chance(0.7) => {
+            let rate = [0.5, 0.9, 1.1, 2.0, 4.0][random.below(5) as usize];
+            SimFaultKind::Drift { target, rate }
+        }
+        FaultCategory::Clock => {
+            SimFaultKind::Jump { target, by: random.duration(ms(20)..ms(5_000)) }
+        }
+        FaultCategory::Campaign => SimFaultKind::Campaign { target },
+        FaultCategory::Upgrade => SimFaultKind::Upgrade { target },
+        FaultCategory::Rot => {
+            SimFaultKind::Rot { target, place: random.below(1000) as f64 / 1000.0 }
+        }
+        FaultCategory::Wipe => SimFaultKind::Wipe { target },
+        FaultCategory::Membership => SimFaultKind::Operator(membership(random, target)),
+        FaultCategory::Transfer => {
+            let to = random.chance(0.7).then_some(Target::Follower(random.below(nodes)));
+            SimFaultKind::Operator(OperatorRequest::Transfer { to })
+        }
+        FaultCategory::Snapshot => SimFaultKind::Operator(OperatorRequest::Snapshot { target }),
+    }
+}
+
+fn membership(random: &mut Random, target: Target) -> OperatorRequest {
+    match random.below(10) {
+        0..3 => OperatorRequest::AddLearner,
+        3..6 => OperatorRequest::Promote { nth: random.below(4) },
+        6 => OperatorRequest::Demote { target },
+        7 => OperatorRequest::Replace { target },
+        _ => OperatorRequest::Remove { target },
+    }
+}
+
+fn noise(random: &mut Random) -> Policy {
+    let mut policy = Policy::default();
+    let share = [0.01, 0.1, 0.4][random.below(3) as usize];
+    if random.chance(0.5) {
+        policy.loss = share;
+    }
+    if random.chance(0.5) {
+        policy.duplicate = share;
+    }
+    if random.chance(0.5) {
+        policy.reorder = share;
+        policy.reorder_hold = ms([1, 10, 100, 1_000][random.below(4) as usize]);
+    }
+    if random.chance(0.4) {
+        policy.delay = ms([5, 30, 120][random.below(3) as usize]);
+        policy.jitter = policy.delay / 2;
+        policy.distribution = Distribution::LongTail;
+    }
+    policy
+}

@@ -1,0 +1,98 @@
+//! Node state in the event trace: the logs of all nodes, and the entries that a leader commits.
+//!
+//! Readers of a trace look for the moment at which the run goes wrong. That moment is rarely a
+//! message. It is usually a conclusion that a node draws from one.
+
+use super::properties::log_model::Log;
+use super::simulation::{InFlightMessage, Simulation};
+use crate::consensus::Consensus;
+use crate::consensus::raft::{AppendResult, Message};
+use crate::replica::PeerMessage;
+use crate::types::NodeId;
+
+/// Number of log entries shown on one line.
+const MAX_ENTRIES: usize = 12;
+
+/// Start of a line that shows a log, indented below the event it belongs to.
+const LOG_PREFIX: &str = "               log of ";
+
+impl Simulation {
+    /// Returns true if a message from `from` to `to` belongs in the trace. Of successful append
+    /// responses, only those that acknowledge more than the one before do.
+    pub fn should_trace(&mut self, from: NodeId, to: NodeId, message: &InFlightMessage) -> bool {
+        let PeerMessage::Consensus(Message::AppendEntriesReply { term, result, .. }) = message
+        else {
+            return super::format::is_notable(message);
+        };
+        match result {
+            AppendResult::Matched(index) => {
+                let said = (*term, *index);
+                self.told.insert((from, to), said).is_none_or(|before| said > before)
+            }
+            AppendResult::Conflict { .. } => true,
+            AppendResult::Stale => false,
+        }
+    }
+
+    /// Traces an advance of a leader's commit index, with the nodes that have the entry on disk.
+    pub fn trace_commit(&mut self, node_index: usize) {
+        let node = &self.nodes[node_index];
+        let Some(core) = node.core().filter(|_| self.story.is_wanted() && node.leads) else {
+            return;
+        };
+        let (id, status) = (node.id, core.status());
+        let at = status.commit_index;
+        if self.commits.insert(id, at).is_none_or(|before| before >= at) {
+            return;
+        }
+        let own = self.properties.mirror(id).map(|mirror| &mirror.held);
+        let (Some(term), chain) = (own.and_then(|log| log.term(at)), own.and_then(|l| l.chain(at)))
+        else {
+            return;
+        };
+        let has = |other: &&NodeId| {
+            let durable = self.properties.mirror(**other).map(|mirror| &mirror.durable);
+            durable.is_some_and(|log| log.chain(at) == chain || log.is_covered(at))
+        };
+        let voters = &status.configuration.voters;
+        let on: Vec<_> = voters.iter().filter(has).map(NodeId::to_string).collect();
+        let old = match term == status.term {
+            true => "",
+            false => ", an entry of an EARLIER term than its own",
+        };
+        self.story.record(self.now, || {
+            format!("{id} commits {at}/{term}: it is on the disks of {}{old}", on.join(", "))
+        });
+    }
+
+    /// Traces the logs of all nodes, as `index/term` of their last entries.
+    pub fn trace_logs(&mut self) {
+        if !self.story.is_wanted() || self.story.ends_with(LOG_PREFIX) {
+            return;
+        }
+        for node_index in 0..self.nodes.len() {
+            let node = &self.nodes[node_index];
+            let Some(mirror) = self.properties.mirror(node.id).filter(|_| node.born) else {
+                continue;
+            };
+            let (log, down) = match node.is_up() {
+                true => (&mirror.held, ""),
+                false => (&mirror.durable, "  (down)"),
+            };
+            self.story.add(format!("{LOG_PREFIX}{}: {}{down}", node.id, entries(log)));
+        }
+    }
+}
+
+fn entries(log: &Log) -> String {
+    let last = log.tail().index;
+    let mut shown = Vec::new();
+    let mut index = last;
+    while let Some(term) = log.term(index).filter(|_| shown.len() < MAX_ENTRIES && index.0 > 0) {
+        shown.push(format!("{index}/{term}"));
+        index = index.previous();
+    }
+    let more = if log.term(index).is_some() && index.0 > 0 { "… " } else { "" };
+    shown.reverse();
+    format!("{more}{}", shown.join(" "))
+}

@@ -1,0 +1,145 @@
+//! Check for leftovers of a cluster that is down.
+//!
+//! The check queries the system rather than the supervisor: running processes (`/proc`), socket
+//! files in the directory, assigned ports that still accept connections, and the lock.
+
+use std::fs;
+use std::io;
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::monitoring::{Sidecar, files::MonitoringPaths};
+use super::process::{self, Identity};
+use super::run::{SupervisorError, lock};
+use super::state::StateFile;
+use crate::config::{Address, ClusterDirectory};
+
+/// Timeout of a connection to a local port, which is accepted at once or not at all.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Leftovers of a cluster that is down.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeakReport {
+    /// Pids of running nodes, supervisors, and Prometheus and Grafana.
+    pub processes: Vec<u32>,
+    pub sockets: Vec<PathBuf>,
+    /// Ports of the cluster that accept connections.
+    pub ports: Vec<SocketAddr>,
+    /// Directories that are still locked.
+    pub locks: Vec<PathBuf>,
+}
+
+impl LeakReport {
+    /// True if nothing is left.
+    pub fn is_clean(&self) -> bool {
+        *self == LeakReport::default()
+    }
+}
+
+/// Looks for leftovers. If the directory does not exist, only processes can be left.
+pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
+    let mut leaks = LeakReport::default();
+    let mut found = Vec::from_iter(supervisor_of(directory)?);
+    let state = StateFile::read(directory).ok().flatten();
+    let ids: Vec<_> = state.iter().flat_map(|state| state.nodes.keys().copied()).collect();
+    for id in ids {
+        found.extend(process::running("kvnode", &directory.node(id).node_toml())?);
+    }
+    for which in Sidecar::ALL {
+        for program in which.programs() {
+            found.extend(process::running(program, &MonitoringPaths::of(directory).mark(which))?);
+        }
+    }
+    leaks.processes = found.iter().map(|identity| identity.pid).collect();
+    ignore_not_found(sockets(directory.path(), &mut leaks.sockets))?;
+    match lock(directory) {
+        Ok(_) => {}
+        Err(SupervisorError::AlreadyRunning { directory }) => leaks.locks.push(directory),
+        Err(SupervisorError::Io { source, .. }) => ignore_not_found(Err(source))?,
+        Err(error) => return Err(io::Error::other(error.to_string())),
+    }
+    if let Some(state) = state {
+        let mut ports = vec![state.http];
+        let ops = state.ops.as_ref();
+        ports.extend(Sidecar::ALL.iter().filter_map(|it| Some(ops?.record(*it)?.at)));
+        for (_, node) in state.live() {
+            ports.push(node.http);
+            ports.extend(node.grpc);
+            for address in [&node.peer, &node.client] {
+                ports.extend(match address {
+                    Address::Tcp(address) => Some(*address),
+                    Address::Unix(_) => None,
+                });
+            }
+        }
+        ports.retain(|port| TcpStream::connect_timeout(port, CONNECT_TIMEOUT).is_ok());
+        leaks.ports = ports;
+    }
+    Ok(leaks)
+}
+
+/// Ignores missing files: the directory of a temporary cluster may vanish during the check.
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+fn sockets(directory: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            ignore_not_found(sockets(&entry.path(), found))?;
+        } else if kind.is_socket() {
+            found.push(entry.path());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the running supervisor of the cluster in `directory`, if there is one.
+pub fn supervisor_of(directory: &ClusterDirectory) -> io::Result<Option<Identity>> {
+    // Neither source is complete. A supervisor that has just started may not be in the state file
+    // yet, and one that was started by hand with `--name` does not have the directory among its
+    // arguments.
+    if let Some(found) = process::running("kvsupd", directory.path())?.into_iter().next() {
+        return Ok(Some(found));
+    }
+    let recorded = StateFile::read(directory).ok().flatten().and_then(|state| state.supervisor);
+    match recorded {
+        Some(recorded) if recorded.pid != std::process::id() && recorded.is_alive()? => {
+            Ok(Some(recorded))
+        }
+        _ => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[test]
+    fn leaked_sockets_and_locks_are_found_and_a_missing_directory_is_clean() {
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = ClusterDirectory::at(temporary.path().join("a")).unwrap();
+        assert!(find_leaks(&directory).unwrap().is_clean());
+        fs::create_dir_all(directory.path().join("nodes/1")).unwrap();
+        assert!(find_leaks(&directory).unwrap().is_clean());
+        let socket = directory.path().join("nodes/1/peer.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        let held = lock(&directory).unwrap();
+        let leaks = find_leaks(&directory).unwrap();
+        assert_eq!(leaks.sockets, [socket]);
+        assert_eq!(leaks.locks, [directory.path()]);
+        drop((listener, held));
+        assert!(find_leaks(&directory).unwrap().locks.is_empty());
+    }
+}

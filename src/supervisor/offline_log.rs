@@ -1,0 +1,336 @@
+//! Access to the log of a node that does not run: inspection, creation from a snapshot, and the
+//! change of configuration after the loss of a quorum.
+//!
+//! # Safety
+//!
+//! - The node cannot run meanwhile, because the disk's lock is the node's own.
+//! - An inspection changes nothing. Opening a log normally truncates a torn write and removes
+//!   leftover files. So the inspection uses a disk that ignores writes.
+//! - A change is atomic. A configuration is appended as one durable group. A log that begins with a
+//!   snapshot is only used after all of it was read back.
+
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use crate::config::Durability;
+use crate::consensus::raft::HardState;
+use crate::consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
+use crate::kv::StateMachine;
+use crate::storage::{
+    Completion, Disk, DiskError, FileDisk, Identity, LogError, LogEvent, LogOptions, Operation,
+    OperationId, Outcome, Recovered, SegmentLog,
+};
+use crate::types::{LogIndex, Term, WriteId};
+
+/// Timeout of a disk operation.
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Error that prevents a log from being inspected or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum OfflineError {
+    #[error("{}: {source}", directory.display())]
+    Log { directory: PathBuf, source: LogError },
+    #[error("{}: {why}", directory.display())]
+    Wrong { directory: PathBuf, why: String },
+}
+
+/// Contents of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogSummary {
+    pub hard_state: HardState,
+    pub last_index: LogIndex,
+    pub last_term: Term,
+    /// Latest configuration, committed or not.
+    pub configuration: Configuration,
+    /// Last entry that is known to be committed: the last one that the snapshot covers. Zero
+    /// without a snapshot.
+    pub snapshot: LogIndex,
+    /// First index and term of each run of entries with the same term.
+    pub term_runs: Vec<(LogIndex, Term)>,
+    /// True if the log ends with a torn write, which is ignored.
+    pub torn: bool,
+}
+
+impl LogSummary {
+    /// Returns the term of the entry at `index`, if the log still contains it.
+    pub fn term_at(&self, index: LogIndex) -> Option<Term> {
+        let run = self.term_runs.iter().rev().find(|(first, _)| *first <= index);
+        run.filter(|_| index <= self.last_index).map(|(_, term)| *term)
+    }
+
+    fn from(recovered: Recovered) -> Result<LogSummary, String> {
+        let hard_state = match recovered.hard_state.is_empty() {
+            true => HardState::default(),
+            false => HardState::from_bytes(&recovered.hard_state)
+                .ok_or_else(|| "cannot decode its Raft hard state".to_owned())?,
+        };
+        let newest = recovered.configurations.last().map(|(_, configuration)| configuration);
+        let last_term = recovered.term_runs.last().map(|(_, term)| *term);
+        Ok(LogSummary {
+            hard_state,
+            last_index: recovered.last_index,
+            last_term: last_term.unwrap_or(recovered.snapshot.term),
+            configuration: newest.unwrap_or(&recovered.snapshot.configuration).clone(),
+            snapshot: recovered.snapshot.index,
+            term_runs: recovered.term_runs,
+            torn: recovered.tear.is_some(),
+        })
+    }
+}
+
+/// Disk that ignores writes.
+struct WriteIgnoringDisk(FileDisk);
+
+impl Disk for WriteIgnoringDisk {
+    fn submit(&mut self, operation: Operation) -> OperationId {
+        self.0.submit(operation)
+    }
+
+    fn complete(&mut self) -> Option<Completion> {
+        self.0.complete()
+    }
+
+    fn execute(&mut self, operation: Operation) -> Result<Outcome, DiskError> {
+        match operation {
+            Operation::List | Operation::Read { .. } | Operation::FindData { .. } => {
+                self.0.execute(operation)
+            }
+            _ => Ok(Outcome::Done),
+        }
+    }
+}
+
+/// Inspects the log in `directory` without changing it.
+pub fn inspect(directory: &Path, identity: Identity) -> Result<LogSummary, OfflineError> {
+    let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
+    if !directory.exists() {
+        return Err(failed(LogError::NotInitialised));
+    }
+    let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
+    let disk = WriteIgnoringDisk(disk.map_err(|error| failed(error.into()))?);
+    let (_, recovered) = SegmentLog::open(disk, identity, LogOptions::default()).map_err(failed)?;
+    LogSummary::from(recovered)
+        .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })
+}
+
+/// Open log, and the channel on which its disk signals progress.
+struct OpenLog {
+    directory: PathBuf,
+    log: SegmentLog<FileDisk>,
+    wakeups: Receiver<()>,
+    began: Instant,
+    events: Vec<LogEvent>,
+}
+
+impl OpenLog {
+    fn at(
+        directory: &Path,
+        identity: Identity,
+        options: LogOptions,
+    ) -> Result<(OpenLog, Recovered), OfflineError> {
+        let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
+        let (wake, wakeups) = channel();
+        let waker = Box::new(move || {
+            let _ = wake.send(());
+        });
+        let disk = FileDisk::open(directory, Durability::Fsync, waker)
+            .map_err(|error| failed(error.into()))?;
+        let (log, recovered) = SegmentLog::open(disk, identity, options).map_err(failed)?;
+        let directory = directory.to_owned();
+        let events = Vec::new();
+        Ok((OpenLog { directory, log, wakeups, began: Instant::now(), events }, recovered))
+    }
+
+    fn error(&self, why: impl Into<String>) -> OfflineError {
+        OfflineError::Wrong { directory: self.directory.clone(), why: why.into() }
+    }
+
+    /// Processes events until one matches `wanted`.
+    fn wait_for(&mut self, wanted: impl Fn(&LogEvent) -> bool) -> Result<(), OfflineError> {
+        let deadline = Instant::now() + DISK_TIMEOUT;
+        loop {
+            self.log.flush();
+            let now = crate::types::Instant(Duration::from_secs(1) + self.began.elapsed());
+            let events = self.log.poll(now).map_err(|source| OfflineError::Log {
+                directory: self.directory.clone(),
+                source,
+            })?;
+            self.events.extend(events);
+            while let Some(event) = (!self.events.is_empty()).then(|| self.events.remove(0)) {
+                if let LogEvent::SnapshotFailed { why, .. } = &event {
+                    return Err(self.error(format!("cannot write the snapshot: {why}")));
+                }
+                if wanted(&event) {
+                    return Ok(());
+                }
+            }
+            if self.log.status().full {
+                return Err(self.error("there is no space on the disk"));
+            }
+            if Instant::now() >= deadline {
+                return Err(self.error(format!("the disk did not finish within {DISK_TIMEOUT:?}")));
+            }
+            let _ = self.wakeups.recv_timeout(Duration::from_millis(10));
+        }
+    }
+
+    fn persist(&mut self, persist: &Persist<HardState>) -> Result<(), OfflineError> {
+        self.log.append(persist);
+        self.wait_for(|event| matches!(event, LogEvent::Durable(seq) if *seq >= persist.seq))
+    }
+}
+
+/// Appends `configuration` to the log in `directory` as an entry of `term`, and returns its index.
+/// `term` must be above every term that a survivor knows. The entry also ends a joint
+/// configuration.
+pub fn append_configuration(
+    directory: &Path,
+    identity: Identity,
+    configuration: Configuration,
+    term: Term,
+) -> Result<LogIndex, OfflineError> {
+    let (mut open, recovered) = OpenLog::at(directory, identity, LogOptions::default())?;
+    let summary = LogSummary::from(recovered).map_err(|why| open.error(why))?;
+    if term <= summary.hard_state.term || term <= summary.last_term {
+        return Err(open.error(format!("term {term} is not above the log's latest term")));
+    }
+    let index = summary.last_index.next();
+    open.persist(&Persist {
+        seq: WriteId(1),
+        snapshot: None,
+        discard_log: false,
+        hard_state: Some(HardState { term, voted_for: None }),
+        truncate_from: None,
+        entries: vec![Entry { term, index, payload: Payload::Configuration(configuration) }],
+    })?;
+    Ok(index)
+}
+
+/// Creates a log in `directory` that begins with a snapshot. `mark` describes the snapshot, and
+/// `parts` returns its parts one after the other. The whole log is read back before this returns.
+pub fn seed(
+    directory: &Path,
+    identity: Identity,
+    segment_bytes: u64,
+    mark: &SnapshotMetadata,
+    parts: &mut dyn FnMut() -> Result<Option<Bytes>, String>,
+) -> Result<StateMachine, OfflineError> {
+    let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
+    {
+        let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
+        let mut disk = disk.map_err(|error| failed(error.into()))?;
+        SegmentLog::create_empty(&mut disk, identity).map_err(failed)?;
+    }
+    let options = LogOptions { segment_bytes, ..LogOptions::default() };
+    let (mut open, _) = OpenLog::at(directory, identity, options)?;
+    open.log.snapshot_begin(mark.clone());
+    while let Some(part) = parts().map_err(|why| open.error(why))? {
+        open.log.snapshot_write(&part);
+        open.wait_for(|event| matches!(event, LogEvent::SnapshotPartWritten))?;
+    }
+    open.log.snapshot_finish();
+    open.wait_for(|event| matches!(event, LogEvent::SnapshotSaved { .. }))?;
+    open.persist(&Persist {
+        seq: WriteId(1),
+        snapshot: Some(mark.clone()),
+        discard_log: true,
+        hard_state: Some(HardState { term: mark.term, voted_for: None }),
+        truncate_from: None,
+        entries: Vec::new(),
+    })?;
+    drop(open);
+    read_back(directory, identity, mark)
+}
+
+/// Reads a new log as a node would at its start.
+fn read_back(
+    directory: &Path,
+    identity: Identity,
+    mark: &SnapshotMetadata,
+) -> Result<StateMachine, OfflineError> {
+    let (mut open, recovered) = OpenLog::at(directory, identity, LogOptions::default())?;
+    if recovered.snapshot != *mark || recovered.last_index != mark.index {
+        return Err(open.error("the log does not begin with the restored snapshot"));
+    }
+    let mut restore = StateMachine::new().restore();
+    let mut take = |part: &[u8]| restore.take(part).map_err(|error| error.to_string());
+    open.log
+        .load_snapshot(mark.index, &mut take)
+        .map_err(|source| OfflineError::Log { directory: directory.to_owned(), source })?;
+    restore.finish().map_err(|error| open.error(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{ClusterId, NodeId};
+
+    const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(2) };
+
+    fn configuration(voters: &[u64]) -> Configuration {
+        let voters: std::collections::BTreeSet<_> = voters.iter().map(|id| NodeId(*id)).collect();
+        let addresses = voters.iter().map(|id| (*id, format!("unix:/{id}"))).collect();
+        Configuration { voters, addresses, ..Configuration::default() }
+    }
+
+    fn created(directory: &Path) {
+        let mut disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {})).unwrap();
+        SegmentLog::create(&mut disk, IDENTITY, &configuration(&[1, 2, 3])).unwrap();
+    }
+
+    #[test]
+    fn a_configuration_is_appended_in_a_higher_term_and_inspection_changes_nothing() {
+        let temporary = tempfile::tempdir().unwrap();
+        let log = temporary.path().join("log");
+        created(&log);
+        let before = inspect(&log, IDENTITY).unwrap();
+        assert_eq!((before.last_index, before.last_term), (LogIndex(1), Term(1)));
+        assert_eq!(before.configuration, configuration(&[1, 2, 3]));
+        let alone = configuration(&[2]);
+        let low = append_configuration(&log, IDENTITY, alone.clone(), Term(1)).unwrap_err();
+        assert!(low.to_string().contains("not above"), "{low}");
+        let index = append_configuration(&log, IDENTITY, alone.clone(), Term(9)).unwrap();
+        assert_eq!(index, LogIndex(2));
+        let contents = || -> Vec<_> {
+            let files = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path());
+            let mut files: Vec<_> =
+                files.map(|path| (std::fs::read(&path).unwrap(), path)).collect();
+            files.sort();
+            files
+        };
+        let untouched = contents();
+        let after = inspect(&log, IDENTITY).unwrap();
+        assert_eq!(contents(), untouched);
+        assert_eq!((after.hard_state.term, after.last_term), (Term(9), Term(9)));
+        assert_eq!(after.configuration, alone);
+        assert_eq!(after.term_at(LogIndex(1)), Some(Term(1)));
+        assert_eq!(after.term_at(LogIndex(3)), None);
+        let foreign = Identity { cluster: ClusterId(8), ..IDENTITY };
+        assert!(inspect(&log, foreign).unwrap_err().to_string().contains("belongs to node 2"));
+    }
+
+    #[test]
+    fn a_log_begins_with_a_snapshot() {
+        let temporary = tempfile::tempdir().unwrap();
+        let log = temporary.path().join("log");
+        let mut machine = StateMachine::new();
+        (1..=41).for_each(|index| machine.skip(LogIndex(index)));
+        let configuration = configuration(&[1, 2]);
+        let mark = SnapshotMetadata { index: LogIndex(41), term: Term(5), configuration };
+        let mut parts = machine.snapshot();
+        let seeded = seed(&log, IDENTITY, 4 << 20, &mark, &mut || Ok(parts.next())).unwrap();
+        assert_eq!(seeded.state_hash(), machine.state_hash());
+        let summary = inspect(&log, IDENTITY).unwrap();
+        assert_eq!((summary.last_index, summary.last_term), (mark.index, mark.term));
+        assert_eq!((summary.snapshot, summary.configuration), (mark.index, mark.configuration));
+        let again = seed(&log, IDENTITY, 4 << 20, &held_mark(), &mut || Ok(None)).unwrap_err();
+        assert!(again.to_string().contains("already a log"), "{again}");
+    }
+
+    fn held_mark() -> SnapshotMetadata {
+        SnapshotMetadata { index: LogIndex(1), term: Term(1), ..SnapshotMetadata::default() }
+    }
+}

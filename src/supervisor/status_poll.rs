@@ -1,0 +1,168 @@
+//! Polling of the nodes' status.
+//!
+//! A living process may still be stuck, suspended, or busy with a long recovery. So the supervisor
+//! requests the status of each node several times per second, over a persistent connection. It
+//! polls more often while the cluster is unsettled, because a client may be waiting for a change,
+//! and in slow motion, because people are watching.
+//!
+//! # Paused nodes
+//!
+//! - A paused process keeps its sockets: connections succeed, but no response comes. So each
+//!   request has a deadline, and a new connection is opened after a timeout.
+//! - A response can be older than the pause:
+//!   1. The supervisor requests a node's status.
+//!   2. The node responds and is paused.
+//!   3. The supervisor reads the response, and must not conclude that the pause is over.
+//!
+//!   So while a node is paused, only responses to requests made during the pause count. Such
+//!   requests are sent only if the process is seen to run.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::daemon::Supervisor;
+use super::process::Identity;
+use crate::config::Address;
+use crate::control::{NodeClient, NodeStatus, Role, State, unix_millis};
+use crate::types::NodeId;
+
+/// Polling interval of a settled cluster.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Polling interval in slow motion. At 20x, a message takes five times as long, so no step is
+/// missed.
+const SLOW_MOTION_POLL_INTERVAL: Duration = Duration::from_millis(40);
+
+/// Polling interval after a change, or while something is missing.
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Maximum time of fast polling after the last change, even if something is still missing.
+const FAST_POLL_DURATION: Duration = Duration::from_secs(10);
+
+/// Timeout of one request.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Supervisor {
+    /// Starts to poll `node`, until it is removed.
+    pub(super) fn start_polling(self: &Rc<Self>, id: NodeId) {
+        tokio::task::spawn_local(self.clone().poll_node(id));
+    }
+
+    async fn poll_node(self: Rc<Self>, id: NodeId) {
+        let mut changes = self.changes();
+        let mut connection: Option<(Identity, NodeClient)> = None;
+        let interval = if self.config.timings.slow.is_real_time() {
+            POLL_INTERVAL
+        } else {
+            SLOW_MOTION_POLL_INTERVAL
+        };
+        loop {
+            changes.borrow_and_update();
+            let asked = match self.inner.borrow().nodes.get(&id) {
+                None => return,
+                Some(node) => node.process.clone().map(|it| (it, node.lifecycle.state())),
+            };
+            let Some((process, state)) = asked else {
+                connection = None;
+                if changes.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            if state != State::Paused || !process.is_paused() {
+                connection = connection
+                    .filter(|(of, client)| *of == process.identity && !client.is_closed());
+                match self.request_status(id, connection.take().map(|(_, client)| client)).await {
+                    Ok((client, status)) => {
+                        connection = Some((process.identity.clone(), client));
+                        self.handle_status(id, &process.identity, status, state);
+                    }
+                    Err(error) => {
+                        tracing::debug!(node = %id, %error, "no status");
+                        let paused = process.is_paused() && !self.is_slowed(id);
+                        self.handle_poll_failure(id, paused);
+                    }
+                }
+            }
+            // A change of any node's state ends the long interval early. The short interval always
+            // passes first: otherwise a node that changes its state would be polled in a tight
+            // loop.
+            tokio::time::sleep(FAST_POLL_INTERVAL).await;
+            if !self.is_unsettled() {
+                let _ =
+                    tokio::time::timeout(interval - FAST_POLL_INTERVAL, changes.changed()).await;
+            }
+        }
+    }
+
+    async fn request_status(
+        &self,
+        id: NodeId,
+        client: Option<NodeClient>,
+    ) -> Result<(NodeClient, NodeStatus), crate::control::ControlError> {
+        let client = match client {
+            Some(client) => client,
+            None => {
+                let address = Address::Unix(self.directory.node(id).socket("control"));
+                NodeClient::connect(id, &address).await?
+            }
+        };
+        let status = client.status(STATUS_TIMEOUT).await?;
+        Ok((client, status))
+    }
+
+    fn handle_status(
+        self: &Rc<Self>,
+        id: NodeId,
+        of: &Identity,
+        status: NodeStatus,
+        asked_in: State,
+    ) {
+        let now = self.now();
+        let leads = (status.role == Role::Leader).then(|| status.clone());
+        let is_current = {
+            let mut inner = self.inner.borrow_mut();
+            let Some(node) = inner.nodes.get_mut(&id) else { return };
+            let same = node.process.as_ref().is_some_and(|process| process.identity == *of);
+            let state = node.lifecycle.state();
+            let is_current = same && (state != State::Paused || asked_in == State::Paused);
+            if is_current {
+                node.last_response = now;
+                node.report = Some((status, unix_millis()));
+            }
+            is_current
+        };
+        if is_current {
+            self.transition(id, |node, _| node.answered());
+            self.resend_faults_if_stale(id);
+            self.update_leader();
+            self.notify_update();
+            if let Some(leader) = leads {
+                self.detect_removed_nodes(&leader);
+            }
+        }
+    }
+
+    fn handle_poll_failure(self: &Rc<Self>, id: NodeId, paused: bool) {
+        let threshold = Duration::from_millis(self.config.supervisor.unresponsive_after_millis);
+        let silence = {
+            let inner = self.inner.borrow();
+            inner.nodes.get(&id).map_or(Duration::ZERO, |node| self.now().since(node.last_response))
+        };
+        if paused {
+            self.transition(id, |node, _| node.seen_paused());
+            self.update_leader();
+        } else if silence > threshold {
+            self.transition(id, |node, _| node.silent(threshold));
+        }
+    }
+
+    /// True if a client may be waiting for a change.
+    fn is_unsettled(&self) -> bool {
+        let lately = {
+            let inner = self.inner.borrow();
+            self.now().since(inner.last_change) < FAST_POLL_DURATION
+        };
+        lately && !self.is_ready()
+    }
+}

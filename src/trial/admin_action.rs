@@ -1,0 +1,107 @@
+//! Operators' requests in a scenario, which are repeated until they succeed.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use crate::config::Address;
+use crate::control::{Action, ControlError, SupervisorClient};
+use crate::types::NodeId;
+
+/// Delay before a request is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Operator's request, with all roles resolved to nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ResolvedAdminAction {
+    /// Performs an action on all of these nodes at the same time.
+    Act {
+        nodes: Vec<NodeId>,
+        action: Action,
+    },
+    Transfer {
+        from: Option<NodeId>,
+        to: Option<NodeId>,
+    },
+    Add {
+        learner: bool,
+    },
+    Promote {
+        node: NodeId,
+    },
+    Remove {
+        node: NodeId,
+    },
+    Snapshot,
+}
+
+/// Carries out a request, and repeats it until `end` if it is refused. Returns a description of the
+/// result.
+pub async fn execute(
+    mut request: ResolvedAdminAction,
+    supervisor: Address,
+    end: Instant,
+) -> String {
+    loop {
+        let left = end.saturating_duration_since(Instant::now());
+        match try_once(&mut request, &supervisor, left.max(RETRY_DELAY)).await {
+            Ok(done) => return done,
+            Err(ControlError::Refused(_)) if left > RETRY_DELAY => sleep(RETRY_DELAY).await,
+            Err(error) => return format!("not done: {error}"),
+        }
+    }
+}
+
+/// Sends the request once. Removes the nodes for which it succeeded, so that a retry skips them.
+async fn try_once(
+    request: &mut ResolvedAdminAction,
+    supervisor: &Address,
+    timeout: Duration,
+) -> Result<String, ControlError> {
+    let client = SupervisorClient::connect(supervisor).await?;
+    match request {
+        ResolvedAdminAction::Act { nodes, action } => {
+            if *action == Action::Kill {
+                // A node without a process is already dead.
+                let status = client.status().await?;
+                nodes.retain(|node| status.node(*node).is_some_and(|state| state.pid.is_some()));
+            }
+            let all = nodes.iter().map(|node| client.act(Some(*node), *action, true));
+            let done = join_all(all).await;
+            let is_done: Vec<bool> = done.iter().map(Result::is_ok).collect();
+            let mut is_done = is_done.into_iter();
+            nodes.retain(|_| !is_done.next().unwrap_or(false));
+            done.into_iter().collect::<Result<Vec<_>, _>>()?;
+            Ok("done".to_owned())
+        }
+        ResolvedAdminAction::Transfer { from, to } => {
+            let leader = client.status().await?.leader;
+            let is_done = if to.is_some() { leader == *to } else { leader != *from };
+            if let (true, Some(leader)) = (is_done, leader) {
+                return Ok(format!("node {leader} leads"));
+            }
+            let done = client.transfer(*to, timeout).await?;
+            Ok(format!(
+                "node {} leads in term {}, after {} ms",
+                done.to, done.term, done.took_millis
+            ))
+        }
+        ResolvedAdminAction::Add { learner } => {
+            let node = client.member_add(None, *learner, timeout).await?;
+            Ok(format!("node {node} is a member"))
+        }
+        ResolvedAdminAction::Promote { node } => {
+            client.member_promote(*node, timeout).await?;
+            Ok(format!("node {node} is a voter"))
+        }
+        ResolvedAdminAction::Remove { node } => {
+            client.member_remove(*node, false, timeout).await?;
+            Ok(format!("node {node} was removed"))
+        }
+        ResolvedAdminAction::Snapshot => {
+            let taken = client.take_snapshot(None, timeout).await?;
+            Ok(format!("{} nodes took a snapshot", taken.len()))
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! Final checks after the last fault: the cluster must recover, and all data must be there.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::client::perform;
+use super::generator::{lease_id_range, lock_service_prefix};
+use super::history_handle::HistoryHandle;
+use super::history_writer::{Invocation, RecordedHistory};
+use super::leader_monitor::LeaderMonitor;
+use super::load_generator::{LoadGenerator, StoppedLoad, connect};
+use super::node_endpoints::NodeEndpoints;
+use super::planned_operation::PlannedOperation;
+use super::verdict::{TrialCheck, Unmet};
+use super::watchers::WatchObservations;
+use super::workload::{WorkloadKind, WorkloadReads};
+use crate::client::prefix_end;
+use crate::config::Address;
+use crate::control::{ClusterStatus, NodeStatus, SupervisorClient};
+use crate::etcd_client::{Client, Options, pb};
+use crate::scenario::ExpectationResult;
+use crate::supervisor::launch::{self, Until};
+use crate::types::{LogIndex, NodeId, Revision};
+use crate::verify::history::{Call, Outcome};
+
+/// Time limit for a cluster without faults to become ready.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for a final read, including its retries.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for ready replicas to have applied the same entries.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for leases to end without keep-alives. They live for up to four seconds, and a new
+/// leader restarts their time.
+const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// Error message of a learner that refuses a request through etcd's API.
+const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
+/// Polling interval.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Reports a history that lacks requests or responses. Returns `None` if it is complete.
+pub fn check_history_complete(recording: &RecordedHistory) -> Option<TrialCheck> {
+    let problem = recording.trouble.clone()?;
+    Some(TrialCheck::new("history", Err(Unmet::Unseen(problem))))
+}
+
+/// Results of the final checks.
+pub struct FinalChecks {
+    /// Time from the start until the clients were stopped.
+    pub worked: Duration,
+    pub expectations: Vec<TrialCheck>,
+    /// Observations of the watch clients, if there were any.
+    pub seen: Option<WatchObservations>,
+}
+
+/// Performs the final checks, after the last fault has ended:
+///
+/// 1. The cluster recovers.
+/// 2. The clients stop.
+/// 3. Leases end by themselves.
+/// 4. The watch clients reach the last revision.
+/// 5. Every key is read through every running node, or through those in `known` if the supervisor
+///    does not respond.
+/// 6. The replicas are compared.
+/// 7. No term had more than one leader.
+pub async fn run_final_checks(
+    supervisor: &Address,
+    known: &[NodeEndpoints],
+    load: LoadGenerator,
+    history_handle: &HistoryHandle,
+    monitor: &LeaderMonitor,
+) -> FinalChecks {
+    let recovery = check_recovery(supervisor).await;
+    let can_see = recovery.held != ExpectationResult::Unknown;
+    let worked = Duration::from_nanos(history_handle.now());
+    let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
+    let nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
+    let mut expectations = vec![recovery];
+    if has_leases {
+        expectations.push(TrialCheck::new(
+            "leases",
+            check_leases_expire(&prefix, &nodes, history_handle).await,
+        ));
+    }
+    let mut seen = None;
+    if let Some(watchers) = watchers {
+        let last = match etcd(&nodes) {
+            Some(client) => last_revision(&client).await,
+            None => Err("no node serves etcd's API".to_owned()),
+        };
+        let watched = watchers.finish(last).await;
+        seen = Some(watched.0);
+        expectations.push(watched.1);
+    }
+    expectations
+        .push(read_everywhere(&history_handle.keys(), &nodes, lane, history_handle, can_see).await);
+    expectations.push(replicas_agree(supervisor).await);
+    expectations.push(monitor.one_leader_a_term());
+    FinalChecks { worked, expectations, seen }
+}
+
+/// Returns the running nodes, without those that were stopped on purpose.
+async fn running(supervisor: &Address) -> Option<Vec<NodeEndpoints>> {
+    Some(NodeEndpoints::running(
+        &SupervisorClient::connect(supervisor).await.ok()?.status().await.ok()?,
+    ))
+}
+
+/// Returns a client that tries all nodes with etcd's API, one after the other.
+fn etcd(nodes: &[NodeEndpoints]) -> Option<Client> {
+    let all = nodes.iter().filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
+    Client::new(all, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
+}
+
+/// Returns the store's last revision, as confirmed by the leader.
+async fn last_revision(client: &Client) -> Result<Revision, String> {
+    let key = Bytes::from_static(b"\0");
+    let request = pb::RangeRequest { key, count_only: true, ..Default::default() };
+    let answer = client.range(request).await.map_err(|error| error.to_string())?;
+    let revision = answer.header.map(|header| header.revision);
+    let revision = revision.and_then(|revision| u64::try_from(revision).ok());
+    revision.map(Revision).ok_or_else(|| "the response has no revision".to_owned())
+}
+
+/// Checks that all leases end without keep-alives, and that their keys disappear.
+async fn check_leases_expire(
+    prefix: &str,
+    nodes: &[NodeEndpoints],
+    history_handle: &HistoryHandle,
+) -> Result<String, Unmet> {
+    let began = Instant::now();
+    let Some(client) = etcd(nodes) else {
+        return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
+    };
+    let ours = lease_id_range(history_handle.began_unix_millis());
+    loop {
+        // Each member is asked first, and then the store as a whole.
+        let mut living = Vec::new();
+        for member in client.each() {
+            let all = match member.leases().await {
+                Ok(all) => all,
+                // A learner refuses this request.
+                Err(error) if error.text == LEARNER_ERROR => continue,
+                Err(error) => return Err(Unmet::Unseen(error.to_string())),
+            };
+            living.extend(all.into_iter().filter(|lease| ours.contains(&lease.0)));
+        }
+        let mut keys = 0;
+        for prefix in [prefix.to_owned(), lock_service_prefix(prefix)] {
+            let key = Bytes::from(prefix);
+            let range_end = prefix_end(&key);
+            let request =
+                pb::RangeRequest { key, range_end, keys_only: true, ..Default::default() };
+            let answer = client.range(request).await;
+            let answer = answer.map_err(|error| Unmet::Unseen(error.to_string()))?;
+            keys += answer.kvs.iter().filter(|kv| kv.lease != 0).count();
+        }
+        if living.is_empty() && keys == 0 {
+            let millis = began.elapsed().as_millis();
+            return Ok(format!(
+                "all leases and their keys were gone {millis} ms after the clients stopped"
+            ));
+        }
+        if began.elapsed() >= LEASE_EXPIRY_TIMEOUT {
+            living.sort_unstable();
+            living.dedup();
+            let count = living.len();
+            let why = format!("{count} leases and {keys} keys remain without keep-alives");
+            return Err(Unmet::Broken(why));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks that the cluster becomes ready in time.
+async fn check_recovery(supervisor: &Address) -> TrialCheck {
+    let began = Instant::now();
+    let ready = async {
+        let supervisor = SupervisorClient::connect(supervisor).await?;
+        launch::wait(&supervisor, Until::Ready, RECOVERY_TIMEOUT, |_| {}).await
+    };
+    let ready = ready.await.map(|_| {
+        let millis = began.elapsed().as_millis();
+        format!("every node was ready {millis} ms after the last fault had ended")
+    });
+    TrialCheck::new("recovery", ready.map_err(Unmet::from))
+}
+
+/// Reads each key once through each node, with all nodes in parallel. The readers use the lanes of
+/// `history_handle` from `lane` on. A node that does not respond is a violation only if it was known to run:
+/// `seen` is true if the supervisor responded.
+async fn read_everywhere(
+    keys: &[String],
+    nodes: &[NodeEndpoints],
+    lane: u64,
+    history_handle: &HistoryHandle,
+    seen: bool,
+) -> TrialCheck {
+    let readers =
+        (lane..).zip(nodes).map(|(lane, NodeEndpoints { node, client, .. })| async move {
+            let missing = read_at(keys, *node, client, lane, history_handle).await;
+            (missing > 0).then(|| format!("node {node} left {missing} unanswered"))
+        });
+    let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
+    let (count, all) = (keys.len(), nodes.len());
+    let done = match missing.is_empty() && !nodes.is_empty() {
+        true => Ok(format!("{count} keys were read through each of {all} nodes")),
+        false => {
+            let missing =
+                if nodes.is_empty() { "no node is running".into() } else { missing.join(", ") };
+            let why = format!("of {count} keys that were read, {missing}");
+            Err(if seen { Unmet::Broken(why) } else { Unmet::Unseen(why) })
+        }
+    };
+    TrialCheck::new("final reads", done)
+}
+
+/// Returns the number of keys that could not be read through `node`. The first failure ends the
+/// reads, because it has already used up the time limit.
+async fn read_at(
+    keys: &[String],
+    node: NodeId,
+    address: &Address,
+    lane: u64,
+    history_handle: &HistoryHandle,
+) -> usize {
+    let Some(client) = connect(address, READ_TIMEOUT, READ_TIMEOUT).await else {
+        return keys.len();
+    };
+    let process = history_handle.process(lane);
+    for (index, key) in keys.iter().enumerate() {
+        let planned = PlannedOperation::of(WorkloadKind::Register, key, Call::Read);
+        let invocation = Invocation { process, node: node.0, wish: planned };
+        history_handle.invoke(&invocation);
+        let ended = perform(&client, &invocation.wish, WorkloadReads::Linearizable).await;
+        history_handle.complete(&invocation, &ended);
+        if !matches!(ended.outcome, Outcome::Ok { .. }) {
+            return keys.len() - index;
+        }
+    }
+    0
+}
+
+/// Name of the check for equal replicas.
+pub const EQUAL_REPLICAS: &str = "equal replicas";
+
+/// Checks that all replicas that have applied the same log have the same state.
+async fn replicas_agree(supervisor: &Address) -> TrialCheck {
+    TrialCheck::new(EQUAL_REPLICAS, compare(supervisor).await)
+}
+
+async fn compare(supervisor: &Address) -> Result<String, Unmet> {
+    let end = Instant::now() + CATCH_UP_TIMEOUT;
+    let supervisor = SupervisorClient::connect(supervisor).await?;
+    let first = applied(&supervisor.status().await?);
+    loop {
+        let status = supervisor.status().await?;
+        if let Some(verdict) = compare_hashes(&status) {
+            return verdict.map_err(Unmet::Broken);
+        }
+        if Instant::now() >= end {
+            let last = applied(&status);
+            let advances =
+                |(node, at): (&NodeId, &LogIndex)| first.get(node).is_some_and(|it| it < at);
+            if !last.is_empty() && last.iter().all(advances) {
+                let why = "cannot compare the replicas: another client keeps writing";
+                return Err(Unmet::Unseen(why.to_owned()));
+            }
+            let applied = status.nodes.iter().map(|node| match &node.report {
+                Some(report) => format!("node {} at {}", node.node, report.applied_index),
+                None => format!("node {} unknown", node.node),
+            });
+            let applied: Vec<String> = applied.collect();
+            let all = applied.join(", ");
+            return Err(Unmet::Broken(format!(
+                "the replicas' applied indexes still differ: {all}"
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the last index that each node has applied.
+fn applied(status: &ClusterStatus) -> BTreeMap<NodeId, LogIndex> {
+    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+    reports.map(|report| (report.node, report.applied_index)).collect()
+}
+
+/// Compares the state hashes. Returns `None` while the nodes have not applied the same entries.
+fn compare_hashes(status: &ClusterStatus) -> Option<Result<String, String>> {
+    let alive = status.nodes.iter().filter(|node| node.state.is_alive());
+    let reports: Vec<_> = alive.map(|node| node.report.as_ref()).collect::<Option<_>>()?;
+    let first = reports.first()?;
+    let at = first.applied_index;
+    if reports.iter().any(|report| report.applied_index != at) {
+        return None;
+    }
+    let count = reports.len();
+    Some(match reports.iter().all(|report| report.state_hash == first.state_hash) {
+        true => Ok(format!("{count} replicas have the state {} at {at}", first.state_hash)),
+        false => {
+            let hash =
+                |report: &&NodeStatus| format!("node {} has {}", report.node, report.state_hash);
+            let hashes: Vec<String> = reports.iter().map(hash).collect();
+            Err(format!("at {at}, {}", hashes.join(", ")))
+        }
+    })
+}

@@ -1,0 +1,144 @@
+//! Clock and recorder of a trial, shared by all its participants.
+
+use std::cell::RefCell;
+use std::io::Write;
+use std::rc::Rc;
+
+use tokio::time::Instant;
+
+use super::history_writer::{
+    HistoryWriter, Invocation, OperationEnd, RecordedHistory, TrialProgress,
+};
+use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
+use crate::control::unix_millis;
+use crate::types::LeaseId;
+use crate::verify::history::Event;
+
+/// Clock and history. Clones are cheap and share both.
+#[derive(Clone)]
+pub struct HistoryHandle {
+    inner: Rc<Inner>,
+}
+
+struct Inner {
+    began: Instant,
+    began_unix_millis: u64,
+    lanes: u64,
+    /// Next process on each lane.
+    processes: RefCell<Vec<u64>>,
+    writer: RefCell<Option<HistoryWriter>>,
+    leases: RefCell<LeaseTracker>,
+}
+
+/// Marks a clock as wrong until this value is dropped.
+pub struct ClockFaultGuard(HistoryHandle);
+
+impl Drop for ClockFaultGuard {
+    fn drop(&mut self) {
+        self.0.inner.leases.borrow_mut().end_clock_fault();
+    }
+}
+
+impl HistoryHandle {
+    /// Starts the clock. `lanes` is the number of participants that can work at the same time. If
+    /// the outcome of an operation is unknown, another process replaces the first one on the same
+    /// lane: `process % lanes`.
+    pub fn start(lanes: u64, out: Option<Box<dyn Write>>) -> HistoryHandle {
+        let inner = Inner {
+            began: Instant::now(),
+            began_unix_millis: unix_millis(),
+            lanes: lanes.max(1),
+            processes: RefCell::new((0..lanes.max(1)).collect()),
+            writer: RefCell::new(Some(HistoryWriter::new(out))),
+            leases: RefCell::default(),
+        };
+        HistoryHandle { inner: Rc::new(inner) }
+    }
+
+    /// Returns the nanoseconds since the start.
+    pub fn now(&self) -> u64 {
+        self.inner.began.elapsed().as_nanos() as u64
+    }
+
+    /// Returns the Unix time of the start, in milliseconds.
+    pub fn began_unix_millis(&self) -> u64 {
+        self.inner.began_unix_millis
+    }
+
+    pub fn lanes(&self) -> u64 {
+        self.inner.lanes
+    }
+
+    /// Returns a new process for a lane.
+    pub fn process(&self, lane: u64) -> u64 {
+        let mut processes = self.inner.processes.borrow_mut();
+        let next = &mut processes[(lane % self.inner.lanes) as usize];
+        let process = *next;
+        *next += self.inner.lanes;
+        process
+    }
+
+    /// Records a request. Must be called right before the request is sent.
+    pub fn invoke(&self, invocation: &Invocation) {
+        if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
+            writer.invoke(self.now(), invocation);
+        }
+        let in_doubt = self.inner.leases.borrow_mut().invoke(self.now(), invocation);
+        in_doubt.into_iter().for_each(|lease| self.mark_lease_uncertain(lease));
+    }
+
+    /// Records a response. Must be called right after the response has arrived.
+    pub fn complete(&self, invocation: &Invocation, ended: &OperationEnd) {
+        if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
+            writer.complete(self.now(), invocation, ended);
+        }
+        self.inner.leases.borrow_mut().complete(self.now(), invocation, ended);
+    }
+
+    /// Records a clock fault. Must be called right before the fault begins: see
+    /// [`lease_tracker`](super::lease_tracker).
+    pub fn begin_clock_fault(&self) -> ClockFaultGuard {
+        let in_doubt = self.inner.leases.borrow_mut().begin_clock_fault(self.now());
+        in_doubt.into_iter().for_each(|lease| self.mark_lease_uncertain(lease));
+        ClockFaultGuard(self.clone())
+    }
+
+    fn mark_lease_uncertain(&self, lease: LeaseId) {
+        // This process does nothing else, so its lane does not matter.
+        for event in unknown_revoke_events(self.process(0), lease) {
+            self.note(event);
+        }
+    }
+
+    /// Records a line that is not an operation of a client, with the current time.
+    pub fn note(&self, event: Event) {
+        if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
+            writer.note(&Event { time: Some(self.now()), ..event });
+        }
+    }
+
+    /// Returns every key in a request so far.
+    pub fn keys(&self) -> Vec<String> {
+        let writer = self.inner.writer.borrow();
+        writer.iter().flat_map(|writer| writer.keys().iter().cloned()).collect()
+    }
+
+    pub fn progress(&self) -> TrialProgress {
+        let writer = self.inner.writer.borrow();
+        writer.as_ref().map(HistoryWriter::progress).unwrap_or_default()
+    }
+
+    /// Returns the reason why the history is incomplete, if it is. There is no use in continuing
+    /// then.
+    pub fn trouble(&self) -> Option<String> {
+        self.inner.writer.borrow().as_ref()?.trouble().map(str::to_owned)
+    }
+
+    /// Returns the history and ends the recording. Fails if the history was already returned.
+    pub fn finish(&self) -> Result<RecordedHistory, String> {
+        let writer = self.inner.writer.borrow_mut().take();
+        writer
+            .map(HistoryWriter::finish)
+            .ok_or_else(|| "the recording has already ended".to_owned())
+    }
+}

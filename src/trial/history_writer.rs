@@ -1,0 +1,378 @@
+//! Recorder of a trial's history: writes, hashes and parses each line as it comes.
+//!
+//! The checker checks exactly what the file contains, because the same [`Reader`] that would read
+//! the file parses each line. `kvctl check` on the file therefore cannot reach another verdict.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::planned_operation::PlannedOperation;
+use super::workload::WorkloadKind;
+use crate::verify::history::{Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type};
+
+/// Outcome of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OperationEnd {
+    pub outcome: Outcome,
+    /// Reason of a failure, for readers.
+    pub error: Option<String>,
+}
+
+/// Operation of a process on a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invocation {
+    pub process: u64,
+    /// Node that received the request.
+    pub node: u64,
+    pub wish: PlannedOperation,
+}
+
+/// Counts of the operations so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TrialProgress {
+    pub begun: u64,
+    pub ok: u64,
+    /// Operations that certainly had no effect, including swaps that found another value.
+    pub failed: u64,
+    pub unknown: u64,
+    /// Number of acknowledged writes.
+    pub writes: u64,
+    /// Time of the last acknowledged write, in nanoseconds of the trial.
+    pub acknowledged: Option<u64>,
+}
+
+/// Recorder of a history.
+pub struct HistoryWriter {
+    reader: Reader,
+    hash: Xxh3,
+    lines: u64,
+    out: Option<Box<dyn Write>>,
+    /// Reason why the history is incomplete, if it is.
+    error: Option<String>,
+    progress: TrialProgress,
+    keys: BTreeSet<String>,
+}
+
+/// Whole history, with its hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecordedHistory {
+    pub history: History,
+    /// XXH3 (64 bits) of the lines, hexadecimal.
+    pub hash: String,
+    pub lines: u64,
+    /// Reason why the history is incomplete, if it is.
+    pub trouble: Option<String>,
+}
+
+impl HistoryWriter {
+    /// Creates a recorder that also writes to `out`.
+    pub fn new(out: Option<Box<dyn Write>>) -> HistoryWriter {
+        HistoryWriter {
+            reader: Reader::default(),
+            hash: Xxh3::new(),
+            lines: 0,
+            out,
+            error: None,
+            progress: TrialProgress::default(),
+            keys: BTreeSet::new(),
+        }
+    }
+
+    /// Records a request that is about to be sent.
+    pub fn invoke(&mut self, now: u64, invocation: &Invocation) {
+        self.progress.begun += 1;
+        // The name of a lock of the service is not a key.
+        let is_key = invocation.wish.kind != WorkloadKind::LockService;
+        for key in invocation.wish.keys.iter().filter(|_| is_key) {
+            if !self.keys.contains(key) {
+                self.keys.insert(key.clone());
+            }
+        }
+        let event =
+            Event { value: argument(&invocation.wish), ..event(now, Type::Invoke, invocation) };
+        self.write_event(&event);
+    }
+
+    /// Records a response, or that none will come.
+    pub fn complete(&mut self, now: u64, invocation: &Invocation, ended: &OperationEnd) {
+        let (kind, counter) = match ended.outcome {
+            Outcome::Ok { .. } => (Type::Ok, &mut self.progress.ok),
+            Outcome::Failed | Outcome::Mismatch => (Type::Fail, &mut self.progress.failed),
+            Outcome::Unknown => (Type::Info, &mut self.progress.unknown),
+        };
+        *counter += 1;
+        let mut event = event(now, kind, invocation);
+        event.error.clone_from(&ended.error);
+        match &ended.outcome {
+            Outcome::Ok { found, rev } => {
+                event.rev = *rev;
+                event.value = response_value(&invocation.wish, found);
+                if !invocation.wish.call.only_looks() {
+                    self.progress.acknowledged = Some(now);
+                    self.progress.writes += 1;
+                }
+            }
+            Outcome::Mismatch => event.error = Some("mismatch".to_owned()),
+            Outcome::Failed | Outcome::Unknown => {}
+        }
+        self.write_event(&event);
+    }
+
+    /// Records a line from another source: that of a watch client, which sends no such requests.
+    pub fn note(&mut self, event: &Event) {
+        self.write_event(event);
+    }
+
+    fn write_event(&mut self, event: &Event) {
+        let line = event.to_line();
+        self.lines += 1;
+        self.hash.update(line.as_bytes());
+        if let Some(out) = &mut self.out
+            && let Err(error) = out.write_all(line.as_bytes())
+        {
+            self.error.get_or_insert(format!("the history cannot be written: {error}"));
+            self.out = None;
+        }
+        if let Err(bad) = self.reader.line(line.trim_end().as_bytes()) {
+            self.error.get_or_insert(format!("the history is invalid: {bad}"));
+        }
+    }
+
+    /// Returns every key in a request so far.
+    pub fn keys(&self) -> &BTreeSet<String> {
+        &self.keys
+    }
+
+    pub fn progress(&self) -> TrialProgress {
+        self.progress
+    }
+
+    /// Returns the reason why the history is incomplete, if it is. Its content is correct all the
+    /// same, because an operation without an end counts as unknown.
+    pub fn trouble(&self) -> Option<&str> {
+        self.error.as_deref()
+    }
+
+    /// Returns the history. The outcome of operations in progress stays unknown.
+    pub fn finish(mut self) -> RecordedHistory {
+        if let Some(Err(error)) = self.out.as_mut().map(|out| out.flush()) {
+            self.error.get_or_insert(format!("the history cannot be written: {error}"));
+        }
+        RecordedHistory {
+            history: self.reader.finish(),
+            hash: format!("{:016x}", self.hash.digest()),
+            lines: self.lines,
+            trouble: self.error,
+        }
+    }
+}
+
+fn event(now: u64, kind: Type, invocation: &Invocation) -> Event {
+    let Invocation { process, node, wish: planned } = invocation;
+    let lease = || planned.lease.map(|lease| lease.to_string());
+    let (key, lease) = match &planned.call {
+        Call::Txn(_) => (None, None),
+        Call::Grant(_) | Call::KeepAlive | Call::Revoke => (lease(), None),
+        Call::Release(_) => (Some(planned.key().to_owned()), None),
+        _ => (Some(planned.key().to_owned()), lease()),
+    };
+    Event {
+        process: *process,
+        kind,
+        f: planned.call.name().to_owned(),
+        key,
+        value: None,
+        lease,
+        time: Some(now),
+        node: Some(*node),
+        rev: None,
+        error: None,
+    }
+}
+
+/// Returns the value of an `invoke` line.
+fn argument(planned: &PlannedOperation) -> Option<Value> {
+    match &planned.call {
+        // Watch clients record their own lines.
+        Call::Read | Call::Delete | Call::Watch { .. } => None,
+        Call::Write(value) | Call::Append(value) => Some(text(Some(value))),
+        Call::Cas { old, new } => Some(json!([text(old.as_ref()), text(new.as_ref())])),
+        Call::Txn(steps) => Some(transaction(&planned.keys, steps, None)),
+        Call::Grant(ttl) => Some(json!(["grant", ttl.as_millis() as u64])),
+        Call::KeepAlive => Some(json!(["keep-alive"])),
+        Call::Revoke => Some(json!(["revoke"])),
+        Call::Acquire(holder) => Some(json!(["acquire", text(Some(holder))])),
+        Call::Release(holder) => Some(json!(["release", text(Some(holder))])),
+    }
+}
+
+/// Returns the value of an `ok` line.
+fn response_value(planned: &PlannedOperation, found: &Found) -> Option<Value> {
+    match (&planned.call, found) {
+        (_, Found::Value(value)) => Some(text(value.as_ref())),
+        (_, Found::Life(ttl)) => Some(json!(["grant", ttl.as_millis() as u64])),
+        (Call::Txn(steps), Found::Values(values)) => {
+            Some(transaction(&planned.keys, steps, Some(values)))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the steps of a transaction, with the values that its reads found if they are known.
+fn transaction(keys: &[String], steps: &[Step], found: Option<&[Option<Bytes>]>) -> Value {
+    let mut found = found.into_iter().flatten();
+    let step = |Step { key, deed }: &Step| {
+        let key = &keys[*key];
+        match deed {
+            TxnAction::Check(value) => json!(["check", key, text(value.as_ref())]),
+            TxnAction::Read => match found.next() {
+                Some(value) => json!(["read", key, text(value.as_ref())]),
+                None => json!(["read", key]),
+            },
+            TxnAction::Write(value) => json!(["write", key, text(Some(value))]),
+            TxnAction::Append(value) => json!(["append", key, text(Some(value))]),
+            TxnAction::Delete => json!(["delete", key]),
+        }
+    };
+    steps.iter().map(step).collect()
+}
+
+/// Converts a value to JSON. All values of a trial are text. Any other value was written by no one,
+/// and that remains true of its conversion.
+pub(super) fn text(value: Option<&Bytes>) -> Value {
+    value.map_or(Value::Null, |value| String::from_utf8_lossy(value).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    use crate::types::LeaseId;
+
+    fn asked(process: u64, call: Call) -> Invocation {
+        Invocation {
+            process,
+            node: 2,
+            wish: PlannedOperation::of(WorkloadKind::Register, "k", call),
+        }
+    }
+
+    fn done(rev: u64) -> OperationEnd {
+        OperationEnd { outcome: Outcome::Ok { found: Found::Nothing, rev: Some(rev) }, error: None }
+    }
+
+    fn ok(found: Option<&str>, rev: u64) -> OperationEnd {
+        let found = Found::Value(found.map(|text| Bytes::from(text.to_owned())));
+        OperationEnd { outcome: Outcome::Ok { found, rev: Some(rev) }, error: None }
+    }
+
+    #[test]
+    fn every_call_and_every_outcome_is_read_back_as_it_was() {
+        let (a, b) = (Bytes::from("a"), Bytes::from("b"));
+        let swap = Call::Cas { old: None, new: Some(b.clone()) };
+        let unknown = OperationEnd { outcome: Outcome::Unknown, error: Some("lost".into()) };
+        let failed = OperationEnd { outcome: Outcome::Failed, error: Some("nobody leads".into()) };
+        let mismatch = OperationEnd { outcome: Outcome::Mismatch, error: None };
+        let steps = [
+            (asked(1, Call::Write(a.clone())), done(2)),
+            (asked(1, Call::Read), ok(Some("a"), 2)),
+            (asked(1, Call::Read), ok(None, 3)),
+            (asked(1, swap.clone()), mismatch),
+            (asked(1, Call::Append(b)), failed),
+            (asked(1, Call::Delete), unknown.clone()),
+            (asked(2, swap), unknown),
+        ];
+        let mut writer = HistoryWriter::new(None);
+        for (now, (invocation, ended)) in steps.iter().enumerate() {
+            writer.invoke(2 * now as u64, invocation);
+            writer.complete(2 * now as u64 + 1, invocation, ended);
+        }
+        let progress = writer.progress();
+        assert_eq!((progress.begun, progress.ok, progress.failed, progress.unknown), (7, 3, 2, 2));
+        assert_eq!(progress.acknowledged, Some(1));
+        let recording = writer.finish();
+        assert_eq!((recording.lines, recording.trouble), (14, None));
+        for (operation, (invocation, ended)) in recording.history.operations.iter().zip(&steps) {
+            assert_eq!(
+                (&operation.call, &operation.outcome),
+                (&invocation.wish.call, &ended.outcome)
+            );
+            assert_eq!((operation.process, operation.node), (invocation.process, Some(2)));
+        }
+    }
+
+    #[test]
+    fn transactions_leases_and_locks_are_read_back_with_their_names() {
+        let keys = ["a", "b"].map(str::to_owned).to_vec();
+        let value = |text: &'static str| Some(Bytes::from(text));
+        let steps = vec![
+            Step { key: 1, deed: TxnAction::Check(None) },
+            Step { key: 0, deed: TxnAction::Read },
+            Step { key: 1, deed: TxnAction::Append("[1.1]".into()) },
+            Step { key: 1, deed: TxnAction::Read },
+            Step { key: 0, deed: TxnAction::Delete },
+        ];
+        let of = |call| PlannedOperation {
+            kind: WorkloadKind::Lease,
+            keys: keys.clone(),
+            lease: None,
+            call,
+        };
+        let under = |call| PlannedOperation { lease: Some(LeaseId(5)), ..of(call) };
+        let found = Found::Values(vec![None, value("[1.1]")]);
+        let ttl = Duration::from_secs(3);
+        let ok = |found| Outcome::Ok { found, rev: Some(3) };
+        let nothing = || Found::Nothing;
+        let all = [
+            (of(Call::Txn(steps)), ok(found), "b", None),
+            (under(Call::Grant(ttl - Duration::from_secs(1))), ok(Found::Life(ttl)), "5", None),
+            (under(Call::Write("x".into())), ok(nothing()), "a", Some("5")),
+            (under(Call::KeepAlive), ok(nothing()), "5", None),
+            (under(Call::Acquire("1.2".into())), ok(nothing()), "a", Some("5")),
+            (under(Call::Release("1.2".into())), Outcome::Mismatch, "a", None),
+            (under(Call::Revoke), Outcome::Mismatch, "5", None),
+        ];
+        let mut writer = HistoryWriter::new(None);
+        for (now, (planned, outcome, ..)) in all.iter().enumerate() {
+            let invocation = Invocation { process: 1, node: 2, wish: planned.clone() };
+            writer.invoke(2 * now as u64, &invocation);
+            let ended = OperationEnd { outcome: outcome.clone(), error: None };
+            writer.complete(2 * now as u64 + 1, &invocation, &ended);
+        }
+        assert_eq!(writer.progress().writes, 4, "a keep-alive is not a write");
+        let recording = writer.finish();
+        assert_eq!(recording.trouble, None);
+        let History { keys, operations } = &recording.history;
+        for (operation, (planned, outcome, key, lease)) in operations.iter().zip(&all) {
+            assert_eq!((operation.call.name(), &operation.outcome), (planned.call.name(), outcome));
+            assert_eq!(keys[operation.key].name, *key);
+            assert_eq!(operation.lease.map(|index| keys[index].name.as_str()), *lease);
+        }
+    }
+
+    #[test]
+    fn a_write_error_marks_the_history_as_incomplete() {
+        struct Full;
+        impl Write for Full {
+            fn write(&mut self, _: &[u8]) -> std::io::Result<usize> {
+                Err(std::io::ErrorKind::StorageFull.into())
+            }
+            fn flush(&mut self) -> std::io::Result<()> {
+                Ok(())
+            }
+        }
+        let mut writer = HistoryWriter::new(Some(Box::new(Full)));
+        writer.invoke(1, &asked(1, Call::Read));
+        writer.complete(2, &asked(1, Call::Read), &ok(None, 1));
+        assert!(writer.trouble().unwrap().contains("cannot be written"));
+        // The history in memory is complete.
+        let recording = writer.finish();
+        assert_eq!((recording.history.operations.len(), recording.lines), (1, 2));
+        assert!(recording.trouble.is_some());
+    }
+}

@@ -1,0 +1,263 @@
+//! Clients that create the load of a trial.
+//!
+//! Each client has one operation in flight, and starts the next one no sooner than its share of the
+//! rate allows. A store that did not respond for a while is therefore not overloaded afterwards. A
+//! client uses one node for some dozens of operations and then switches to another, so that leaders
+//! and followers both receive requests. If the outcome of an operation is unknown, a new process
+//! with a new connection and a new session replaces the client. Clients have different timeouts,
+//! and the short ones produce unknown outcomes for the checker.
+
+use std::cell::RefCell;
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::client::perform;
+use super::etcd;
+use super::generator::{Generator, KeyPool, lease_id_range};
+use super::history_handle::HistoryHandle;
+use super::history_writer::{Invocation, OperationEnd};
+use super::node_endpoints::NodeEndpoints;
+use super::watchers::Watchers;
+use super::workload::Workload;
+use crate::client::{Client, Options};
+use crate::config::Address;
+use crate::etcd_client;
+use crate::types::{NodeId, Random};
+use crate::verify::history::Outcome;
+
+/// Number of operations that a client performs on one node before it switches to another.
+const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;
+/// Number of successive refusals after which a client switches nodes, too. Clients that stay with a
+/// minority do not show what the majority does.
+const MAX_REFUSALS: u32 = 3;
+/// Delay before a client that could not connect tries another node.
+const RECONNECT_DELAY: Duration = Duration::from_millis(20);
+/// Timeout for a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Running clients. If this value is dropped, they are aborted.
+pub struct LoadGenerator {
+    stop: watch::Sender<bool>,
+    clients: Tasks,
+    remainder: StoppedLoad,
+}
+
+/// Remains of the load after the clients have ended.
+pub struct StoppedLoad {
+    /// Prefix of all keys.
+    pub prefix: String,
+    /// True if the clients may have left leases.
+    pub has_leases: bool,
+    /// First unused lane of the history.
+    pub lane: u64,
+    pub onlookers: Option<Watchers>,
+}
+
+impl LoadGenerator {
+    /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients use the
+    /// next ones. No other trial may use keys that begin with `prefix`. Must run on a `LocalSet`.
+    pub fn start(
+        workload: &Workload,
+        seed: u64,
+        prefix: &str,
+        nodes: &[NodeEndpoints],
+        history_handle: &HistoryHandle,
+    ) -> LoadGenerator {
+        let (stop, stopped) = watch::channel(false);
+        let leases = lease_id_range(history_handle.began_unix_millis());
+        let keys = Rc::new(RefCell::new(KeyPool::new(prefix, leases, workload)));
+        let watchers = workload.is_watched().then(|| {
+            let lane = u64::from(workload.clients);
+            Watchers::start(seed, prefix, &keys, nodes, lane, history_handle)
+        });
+        let worker = |number: u32| Worker {
+            lane: number.into(),
+            process: history_handle.process(number.into()),
+            generator: Generator::new(seed, number, workload),
+            // A separate source, so that switching nodes does not change the operations.
+            random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
+            keys: keys.clone(),
+            nodes: nodes.to_vec(),
+            workload: workload.clone(),
+            history_handle: history_handle.clone(),
+            stopped: stopped.clone(),
+        };
+        let clients = (0..workload.clients).map(worker);
+        let clients = clients.map(|worker| tokio::task::spawn_local(worker.run())).collect();
+        let (clients_lanes, watcher_lanes) = LoadGenerator::lanes(workload, nodes);
+        let left = StoppedLoad {
+            prefix: prefix.to_owned(),
+            has_leases: workload.has_leases(),
+            lane: clients_lanes + watcher_lanes,
+            onlookers: watchers,
+        };
+        LoadGenerator { stop, clients: Tasks(clients), remainder: left }
+    }
+
+    /// Returns the number of lanes for the clients and for the watch clients.
+    pub fn lanes(workload: &Workload, nodes: &[NodeEndpoints]) -> (u64, u64) {
+        let watchers = if workload.is_watched() { Watchers::lanes(nodes) } else { 0 };
+        (workload.clients.into(), watchers)
+    }
+
+    /// Stops the clients, and returns when their operations have ended. Most end within the timeout
+    /// of a request. An append takes several requests, and more if other clients are faster. The
+    /// watch clients continue.
+    pub async fn stop(self) -> StoppedLoad {
+        self.stop.send_replace(true);
+        self.clients.join().await;
+        self.remainder
+    }
+}
+
+/// Tasks that are aborted when this value is dropped.
+struct Tasks(Vec<JoinHandle<()>>);
+
+impl Tasks {
+    async fn join(mut self) {
+        join_all(self.0.drain(..)).await;
+    }
+}
+
+impl Drop for Tasks {
+    fn drop(&mut self) {
+        self.0.iter().for_each(JoinHandle::abort);
+    }
+}
+
+/// Connects to one node and to no other. Returns `None` if that fails.
+pub(super) async fn connect(
+    address: &Address,
+    timeout: Duration,
+    connect_timeout: Duration,
+) -> Option<Client> {
+    let options = Options {
+        timeout,
+        // Leaves time for a second attempt, so that a lost message does not fail the request.
+        attempt_timeout: timeout / 3,
+        connect_timeout,
+        max_in_flight: 1,
+    };
+    Client::connect(std::slice::from_ref(address), options).await.ok()
+}
+
+/// Connections of one client to one node.
+struct NodeClients {
+    node: NodeId,
+    native: Client,
+    /// `None` if the node does not serve etcd's API.
+    etcd: Option<etcd_client::Client>,
+}
+
+impl NodeClients {
+    /// Performs an operation through the API that its kind requires.
+    async fn perform(&self, invocation: &Invocation, workload: &Workload) -> OperationEnd {
+        match (&self.etcd, invocation.wish.kind.is_etcd()) {
+            (_, false) => perform(&self.native, &invocation.wish, workload.reads).await,
+            (Some(etcd), true) => etcd::perform(etcd, &invocation.wish, workload.reads).await,
+            (None, true) => {
+                let error = Some("the node does not serve etcd's API".to_owned());
+                OperationEnd { outcome: Outcome::Failed, error }
+            }
+        }
+    }
+}
+
+/// Creates a client for etcd's API, without connecting yet.
+pub(super) fn new_etcd_client(
+    grpc: Option<std::net::SocketAddr>,
+    timeout: Duration,
+) -> Option<etcd_client::Client> {
+    let options = etcd_client::Options { timeout, attempt_timeout: timeout / 3 };
+    etcd_client::Client::new([grpc?.to_string()], options).ok()
+}
+
+/// One client, and the processes that replace it.
+struct Worker {
+    lane: u64,
+    process: u64,
+    generator: Generator,
+    random: Random,
+    keys: Rc<RefCell<KeyPool>>,
+    nodes: Vec<NodeEndpoints>,
+    workload: Workload,
+    history_handle: HistoryHandle,
+    stopped: watch::Receiver<bool>,
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let interval = Duration::from_secs(self.workload.clients.into()) / self.workload.rate;
+        let mut turn = Instant::now() + self.random.duration(Duration::ZERO..interval);
+        while let Some(node_clients) = self.connect_to_any().await {
+            let stay = OPERATIONS_PER_NODE.start
+                + self.random.below(OPERATIONS_PER_NODE.end - OPERATIONS_PER_NODE.start);
+            let mut refusals = 0;
+            for _ in 0..stay {
+                if self.unless_stopped(sleep_until(turn)).await.is_none() {
+                    return;
+                }
+                let ended = self.run_operation(&node_clients).await;
+                let pace = self.random.duration(interval / 2..interval * 3 / 2);
+                turn = (turn + pace).max(Instant::now());
+                match ended.outcome {
+                    Outcome::Unknown => {
+                        self.process = self.history_handle.process(self.lane);
+                        break;
+                    }
+                    Outcome::Failed => refusals += 1,
+                    Outcome::Ok { .. } | Outcome::Mismatch => refusals = 0,
+                }
+                if refusals == MAX_REFUSALS {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Connects to a random node. Returns `None` when it is time to stop.
+    async fn connect_to_any(&mut self) -> Option<NodeClients> {
+        loop {
+            let index = self.random.below(self.nodes.len() as u64) as usize;
+            let NodeEndpoints { node, client, grpc } = self.nodes[index].clone();
+            let most = self.workload.timeout();
+            let timeout = self.random.duration(most / 4..most);
+            match self.unless_stopped(connect(&client, timeout, CONNECT_TIMEOUT)).await? {
+                Some(native) => {
+                    return Some(NodeClients {
+                        node,
+                        native,
+                        etcd: new_etcd_client(grpc, timeout),
+                    });
+                }
+                None => self.unless_stopped(sleep(RECONNECT_DELAY)).await?,
+            }
+        }
+    }
+
+    async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            _ = self.stopped.wait_for(|stopped| *stopped) => None,
+            done = work => Some(done),
+        }
+    }
+
+    /// Performs one operation, and records its start and its end.
+    async fn run_operation(&mut self, node_clients: &NodeClients) -> OperationEnd {
+        let planned = self.generator.next(&mut self.keys.borrow_mut());
+        let invocation =
+            Invocation { process: self.process, node: node_clients.node.0, wish: planned };
+        self.history_handle.invoke(&invocation);
+        let ended = node_clients.perform(&invocation, &self.workload).await;
+        self.history_handle.complete(&invocation, &ended);
+        self.generator.ended(&mut self.keys.borrow_mut(), &invocation.wish, &ended);
+        ended
+    }
+}

@@ -1,0 +1,434 @@
+//! Runs a scenario on a real cluster, and records what happens meanwhile.
+//!
+//! # What can go wrong
+//! - *This process is killed.* Each fault is injected with its own end, at the latest that of the
+//!   scenario, so it ends all the same. Only nodes that were *stopped* stay stopped.
+//! - *The supervisor does not respond.* The next poll tries again. No step begins without a current
+//!   status.
+//! - *An operator's request takes long*, for example because a new member has to catch up. It runs
+//!   in the background, and its result is reported as soon as it is known.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::admin_action::{ResolvedAdminAction, execute};
+use super::history_handle::HistoryHandle;
+use super::nemesis::InjectedFault;
+use crate::chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
+use crate::config::Address;
+use crate::control::{Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
+use crate::scenario::action::{AdminStep, StepAction};
+use crate::scenario::expectation::OperationKind;
+use crate::scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
+use crate::types::{NodeId, Term};
+use crate::verify::history::{Call, History, Operation, Outcome};
+
+/// Polling interval.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Maximum age of a node's status.
+const MAX_STATUS_AGE: Duration = Duration::from_millis(300);
+
+/// Message for the user, with the time since the start.
+pub type TimedMessage = (Duration, String);
+
+/// Active fault of the scenario.
+struct ActiveStepFault {
+    step: usize,
+    id: FaultId,
+    ends: Duration,
+    what: String,
+}
+
+/// Scenario in progress. Must run on a `LocalSet`.
+pub struct LiveScenarioRunner {
+    scenario: Arc<Scenario>,
+    supervisor: Address,
+    client: Option<SupervisorClient>,
+    /// True if the supervisor did not respond to the last poll.
+    is_silent: bool,
+    /// True if it is unknown whether the last requested fault has begun.
+    is_unsure: bool,
+    /// Allows faults even on a protected cluster.
+    yes: bool,
+    history_handle: HistoryHandle,
+    began: Instant,
+    /// Start in nanoseconds of the trial.
+    began_nanos: u64,
+    scheduler: StepScheduler,
+    timeline: Timeline,
+    /// Number of elections so far. `term` is the newest term with a leader.
+    elections: u64,
+    term: Term,
+    /// Time of the latest step or end of a fault. The cluster may not be ready right after it.
+    last_change: Duration,
+    faults: Vec<ActiveStepFault>,
+    /// All faults so far, for the report.
+    injected_faults: Vec<InjectedFault>,
+    stopped: BTreeSet<NodeId>,
+    admin_tasks: Vec<JoinHandle<()>>,
+    messages: (mpsc::UnboundedSender<String>, mpsc::UnboundedReceiver<String>),
+}
+
+impl LiveScenarioRunner {
+    /// Starts the scenario, with a first look at the cluster.
+    pub async fn start(
+        scenario: &Arc<Scenario>,
+        supervisor: &Address,
+        yes: bool,
+        history_handle: &HistoryHandle,
+    ) -> Result<LiveScenarioRunner, ControlError> {
+        let client = SupervisorClient::connect(supervisor).await?;
+        let status = client.status().await?;
+        let mut timeline = Timeline::new(scenario);
+        timeline.leads(Duration::ZERO, status.leader);
+        let observation = ClusterObservation {
+            writes: history_handle.progress().writes,
+            ..ClusterObservation::default()
+        };
+        Ok(LiveScenarioRunner {
+            scenario: Arc::clone(scenario),
+            supervisor: supervisor.clone(),
+            client: Some(client),
+            is_silent: false,
+            is_unsure: false,
+            yes,
+            history_handle: history_handle.clone(),
+            began: Instant::now(),
+            began_nanos: history_handle.now(),
+            scheduler: StepScheduler::new(&observation),
+            timeline,
+            elections: 0,
+            term: status.term,
+            last_change: Duration::ZERO,
+            faults: Vec::new(),
+            injected_faults: Vec::new(),
+            stopped: BTreeSet::new(),
+            admin_tasks: Vec::new(),
+            messages: mpsc::unbounded_channel(),
+        })
+    }
+
+    /// Returns the time since the start.
+    pub fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.elapsed() >= self.scenario.lasts
+    }
+
+    /// Observes the cluster and begins the step that is due. Returns messages for the user.
+    pub async fn poll(&mut self) -> Vec<TimedMessage> {
+        let mut messages = Vec::new();
+        if let Err(error) = self.try_poll(&mut messages).await {
+            // The next poll connects again.
+            self.client = None;
+            if !std::mem::replace(&mut self.is_silent, true) {
+                messages.push((self.elapsed(), format!("the supervisor does not answer: {error}")));
+            }
+        } else if std::mem::take(&mut self.is_silent) {
+            messages.push((self.elapsed(), "the supervisor answers again".to_owned()));
+        }
+        while let Ok(message) = self.messages.1.try_recv() {
+            messages.push((self.elapsed(), message));
+        }
+        messages
+    }
+
+    async fn try_poll(&mut self, messages: &mut Vec<TimedMessage>) -> Result<(), ControlError> {
+        if self.client.is_none() {
+            self.client = Some(SupervisorClient::connect(&self.supervisor).await?);
+        }
+        let Some(client) = &self.client else { return Ok(()) };
+        let status = client.status().await?;
+        let now = self.elapsed();
+        self.observe(&status, now, messages);
+        self.end_faults(now, messages);
+        let observation = ClusterObservation {
+            now,
+            ready: self.is_ready(&status, now),
+            elections: self.elections,
+            writes: self.history_handle.progress().writes,
+            faults: self.faults.len(),
+        };
+        let scenario = Arc::clone(&self.scenario);
+        if let Some(index) = self.scheduler.due(&scenario, &observation) {
+            match self.begin_step(index, &scenario.steps[index], &status, messages).await {
+                Ok(()) => {
+                    self.last_change = self.elapsed();
+                    self.timeline.is_ready(self.last_change, false);
+                    self.timeline.begun(index, self.last_change);
+                    self.scheduler.begun(&observation);
+                }
+                Err(ControlError::Refused(it)) => self.scheduler.refused(it.why),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true if there is a leader and every member follows it closely. That includes stopped
+    /// members, for which the supervisor does not wait.
+    fn is_ready(&self, status: &ClusterStatus, now: Duration) -> bool {
+        let runs = |id: &NodeId| {
+            status.nodes.iter().any(|it| it.node == *id && it.state == State::Running)
+        };
+        let leader = leader_of(status);
+        let members = leader.into_iter().flat_map(|it| it.voters.iter().chain(&it.learners));
+        status.ready
+            && now >= self.last_change + MAX_STATUS_AGE
+            && members.copied().all(|id| runs(&id))
+    }
+
+    fn observe(&mut self, status: &ClusterStatus, now: Duration, messages: &mut Vec<TimedMessage>) {
+        if let Some(leader) = status.leader
+            && status.term > self.term
+        {
+            (self.term, self.elections) = (status.term, self.elections + 1);
+            self.timeline.elections.push((now, leader));
+            messages.push((now, format!("node {leader} leads in term {}", status.term)));
+        }
+        self.timeline.leads(now, status.leader);
+        self.timeline.is_ready(now, self.is_ready(status, now));
+        if let Some(report) = leader_of(status)
+            && report.outgoing.is_empty()
+        {
+            self.timeline.has_voters(now, report.voters.len() as u64);
+        }
+    }
+
+    fn end_faults(&mut self, now: Duration, messages: &mut Vec<TimedMessage>) {
+        for fault in self.faults.extract_if(.., |fault| fault.ends <= now) {
+            self.timeline.ended(fault.step, fault.ends);
+            self.timeline.is_ready(now, false);
+            self.last_change = now;
+            messages.push((now, format!("fault ends: {}", fault.what)));
+        }
+    }
+
+    async fn begin_step(
+        &mut self,
+        index: usize,
+        step: &Step,
+        status: &ClusterStatus,
+        messages: &mut Vec<TimedMessage>,
+    ) -> Result<(), ControlError> {
+        match &step.deed {
+            StepAction::Nothing => {}
+            StepAction::Heal => {
+                self.heal().await?;
+                messages.push((self.elapsed(), "all faults are healed".to_owned()));
+            }
+            StepAction::Fault(spec) => self.inject(index, step, spec, messages).await?,
+            StepAction::Order(request) => {
+                let admin_action =
+                    resolve(request, status).map_err(|why| ControlError::Refused(why.into()))?;
+                self.begin_admin_action(admin_action, &step.text);
+                messages.push((self.elapsed(), step.text.clone()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn inject(
+        &mut self,
+        index: usize,
+        step: &Step,
+        spec: &FaultSpec,
+        messages: &mut Vec<TimedMessage>,
+    ) -> Result<(), ControlError> {
+        let Some(client) = &self.client else { return Ok(()) };
+        let left = self.scenario.lasts.saturating_sub(self.elapsed());
+        let lasts = step.lasts.map_or(left, |lasts| lasts.min(left));
+        let millis = (lasts.as_millis() as u64).max(1);
+        let millis = spec.natural_millis().map_or(millis, |natural| natural.min(millis));
+        let injection = Injection {
+            wish: spec.clone(),
+            flap: step.flap,
+            duration_millis: Some(millis),
+            by: fault_owner(&self.scenario),
+            blind: false,
+        };
+        let (fault, unheard) = match self.find_unconfirmed_fault(client).await? {
+            Some(fault) => {
+                self.is_unsure = false;
+                (fault, Vec::new())
+            }
+            None => {
+                // Until the response arrives, it is unknown whether the fault has begun.
+                self.is_unsure = true;
+                let injected = client.inject(&injection, self.yes).await;
+                self.is_unsure = !matches!(&injected, Ok(_) | Err(ControlError::Refused(_)));
+                let injected = injected?;
+                (injected.fault, injected.unheard)
+            }
+        };
+        let fault = &fault;
+        let lasts = fault.until_millis.map_or(millis, |until| until - fault.since_millis);
+        let what = fault.to_string();
+        messages.push((self.elapsed(), what.clone()));
+        let unheard = unheard.iter().map(|node| format!("node {node} does not answer yet"));
+        messages.extend(unheard.map(|message| (self.elapsed(), message)));
+        // The nodes end the fault at a fixed Unix time, so its remaining duration is computed from
+        // that.
+        let unix_millis =
+            self.history_handle.began_unix_millis() + self.history_handle.now() / 1_000_000;
+        let left = fault.until_millis.map_or(lasts, |until| until.saturating_sub(unix_millis));
+        let ends = self.elapsed() + Duration::from_millis(left);
+        self.injected_faults.push(InjectedFault {
+            kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
+            what: what.clone(),
+            id: Some(fault.id),
+            begun: self.history_handle.now(),
+            ended: self.history_handle.now() + lasts * 1_000_000,
+            refused: None,
+        });
+        self.faults.push(ActiveStepFault { step: index, id: fault.id, ends, what });
+        Ok(())
+    }
+
+    /// Returns the fault that this step has already injected, if the response was lost.
+    async fn find_unconfirmed_fault(
+        &self,
+        client: &SupervisorClient,
+    ) -> Result<Option<Fault>, ControlError> {
+        if !self.is_unsure {
+            return Ok(None);
+        }
+        let is_new = |fault: &Fault| {
+            fault.by == fault_owner(&self.scenario)
+                && fault.since_millis >= self.history_handle.began_unix_millis()
+                && !self
+                    .injected_faults
+                    .iter()
+                    .any(|injected_fault| injected_fault.id == Some(fault.id))
+        };
+        Ok(client.faults().await?.into_iter().find(is_new))
+    }
+
+    fn begin_admin_action(&mut self, admin_action: ResolvedAdminAction, text: &str) {
+        match &admin_action {
+            ResolvedAdminAction::Act { nodes, action: Action::Stop } => self.stopped.extend(nodes),
+            ResolvedAdminAction::Act { nodes, action: Action::Start } => {
+                self.stopped.retain(|node| !nodes.contains(node));
+            }
+            _ => {}
+        }
+        let (sender, text) = (self.messages.0.clone(), text.to_owned());
+        let end = self.began + self.scenario.lasts;
+        let work = execute(admin_action, self.supervisor.clone(), end);
+        self.admin_tasks.push(tokio::task::spawn_local(async move {
+            // Sending fails only if the scenario has ended.
+            let _ = sender.send(format!("{text}: {}", work.await));
+        }));
+    }
+
+    async fn heal(&mut self) -> Result<(), ControlError> {
+        let now = self.elapsed();
+        let Some(client) = &self.client else { return Ok(()) };
+        while let Some(fault) = self.faults.last() {
+            match client.heal(&[fault.id]).await {
+                // The fault has ended by itself meanwhile.
+                Ok(_) | Err(ControlError::Refused(_)) => {
+                    self.timeline.ended(fault.step, now);
+                    let trial_nanos = self.history_handle.now();
+                    for injected_fault in
+                        self.injected_faults.iter_mut().filter(|it| it.id == Some(fault.id))
+                    {
+                        injected_fault.ended = injected_fault.ended.min(trial_nanos);
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+            self.faults.pop();
+        }
+        Ok(())
+    }
+
+    /// Ends all active faults, and starts the nodes that were stopped. Returns the reasons why some
+    /// could not be started.
+    pub async fn end(&mut self) -> Result<Vec<String>, ControlError> {
+        self.timeline.lasted = self.elapsed().min(self.scenario.lasts);
+        self.admin_tasks.drain(..).for_each(|admin_action| admin_action.abort());
+        self.client = Some(SupervisorClient::connect(&self.supervisor).await?);
+        self.heal().await?;
+        let mut refused = Vec::new();
+        let Some(client) = &self.client else { return Ok(refused) };
+        for node in std::mem::take(&mut self.stopped) {
+            match client.act(Some(node), Action::Start, true).await {
+                Ok(_) => {}
+                // The node may have been removed, for example.
+                Err(ControlError::Refused(it)) => refused.push(it.why),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Returns the injected faults.
+    pub fn injected_faults(&self) -> Vec<InjectedFault> {
+        self.injected_faults.clone()
+    }
+
+    /// Returns the timeline with the responses of the clients. If a step never began, also returns
+    /// its index and the reason.
+    pub fn timeline(mut self, history: &History) -> (Timeline, Option<(usize, String)>) {
+        let began = self.began_nanos;
+        let since = |nanos: u64| nanos.checked_sub(began).map(Duration::from_nanos);
+        let is_watch = |it: &&Operation| matches!(it.call, Call::Watch { .. });
+        let invocation = history.operations.iter().filter(|it| !is_watch(it));
+        let answered = invocation.filter_map(|operation| {
+            let is_ok = matches!(operation.outcome, Outcome::Ok { .. } | Outcome::Mismatch);
+            let (called, answered) = (operation.called.time?, operation.ended?.time?);
+            let only_looks = operation.call.only_looks();
+            let calls = if only_looks { OperationKind::Reads } else { OperationKind::Writes };
+            let (called, answered) = (since(called)?, since(answered)?);
+            is_ok.then_some(Answered { calls, called, answered })
+        });
+        self.timeline.answered = answered.collect();
+        (self.timeline, self.scheduler.waits_for(&self.scenario))
+    }
+}
+
+/// Returns the owner of the faults, which every status shows.
+fn fault_owner(scenario: &Scenario) -> String {
+    format!("scenario {}", scenario.name)
+}
+
+/// Returns the leader's status.
+fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
+    let leader = status.nodes.iter().find(|state| Some(state.node) == status.leader)?;
+    leader.report.as_ref()
+}
+
+/// Resolves the roles in an operator's request, with the current status.
+fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<ResolvedAdminAction, String> {
+    let (leader, view) = (status.leader, status.view());
+    let act = |selectors: &[NodeSelector], action| {
+        let nodes = view.resolve_all(selectors)?.into_iter().collect();
+        Ok(ResolvedAdminAction::Act { nodes, action })
+    };
+    let one = |who: NodeSelector| -> Result<NodeId, String> {
+        let nodes = view.resolve_all(&[who])?;
+        nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
+    };
+    match request {
+        AdminStep::Kill { nodes } => act(nodes, Action::Kill),
+        AdminStep::Restart { nodes } => act(nodes, Action::Restart),
+        AdminStep::Stop { nodes } => act(nodes, Action::Stop),
+        AdminStep::Start { nodes } => act(nodes, Action::Start),
+        AdminStep::Transfer { to } => {
+            Ok(ResolvedAdminAction::Transfer { from: leader, to: to.map(one).transpose()? })
+        }
+        AdminStep::Add { learner } => Ok(ResolvedAdminAction::Add { learner: *learner }),
+        AdminStep::Promote { node } => Ok(ResolvedAdminAction::Promote { node: one(*node)? }),
+        AdminStep::Remove { node } => Ok(ResolvedAdminAction::Remove { node: one(*node)? }),
+        AdminStep::Snapshot => Ok(ResolvedAdminAction::Snapshot),
+    }
+}
