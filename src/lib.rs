@@ -77,34 +77,16 @@
 //! - **Tear**: an incomplete write at the end of the log after a crash. It was never durable and
 //!   never acknowledged. **Corruption**: damage to durable data.
 
-pub mod chaos;
-pub mod cli;
-pub mod client;
-pub mod codec;
-pub mod config;
-pub mod connections;
-pub mod consensus;
-pub mod control;
-pub mod etcd_client;
-pub mod grpc;
-pub mod known_bugs;
-pub mod kv;
-pub mod link;
-pub mod node;
-pub mod observe;
-pub mod quota;
-pub mod record;
-pub mod replica;
-pub mod retention;
-pub mod rpc;
-pub mod scenario;
-pub mod schema;
-pub mod sim;
-pub mod storage;
-pub mod supervisor;
+#[cfg(not(doc))]
+mod compat;
 pub mod testing;
-pub mod text;
-pub mod trial;
-pub mod types;
-pub mod units;
-pub mod verify;
+
+#[cfg(not(doc))]
+pub use compat::*;
+// The documentation shows these modules without their former names, and omits the others.
+#[cfg(doc)]
+#[doc(inline)]
+pub use {
+    kvraft_api::{client, etcd_client},
+    kvraft_checker as verify, kvraft_consensus as consensus,
+};

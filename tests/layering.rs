@@ -1,18 +1,15 @@
-//! The house has floors, and an arrow only ever points down.
+//! Rules for the source that the compiler does not check.
 //!
-//! **The problem.** Two promises of this project rest on what a module does *not* use. The lower
-//! rooms can be simulated, replayed and reasoned about only while they touch no clock, thread,
-//! socket, file, global randomness or hash order. And any room can be read on its own only while
-//! it knows nothing of those above it. Neither promise survives by intention: one convenient
-//! `use` is enough.
+//! The manifests decide which crate may use which. This test adds:
 //!
-//! **The rule.** This test reads every source file as the compiler's first pass would (comments
-//! and strings aside), follows each path to the room it leads to, and refuses what breaks the
-//! table below. It also keeps lines within 100 columns and asks of a file longer than 500 lines
-//! that it says why, in its first ten lines, after `Why this file is long:`.
+//! - Inside the crates with several parts, a module uses only modules of lower layers.
+//! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
+//! - Only the simulator, and nodes built with the feature `museum`, enable a known bug.
+//! - Log statements name their target, so that moving a file does not break `KVRAFT_LOG` filters.
+//! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first
+//!   ten, after `Why this file is long:`.
 //!
-//! **The caveats.** What a dependency does inside is not seen, nor what a macro of another crate
-//! expands to. A room that is not in the table fails until it is given its floor.
+//! The test does not see what dependencies do, or what their macros expand to.
 
 #[path = "layering/scan.rs"]
 mod scan;
@@ -22,67 +19,50 @@ use std::path::{Path, PathBuf};
 
 use scan::{Reference, references};
 
-/// The rooms and their floors. A path may lead to a lower floor or stay in its room.
-const FLOORS: &[(&str, u32)] = &[
-    ("bin", 90), // the three mains
-    ("cli", 80),
-    ("testing", 75),
-    ("trial", 72), // clients at work while faults come, and what was seen
-    ("supervisor", 70),
-    ("node", 60),
-    ("client", 55),
-    ("etcd_client", 55), // etcd's API from the other side, for our own programs
-    ("control", 52),     // what operators say, and their side of the conversation
-    ("rpc", 50),
-    ("grpc", 50),
-    ("observe", 45),
-    ("connections", 44), // which of them makes room for the next
-    ("sim", 42),
-    ("replica", 40),
-    ("scenario", 37), // what is done to a cluster, step by step, and what is expected of it
-    ("verify", 35),   // what a history proves
-    ("chaos", 32),    // faults that people inject
-    ("record", 31),   // a core's life, step by step, and its replay
-    ("kv", 30),
-    ("storage", 30),
-    ("link", 30),
-    ("codec", 25), // of the boundary's types, for the log and for the wire
-    ("config", 22),
-    ("consensus", 20),
-    ("schema", 0),
-    ("museum", 0), // bugs, for the simulator alone
-    ("types", 0),
-    ("text", 0),      // text files as people save them
-    ("units", 0),     // times and sizes as people write them
-    ("quota", 1),     // how much is stored at most
-    ("retention", 1), // how much of the past is kept
+/// Modules of the crates with several parts, from the lowest layer to the highest.
+const LAYERS: &[(&str, &[&[&str]])] = &[
+    (
+        "engine",
+        &[
+            &["quota", "retention"],
+            &["config"],
+            &["codec"],
+            &["kv", "storage", "link"],
+            &["record"],
+            &["chaos"],
+            &["replica"],
+            &["deprecated"],
+        ],
+    ),
+    (
+        "api",
+        &[
+            &["connections"],
+            &["observe"],
+            &["rpc", "grpc"],
+            &["control"],
+            &["client", "etcd_client"],
+            &["deprecated"],
+        ],
+    ),
 ];
 
-/// The rooms in which the same input always gives the same output.
+/// Code in which the same input always gives the same output.
 const DETERMINISTIC: &[&str] = &[
-    "consensus",
-    "replica",
-    "kv",
-    "link",
-    "storage",
-    "codec",
-    "types",
-    "museum",
-    "sim",
-    "verify",
-    "chaos",
-    "scenario",
-    "units",
-    "quota",
-    "retention",
-    "record",
+    "src/checker/",
+    "src/consensus/",
+    "src/engine/",
+    "src/scenario/",
+    "src/sim/",
+    "src/text/units",
 ];
 
-/// The one place where a deterministic room meets the world: the disk that is real.
-const REAL_DISK: &[&str] = &["src/storage/file_disk"];
+/// Exceptions to [`DETERMINISTIC`].
+const USES_THE_SYSTEM: &[&str] =
+    &["src/engine/storage/file_disk", "src/engine/config/", "src/consensus/build.rs"];
 
-/// What no deterministic room may name, and why. A path breaks the rule if it begins with one of
-/// these, or if it imports the whole of a module that holds one.
+/// Paths that deterministic code must not name, each with the reason. Importing a whole module that
+/// contains one of them counts too.
 const FORBIDDEN: &[(&str, &str)] = &[
     ("tokio", "an event loop"),
     ("tokio_util", "an event loop"),
@@ -98,6 +78,8 @@ const FORBIDDEN: &[(&str, &str)] = &[
     ("std::time::Instant", "a clock"),
     ("std::time::SystemTime", "a clock"),
     ("std::time::UNIX_EPOCH", "a clock"),
+    ("chrono::Local", "a clock"),
+    ("Utc::now", "a clock"),
     ("std::thread", "threads"),
     ("std::sync::mpsc", "channels between threads"),
     ("std::fs", "files"),
@@ -125,51 +107,70 @@ const LINES: usize = 500;
 const WHY_LONG: &str = "Why this file is long:";
 
 #[test]
-fn every_arrow_points_down_and_the_core_touches_nothing() {
+fn dependencies_point_down_and_the_core_is_deterministic() {
     let files = sources(&["src", "bin"]);
     assert!(files.len() > 10, "the test must find the sources, found {files:?}");
-    let broken: Vec<String> = files.iter().flat_map(|(name, text)| arrows(name, text)).collect();
+    let broken: Vec<String> =
+        files.iter().flat_map(|(name, text)| violations(name, text)).collect();
     assert!(broken.is_empty(), "the layering is broken:\n{}", broken.join("\n"));
 }
 
-/// Rooms that may put a bug back, and choose which.
-const CHOOSE_BUGS: &[&str] = &["src/museum", "src/sim/", "src/cli/sim/", ONLY_WITH_MUSEUM];
+/// Code that may enable a known bug.
+const ENABLES_BUGS: &[&str] =
+    &["src/consensus/known_bugs", "src/sim/", "src/cli/sim/", ONLY_WITH_MUSEUM];
 
-/// The one way for a bug into a node, which is compiled only if somebody asks for it.
-const ONLY_WITH_MUSEUM: &str = "src/node/museum.rs";
+/// The only file that enables a bug in a real node. It needs the feature `museum`.
+const ONLY_WITH_MUSEUM: &str = "src/node/known_bug.rs";
 
-/// Rooms that honour one, where its rule stands: by asking whether it is in force, and no more.
-const HONOUR_BUGS: &[&str] = &["src/consensus/", "src/storage/", "src/replica/", "src/kv/"];
+/// Code that may test whether a bug is enabled.
+const HONOUR_BUGS: &[&str] =
+    &["src/consensus/", "src/engine/storage/", "src/engine/replica/", "src/engine/kv/"];
 
-/// A switch that puts a bug back is a value; nothing that becomes a node may ever make one.
 #[test]
 fn no_node_can_be_given_a_bug() {
     let files = sources(&["src", "bin"]);
     let broken: Vec<String> = files.iter().flat_map(|(name, text)| bugs(name, text)).collect();
     assert!(broken.is_empty(), "bugs where none may be:\n{}", broken.join("\n"));
     let honoured = |(name, text): &(String, String)| {
-        HONOUR_BUGS.iter().any(|room| name.starts_with(room)) && text.contains("has(Bug::")
+        HONOUR_BUGS.iter().any(|module| name.starts_with(module)) && text.contains("has(Bug::")
     };
     assert!(files.iter().any(honoured), "the test must find the lines that honour bugs");
     let of = |wanted: &str| files.iter().find(|(name, _)| name == wanted).unwrap().1.as_str();
-    let guarded = "#[cfg(feature = \"museum\")]\nmod museum;";
-    assert!(of("src/node/mod.rs").contains(guarded) && !of(ONLY_WITH_MUSEUM).is_empty());
-    let manifest = fs::read_to_string("Cargo.toml").unwrap();
-    let features = manifest.split("[features]").nth(1).unwrap().split("\n[").next().unwrap();
-    assert!(!features.contains("default"), "no feature is on by itself: {features}");
+    let guarded = "#[cfg(feature = \"museum\")]\nmod known_bug;";
+    assert!(of("src/node/lib.rs").contains(guarded) && !of(ONLY_WITH_MUSEUM).is_empty());
+    for manifest in ["Cargo.toml", "src/node/Cargo.toml"] {
+        let manifest: toml::Table = fs::read_to_string(manifest).unwrap().parse().unwrap();
+        for (name, enables) in manifest["features"].as_table().unwrap() {
+            assert!(name == "museum" || !enables.to_string().contains("museum"), "{name}");
+        }
+    }
+}
+
+#[test]
+fn log_statements_name_their_target() {
+    let statement = regex::Regex::new(r"\b(error|warn|info|debug|trace)!\(\s*(target:)?").unwrap();
+    let mut count = 0;
+    for (name, text) in sources(&["src"]).iter().filter(|(name, _)| !name.ends_with("tests.rs")) {
+        for found in statement.captures_iter(text) {
+            assert!(found.get(2).is_some(), "{name}: add `target: LOG_TARGET` to `{}`", &found[0]);
+            count += 1;
+        }
+    }
+    assert!(count > 50, "the test must find the log statements, found {count}");
 }
 
 /// Places that name a bug and must not.
 fn bugs(name: &str, text: &str) -> Vec<String> {
     let is_test = name.contains("/tests/") || name.ends_with("/tests.rs");
-    if is_test || CHOOSE_BUGS.iter().any(|room| name.starts_with(room)) {
+    if is_test || ENABLES_BUGS.iter().any(|module| name.starts_with(module)) {
         return Vec::new();
     }
-    let honours = HONOUR_BUGS.iter().any(|room| name.starts_with(room));
+    let honours = HONOUR_BUGS.iter().any(|module| name.starts_with(module));
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
         let asked = if honours { code.matches("has(Bug::").count() } else { 0 };
-        code.contains("Bugs::only") || code.matches("Bug::").count() > asked
+        let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();
+        code.contains("EnabledBug::only") || named > asked
     };
     let lines = text.lines().enumerate().filter(|(_, line)| is_wrong(line));
     lines.map(|(at, line)| format!("{name}:{}: {}", at + 1, line.trim())).collect()
@@ -201,50 +202,45 @@ fn sources(roots: &[&str]) -> Vec<(String, String)> {
     files
 }
 
-/// The modules that lead to a file: `src/kv/mod.rs` is `[kv]`, `src/kv/command.rs` `[kv, command]`.
-fn module_of(name: &str) -> Vec<String> {
+/// Returns the crate and module path of a file: `src/engine/kv/mod.rs` is `[kv]` in `engine`.
+fn module_of(name: &str) -> (String, Vec<String>) {
     let inside = name.strip_prefix("src/").unwrap_or(name).trim_end_matches(".rs");
     let mut module: Vec<String> = inside.split('/').map(str::to_owned).collect();
-    if module.last().is_some_and(|last| last == "mod" || last == "lib") {
-        module.pop();
-    }
-    module
+    let member = module.remove(0);
+    module.pop_if(|last| last == "mod" || last == "lib");
+    (member, module)
 }
 
-fn floor(room: &str) -> Option<u32> {
-    FLOORS.iter().find(|(name, _)| *name == room).map(|(_, floor)| *floor)
-}
-
-/// What a file names that it must not.
-fn arrows(name: &str, text: &str) -> Vec<String> {
-    let module = module_of(name);
-    // The crate's root only declares the rooms.
-    let Some(room) = module.first() else { return Vec::new() };
-    let Some(own_floor) = floor(room) else {
-        return vec![format!("{name}: the room `{room}` has no floor in tests/layering.rs")];
-    };
-    let deterministic = DETERMINISTIC.contains(&room.as_str())
-        && !REAL_DISK.iter().any(|real| name.starts_with(real));
-    let mut broken = Vec::new();
-    for Reference { line, path } in references(&module, text) {
-        let shown = path.join("::");
-        if path[0] == "crate" || path[0] == "kvraft" {
-            match path.get(1).map(String::as_str) {
-                Some(target) if target == room => {}
-                Some(target) => match floor(target) {
-                    Some(floor) if floor < own_floor => {}
-                    Some(_) => broken.push(format!(
-                        "{name}:{line}: `{room}` must not know `{target}` (`{shown}`)"
-                    )),
-                    None => broken.push(format!("{name}:{line}: `{shown}` leads to no room")),
-                },
-                None => {}
+/// Returns the paths that a file must not use.
+fn violations(name: &str, text: &str) -> Vec<String> {
+    let (member, module) = module_of(name);
+    let references = references(&module, text);
+    let mut found = Vec::new();
+    if let Some((_, layers)) = LAYERS.iter().find(|(name, _)| *name == member)
+        && let Some(own) = module.first()
+    {
+        let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
+        let Some(own_layer) = layer(own) else {
+            return vec![format!("{name}: `{own}` has no layer in tests/layering.rs")];
+        };
+        for Reference { line, path } in &references {
+            if let [root, target, ..] = &path[..]
+                && root == "crate"
+                && target != own
+                && layer(target).is_none_or(|layer| layer >= own_layer)
+            {
+                found.push(format!("{name}:{line}: `{own}` must not use `{}`", path.join("::")));
             }
-        } else if deterministic && let Some(why) = forbidden(&path) {
-            broken.push(format!("{name}:{line}: `{room}` is deterministic; `{shown}` is {why}"));
         }
     }
-    broken
+    let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    if is_in(DETERMINISTIC) && !is_in(USES_THE_SYSTEM) {
+        found.extend(references.iter().filter_map(|Reference { line, path }| {
+            let why = forbidden(path)?;
+            Some(format!("{name}:{line}: deterministic code uses {why}: `{}`", path.join("::")))
+        }));
+    }
+    found
 }
 
 fn forbidden(path: &[String]) -> Option<&'static str> {
@@ -272,21 +268,21 @@ fn sizes(name: &str, text: &str) -> Vec<String> {
         .collect();
     let lines = text.lines().count();
     if lines > LINES && !text.lines().take(10).any(|line| line.contains(WHY_LONG)) {
-        broken.push(format!("{name}: {lines} lines and no word of why (`{WHY_LONG} …`)"));
+        broken.push(format!("{name}: {lines} lines and no reason (`{WHY_LONG} …`)"));
     }
     broken
 }
 
-/// A guard that guards nothing looks like one that does: here it is shown to bite.
+/// Shows that the checks above can fail.
 mod the_test_itself {
     use super::*;
 
-    fn bites(name: &str, text: &str) -> bool {
-        !arrows(name, text).is_empty()
+    fn is_refused(name: &str, text: &str) -> bool {
+        !violations(name, text).is_empty()
     }
 
     #[test]
-    fn upward_arrows_are_seen_however_they_are_written() {
+    fn upward_dependencies_are_found_however_they_are_written() {
         for text in [
             "use crate::node::Shell;",
             "use crate::{types::Term, node::{self, Shell}};",
@@ -299,17 +295,20 @@ mod the_test_itself {
             "type T = Vec<crate::cli::Table>;",
             "macro_rules! m { () => { $crate::node::f() } }",
         ] {
-            assert!(bites("src/kv/command.rs", text), "{text}");
+            assert!(is_refused("src/engine/kv/command.rs", text), "{text}");
         }
-        assert!(bites("src/kv/mod.rs", "use super::storage::Disk;"), "neighbours on a floor");
-        assert!(bites("src/consensus/raft/mod.rs", "use crate::kv::Machine;"));
-        assert!(bites("src/attic/mod.rs", ""), "a room without a floor");
+        assert!(
+            is_refused("src/engine/kv/mod.rs", "use super::storage::Disk;"),
+            "neighbours in a layer"
+        );
+        assert!(is_refused("src/api/rpc/mod.rs", "use crate::client::Client;"));
+        assert!(is_refused("src/engine/new/mod.rs", ""), "a module without a layer");
     }
 
     #[test]
-    fn downward_arrows_and_mere_words_are_not() {
+    fn downward_dependencies_comments_and_strings_are_allowed() {
         for text in [
-            "use crate::types::{Term, NodeId};",
+            "use crate::codec::{A, B};",
             "use crate::kv::Machine; use super::Outcome; use self::inner::X;",
             "mod tests { use super::*; use super::super::Machine; }",
             "// use crate::node::Shell;\n/* crate::cli /* nested */ crate::rpc */",
@@ -319,14 +318,18 @@ mod the_test_itself {
             "use std::time::Duration; let t = x.tokio; let rand = rand + 1;",
             "use std::collections::{BTreeMap, VecDeque}; use std::io;",
         ] {
-            assert_eq!(arrows("src/kv/command.rs", text), Vec::<String>::new(), "{text}");
+            assert_eq!(
+                violations("src/engine/kv/command.rs", text),
+                Vec::<String>::new(),
+                "{text}"
+            );
         }
-        assert!(!bites("bin/kvctl.rs", "fn main() { kvraft::cli::main() }"));
-        assert!(!bites("src/lib.rs", "pub mod node;"));
+        assert!(!is_refused("bin/kvctl.rs", "fn main() { kvraft::cli::main() }"));
+        assert!(!is_refused("src/lib.rs", "pub mod node;"));
     }
 
     #[test]
-    fn the_world_is_kept_out_of_the_deterministic_rooms() {
+    fn deterministic_code_cannot_use_the_system() {
         for text in [
             "use tokio::sync::mpsc;",
             "use std::{fmt, time::{Duration, Instant}};",
@@ -345,31 +348,37 @@ mod the_test_itself {
             "use std::os::unix::net::UnixStream;",
             "use std::io; fn f() { io::stdout().flush() }",
         ] {
-            for room in ["consensus", "replica", "kv", "link", "storage"] {
-                assert!(bites(&format!("src/{room}/mod.rs"), text), "{room}: {text}");
+            for module in ["consensus", "checker", "sim", "engine/kv", "engine/storage"] {
+                assert!(is_refused(&format!("src/{module}/mod.rs"), text), "{module}: {text}");
             }
-            assert!(!bites("src/node/mod.rs", text), "the shell may: {text}");
-            assert!(!bites(&format!("{}.rs", REAL_DISK[0]), text), "the real disk may: {text}");
+            assert!(!is_refused("src/node/lib.rs", text), "the shell may: {text}");
+            assert!(
+                !is_refused(&format!("{}.rs", USES_THE_SYSTEM[0]), text),
+                "the real disk may: {text}"
+            );
         }
     }
 
     #[test]
     fn bugs_are_chosen_in_few_places_and_honoured_in_few_more() {
-        let honest = "if self.has(Bug::CommitOldTerm) {}\n// Bugs::only(Bug::NoSessions)";
-        let chosen = "let bugs = Bugs::only(bug);";
+        let honest = "if self.has(Bug::CommitOldTerm) {}\n// EnabledBug::only(Bug::NoSessions)";
+        let chosen = "let bugs = EnabledBug::only(bug);";
         assert!(bugs("src/consensus/raft/safety.rs", honest).is_empty());
         assert_eq!(bugs("src/consensus/raft/safety.rs", "let b = Bug::NoSessions;").len(), 1);
-        assert_eq!(bugs("src/replica/mod.rs", chosen).len(), 1);
+        assert_eq!(bugs("src/engine/replica/mod.rs", chosen).len(), 1);
         assert_eq!(bugs("src/node/run.rs", honest).len(), 1, "a node honours none");
         assert_eq!(bugs("bin/kvnode.rs", chosen).len(), 1);
         assert!(bugs("src/sim/steering.rs", chosen).is_empty());
-        assert!(bugs("src/kv/tests/version.rs", chosen).is_empty());
+        assert!(bugs("src/engine/kv/tests/version.rs", chosen).is_empty());
     }
 
     #[test]
     fn the_place_of_a_violation_is_named() {
-        let broken = arrows("src/link/mod.rs", "//! Prose.\n\nuse std::fmt;\nuse crate::rpc::X;\n");
-        assert_eq!(broken, ["src/link/mod.rs:4: `link` must not know `rpc` (`crate::rpc::X`)"]);
+        let broken = violations(
+            "src/engine/link/mod.rs",
+            "//! Prose.\n\nuse std::fmt;\nuse crate::rpc::X;\n",
+        );
+        assert_eq!(broken, ["src/engine/link/mod.rs:4: `link` must not use `crate::rpc::X`"]);
     }
 
     #[test]

@@ -20,10 +20,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::system::{CompareAndSwap, System};
 
 const NAME: &str = "bench";
-/// Returns the kvctl that cargo built for this benchmark, in the same profile. Set `KVCTL` to
-/// compare it with another build.
+
+/// Returns the kvctl beside this program. Set `KVCTL` to measure another build.
 fn binary() -> PathBuf {
-    let built = || env!("CARGO_BIN_EXE_kvctl").into();
+    let built = || std::env::current_exe().unwrap_or_default().with_file_name("kvctl");
     std::env::var_os("KVCTL").map_or_else(built, PathBuf::from)
 }
 /// Maximum time to wait for a cluster that should be working.

@@ -105,9 +105,6 @@ pub struct Options {
     /// Also write everything, round by round, to this file.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Cargo passes it to every benchmark.
-    #[arg(long, hide = true)]
-    bench: bool,
     /// Run as a no-op server that returns values of this many bytes.
     #[arg(long, hide = true)]
     serve_nothing: Option<usize>,
@@ -155,7 +152,7 @@ impl Op {
 }
 
 /// Path of the sample data.
-const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/packages.jsonl.gz");
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/data/packages.jsonl.gz");
 
 fn main() -> ExitCode {
     let options = Options::parse();
@@ -201,7 +198,7 @@ async fn run_all(options: &Options) -> Result<()> {
     );
     let directory = tempfile::Builder::new()
         .prefix("against-etcd-")
-        .tempdir_in(env!("CARGO_TARGET_TMPDIR"))
+        .tempdir_in(std::env::current_exe()?.with_file_name(""))
         .context("creating a temporary directory in the build directory")?;
     let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
     report.print_header();

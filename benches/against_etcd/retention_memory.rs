@@ -41,7 +41,8 @@ pub async fn run(
     let (a, b) = (ours.memory().await?, etcd.memory().await?);
     let sum = |all: &[u64]| all.iter().sum::<u64>() as f64 / f64::from(1 << 20);
     println!(
-        "\n{members} members, {} puts to {} keys, the last {KEPT_REVISIONS} revisions kept: resident memory",
+        "\n{members} members, {} puts to {} keys, the last {KEPT_REVISIONS} revisions kept: \
+         resident memory",
         options.forgetting, options.keys
     );
     println!("  kvraft {:>9.0} MiB", sum(&a));

@@ -34,8 +34,6 @@ use kvraft::replica::Consistency;
 use kvraft::testing::Cluster;
 use kvraft::types::{LogIndex, NodeId};
 
-const KVCTL: &str = env!("CARGO_BIN_EXE_kvctl");
-
 #[derive(Parser, Debug)]
 #[command(name = "make bench-housekeeping ARGS=…")]
 struct Options {
@@ -64,9 +62,6 @@ struct Options {
     /// Length of a measurement in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Cargo passes it to every benchmark.
-    #[arg(long, hide = true)]
-    bench: bool,
 }
 
 /// Adapter between the native client and the load generator.
@@ -122,12 +117,13 @@ fn measure(cluster: &Cluster, workload: &Workload) -> Result<Report> {
 
 /// Runs kvctl on the cluster, in the background.
 fn kvctl(cluster: &Cluster, arguments: &[&str]) -> Result<std::process::Child> {
-    Command::new(KVCTL)
+    let kvctl = std::env::current_exe()?.with_file_name("kvctl");
+    Command::new(&kvctl)
         .args(arguments)
         .env("KVRAFT_HOME", cluster.home())
         .stdout(std::process::Stdio::null())
         .spawn()
-        .with_context(|| format!("running {KVCTL}"))
+        .with_context(|| format!("running {}", kvctl.display()))
 }
 
 fn snapshot(options: &Options) -> Result<()> {

@@ -6,8 +6,8 @@ use super::Global;
 use super::etcd::{self, EtcdConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
-use crate::etcd_client::pb::{AlarmMember, AlarmType};
-use crate::types::NodeId;
+use kvraft_api::etcd_client::pb::{AlarmMember, AlarmType};
+use kvraft_consensus::types::NodeId;
 
 /// Subcommands of `kvctl alarm`.
 #[derive(Debug, clap::Subcommand)]

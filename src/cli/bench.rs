@@ -10,9 +10,9 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
 use super::units::{self, short_duration};
-use crate::client::load_generator::{self, Mix, Report, Workload};
-use crate::client::{Client, Options};
-use crate::control::State;
+use kvraft_api::client::load_generator::{self, Mix, Report, Workload};
+use kvraft_api::client::{Client, Options};
+use kvraft_api::control::State;
 
 /// Measure the cluster with a closed loop of clients
 ///

@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::Global;
 use super::failure::{Exit, Failure};
 use super::units;
-use crate::client::{Client, ClientError, Options};
-use crate::config::{Address, ClusterDirectory, Home, NodeConfig};
-use crate::control::{ClusterStatus, ControlError, State, SupervisorClient};
-use crate::kv::Refusal;
-use crate::types::NodeId;
+use kvraft_api::client::{Client, ClientError, Options};
+use kvraft_api::control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::{Address, ClusterDirectory, Home, NodeConfig};
+use kvraft_engine::kv::Refusal;
 
 /// Options for reaching the nodes of a cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -50,10 +50,10 @@ pub fn parse_node(text: &str) -> Result<NodeId, String> {
 }
 
 impl ReadOptions {
-    pub fn consistency(&self) -> crate::replica::Consistency {
+    pub fn consistency(&self) -> kvraft_engine::replica::Consistency {
         match self.stale {
-            true => crate::replica::Consistency::Stale,
-            false => crate::replica::Consistency::Linearizable,
+            true => kvraft_engine::replica::Consistency::Stale,
+            false => kvraft_engine::replica::Consistency::Linearizable,
         }
     }
 }
@@ -196,7 +196,7 @@ async fn restrict_to_node<'a>(
     node: NodeId,
     reach: &ConnectOptions,
 ) -> Result<ClusterConnection<'a>, Failure> {
-    let of = |status: &crate::client::EndpointStatus| status.node == Some(node);
+    let of = |status: &kvraft_api::client::EndpointStatus| status.node == Some(node);
     let Some(status) = cluster.client.endpoints().into_iter().find(of) else {
         return Err(Failure::usage(format!("none of the endpoints is node {node}")));
     };
@@ -225,7 +225,7 @@ fn select_addresses(
 
 /// Returns true if `address` accepts connections.
 pub async fn is_listening(address: &Address) -> bool {
-    crate::rpc::connect(address).await.is_ok()
+    kvraft_api::rpc::connect(address).await.is_ok()
 }
 
 impl ClusterConnection<'_> {
@@ -272,7 +272,8 @@ async fn explain(
     }
 }
 
-/// Adds the missing nodes to a failure they may explain. `none_reachable` is true if no node was reachable.
+/// Adds the missing nodes to a failure they may explain. `none_reachable` is true if no node was
+/// reachable.
 pub async fn explain_missing_nodes(
     global: &Global,
     directory: &ClusterDirectory,
@@ -363,7 +364,7 @@ fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStat
 /// healthy.
 fn node_unavailable(
     global: &Global,
-    target: &crate::control::NodeState,
+    target: &kvraft_api::control::NodeState,
     status: &ClusterStatus,
 ) -> Failure {
     let quorum = if status.serves() { "has a quorum" } else { "has no quorum" };
@@ -378,7 +379,7 @@ fn node_unavailable(
 }
 
 /// Returns the command that brings a node back.
-fn recovery_command(global: &Global, node: &crate::control::NodeState) -> Option<String> {
+fn recovery_command(global: &Global, node: &kvraft_api::control::NodeState) -> Option<String> {
     let (flag, id) = (global.flag(), node.node);
     match node.state {
         State::Stopped | State::CrashLooping => Some(format!("kvctl{flag} node start {id}")),
@@ -390,7 +391,7 @@ fn recovery_command(global: &Global, node: &crate::control::NodeState) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::Format;
+    use crate::output::Format;
 
     #[test]
     fn endpoints_come_from_the_flag_then_the_name_then_the_environment() {

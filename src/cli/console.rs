@@ -12,8 +12,8 @@ use tokio::process::Command;
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::{Global, cluster, connection};
-use crate::config::replace_file;
-use crate::supervisor::console::Token;
+use kvraft_engine::config::replace_file;
+use kvraft_supervisor::console::Token;
 
 /// Open the live console in the browser
 ///

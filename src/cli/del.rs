@@ -10,10 +10,10 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey};
 use super::key_range::{RangeEnd, SelectedKeys};
 use super::output::{self, Format};
-use crate::kv::{
+use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::{
     DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
 };
-use crate::types::Revision;
 
 /// Delete one or more keys, or a range of keys at once
 ///
@@ -104,7 +104,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
             (Format::Name, true) => output::line(shown)?,
             _ => {}
         }
-        let crate::client::DeleteResponse { existed, revision } = deleted;
+        let kvraft_api::client::DeleteResponse { existed, revision } = deleted;
         printed.push(DeletedKey { key: JsonKey(key), existed, revision });
     }
     let deleted = printed.iter().filter(|key| key.existed).count();

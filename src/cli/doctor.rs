@@ -13,10 +13,10 @@ use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, short_size};
-use crate::config::{ClusterDirectory, Home};
-use crate::control::SupervisorClient;
-use crate::supervisor::leak_check;
-use crate::supervisor::spawn::program;
+use kvraft_api::control::SupervisorClient;
+use kvraft_engine::config::{ClusterDirectory, Home};
+use kvraft_supervisor::leak_check;
+use kvraft_supervisor::spawn::program;
 
 /// Number of open files that a node with many clients may need.
 const MIN_OPEN_FILES: u64 = 1_024;

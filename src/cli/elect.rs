@@ -13,7 +13,7 @@ use super::held_lease;
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format};
-use crate::etcd_client::{ElectionEvent, KeyValue};
+use kvraft_api::etcd_client::{ElectionEvent, KeyValue};
 
 /// Campaign in an election and lead until Ctrl-C, or watch the leader
 ///

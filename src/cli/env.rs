@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
-use crate::control::ClusterStatus;
+use kvraft_api::control::ClusterStatus;
 
 /// Print the environment variables that point etcd's tools to this cluster
 ///

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::failure::{Exit, Failure};
 use super::{Global, connection, units};
-use crate::config::{ClusterDirectory, NodeConfig};
-use crate::etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
-use crate::kv;
-use crate::types::{LeaseId, Revision};
+use kvraft_api::etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
+use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_engine::config::{ClusterDirectory, NodeConfig};
+use kvraft_engine::kv;
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]

@@ -17,10 +17,10 @@
 use std::fmt::Display;
 use std::io;
 
-use crate::client::ClientError;
-use crate::config::{ConfigError, LayoutError};
-use crate::control::ControlError;
-use crate::supervisor::launch::LaunchError;
+use kvraft_api::client::ClientError;
+use kvraft_api::control::ControlError;
+use kvraft_engine::config::{ConfigError, LayoutError};
+use kvraft_supervisor::launch::LaunchError;
 
 /// Result of a command: the exit code of a success (almost always 0), or the failure.
 pub type CommandResult = Result<u8, Failure>;
@@ -45,7 +45,8 @@ pub struct Failure {
     pub hints: Vec<String>,
     /// True if standard output is closed: the command ends without a message.
     pub quiet: bool,
-    /// True if the supervisor did not answer. `unresponsive_supervisor` then adds the cause and a remedy.
+    /// True if the supervisor did not answer. `unresponsive_supervisor` then adds the cause and a
+    /// remedy.
     pub supervisor_is_unresponsive: bool,
 }
 

@@ -10,9 +10,9 @@ use super::key_range::{KeyRangeArgs, RangeOptions, SelectedKeys};
 use super::listing::Listing;
 use super::output::{self, Format};
 use super::scan::print_count;
-use crate::kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
-use crate::replica::Consistency;
-use crate::types::{NodeId, Revision};
+use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_engine::kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
+use kvraft_engine::replica::Consistency;
 
 /// Print the value of a key, or a range of keys with their values
 ///
@@ -188,7 +188,7 @@ fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::KeyValue;
+    use kvraft_engine::kv::KeyValue;
 
     fn answer(key: &'static str, more: bool) -> Answer {
         let item = KeyValue {

@@ -28,10 +28,10 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
 use super::units::{parse_positive_duration, short_duration};
-use crate::client::{ClientError, Options};
-use crate::config::Address;
-use crate::observe::trace;
-use crate::text::TextReader;
+use kvraft_api::client::{ClientError, Options};
+use kvraft_api::observe::trace;
+use kvraft_engine::config::Address;
+use kvraft_text::TextReader;
 use leases::LeaseMap;
 use lines::LineReader;
 
@@ -242,7 +242,9 @@ impl<R: AsyncBufRead + Unpin> Importer<'_, R> {
                     break;
                 }
                 tokio::select! {
-                    Some(completion) = in_flight.join_next() => self.handle_completion(keys, completion).await?,
+                    Some(completion) = in_flight.join_next() => {
+                        self.handle_completion(keys, completion).await?;
+                    }
                     () = sleep_until(due.unwrap_or(began)), if early => {}
                     () = interrupt.wait() => return Err(interrupted()),
                 }

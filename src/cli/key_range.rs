@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 use super::failure::Failure;
 use super::key_encoding::Encoding;
-use crate::client::prefix_end;
-use crate::kv::{RangeRequest, SortOrder, SortTarget, after};
-use crate::types::Revision;
+use kvraft_api::client::prefix_end;
+use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::{RangeRequest, SortOrder, SortTarget, after};
 
 /// Options that select one key or a range of keys.
 #[derive(Clone, Debug, clap::Args)]
@@ -207,7 +207,7 @@ mod tests {
     fn invalid_ranges_are_usage_errors() {
         for (key, end) in [("", None), ("b", Some("a")), ("b", Some("b")), ("b", Some(""))] {
             let failure = keys(false, false, key, end).unwrap_err();
-            assert_eq!(failure.exit, crate::cli::failure::Exit::Usage, "{key} {end:?}");
+            assert_eq!(failure.exit, crate::failure::Exit::Usage, "{key} {end:?}");
         }
     }
 }

@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::{Global, connection};
-use crate::storage::inspect::{InspectedRecord, Inspection, inspect};
-use crate::storage::{LogError, ReadOnlyDisk};
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_engine::storage::inspect::{InspectedRecord, Inspection, inspect};
+use kvraft_engine::storage::{LogError, ReadOnlyDisk};
 
 /// Maximum number of attempts. A running node creates and deletes segments during the inspection.
 const MAX_ATTEMPTS: u32 = 5;
@@ -229,7 +229,7 @@ fn build_output(
     }
 }
 
-fn segment_row(seen: crate::storage::inspect::InspectedSegment) -> SegmentRow {
+fn segment_row(seen: kvraft_engine::storage::inspect::InspectedSegment) -> SegmentRow {
     SegmentRow {
         file: seen.file,
         sequence: seen.sequence,
@@ -242,7 +242,7 @@ fn segment_row(seen: crate::storage::inspect::InspectedSegment) -> SegmentRow {
     }
 }
 
-fn snapshot_row(seen: crate::storage::inspect::InspectedSnapshot) -> SnapshotRow {
+fn snapshot_row(seen: kvraft_engine::storage::inspect::InspectedSnapshot) -> SnapshotRow {
     SnapshotRow {
         file: seen.file,
         index: seen.index,
@@ -252,7 +252,7 @@ fn snapshot_row(seen: crate::storage::inspect::InspectedSnapshot) -> SnapshotRow
     }
 }
 
-fn damage_row(damaged: crate::storage::DamagedEntry) -> DamageRow {
+fn damage_row(damaged: kvraft_engine::storage::DamagedEntry) -> DamageRow {
     DamageRow {
         index: damaged.index,
         term: damaged.term,

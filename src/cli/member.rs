@@ -12,11 +12,11 @@ use super::node::{NodeTarget, parse_target};
 use super::output::{self, Format, Progress};
 use super::units::{parse_positive_duration, short_duration, since};
 use super::{Global, cluster, connection};
-use crate::config::Address;
-use crate::control::{
+use kvraft_api::control::{
     ClusterStatus, ControlError, MembershipIntent, NodeStatus, State, SupervisorClient,
 };
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_engine::config::Address;
 
 /// Interval between updates of the progress line.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

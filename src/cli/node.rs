@@ -7,10 +7,10 @@ use serde::Serialize;
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 use super::{Global, cluster, connection};
-use crate::chaos;
-use crate::control::{Action, ControlError, SupervisorClient};
-use crate::supervisor::launch::{self, Until};
-use crate::types::NodeId;
+use kvraft_api::control::{Action, ControlError, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos;
+use kvraft_supervisor::launch::{self, Until};
 
 /// Time allowed for an election if a role depends on the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -12,11 +12,11 @@ use super::connection::{self, ConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use super::output::{self, Format};
-use crate::kv::limits::MAX_REQUEST_BYTES;
-use crate::kv::{
+use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_engine::kv::limits::MAX_REQUEST_BYTES;
+use kvraft_engine::kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
-use crate::types::{LeaseId, Revision};
 
 /// Set a key to a value
 ///
@@ -138,7 +138,7 @@ pub async fn run(global: &Global, command: Put) -> CommandResult {
     Ok(0)
 }
 
-fn put_result(outcome: crate::kv::Outcome) -> Result<PutResult, Failure> {
+fn put_result(outcome: kvraft_engine::kv::Outcome) -> Result<PutResult, Failure> {
     let revision = outcome.revision;
     match outcome.effect {
         OperationResult::Put { existed } => Ok(PutResult { revision, existed, prev: None }),

@@ -11,10 +11,10 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::Encoding;
 use super::listing::Listing;
 use super::output::{self, Format};
-use crate::client::{Range, prefix_end};
-use crate::kv::Answer;
-use crate::replica::Consistency;
-use crate::types::{NodeId, Revision};
+use kvraft_api::client::{Range, prefix_end};
+use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_engine::kv::Answer;
+use kvraft_engine::replica::Consistency;
 
 /// List keys and values in key order
 ///

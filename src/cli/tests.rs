@@ -5,8 +5,8 @@ use clap::{CommandFactory, Parser};
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format};
-use crate::chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
-use crate::types::NodeId;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     Arguments::try_parse_from(line.split_whitespace())
@@ -196,7 +196,7 @@ fn help_matches_the_golden_file() {
         text.push_str(&format!("\n──── {words} ────\n\n{help}"));
     }
     let text: String = text.lines().map(|line| format!("{}\n", line.trim_end())).collect();
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/kvctl-help.txt");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/kvctl-help.txt");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(path, &text).unwrap();
     }

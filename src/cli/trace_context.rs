@@ -3,7 +3,7 @@
 //! `TRACEPARENT` names the parent span. The nodes receive it and continue the trace. With the
 //! feature `otel` and a collector, the command adds its own span, or starts a new trace.
 
-use crate::observe::trace;
+use kvraft_api::observe::trace;
 
 /// Time allowed for exporting spans to the collector.
 #[cfg(feature = "otel")]
@@ -24,7 +24,7 @@ pub async fn followed<C: Future>(command: C) -> C::Output {
     use trace::export::{self, Span, SpanRole};
 
     use super::output;
-    use crate::types::TraceContext;
+    use kvraft_consensus::types::TraceContext;
 
     if let Err(error) = export::init("kvctl", None) {
         output::warn(format!("cannot export traces: {error}"));

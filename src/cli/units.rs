@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-pub use crate::control::unix_millis;
-pub use crate::units::{
+pub use kvraft_api::control::unix_millis;
+pub use kvraft_text::units::{
     parse_date, parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_rate,
     parse_size, short_duration, short_size, timestamp,
 };

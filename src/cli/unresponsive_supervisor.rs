@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use super::{Global, connection};
-use crate::supervisor::leak_check;
+use kvraft_supervisor::leak_check;
 
 /// Adds the cause and a remedy to a failure caused by a silent supervisor.
 pub fn explain(global: &Global, mut failure: Failure) -> Failure {

@@ -9,8 +9,8 @@ use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::key_range::KeyRangeArgs;
 use super::output::{self, Format};
-use crate::etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
-use crate::types::Revision;
+use kvraft_api::etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
+use kvraft_consensus::types::Revision;
 
 /// Print each change of a key, or of a range of keys, as it happens
 ///

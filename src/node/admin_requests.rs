@@ -17,8 +17,8 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::inbox::Inbox;
-use crate::replica::{AdminRequest, AdminResult, Event};
-use crate::types::RequestId;
+use kvraft_consensus::types::RequestId;
+use kvraft_engine::replica::{AdminRequest, AdminResult, Event};
 
 /// Maximum number of requests in progress.
 const MAX_ADMIN_REQUESTS: usize = 64;

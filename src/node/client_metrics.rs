@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter};
 
-use crate::control::ServedRequests;
-use crate::kv::Answer;
-use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use crate::replica::{RefusalReason, Response};
+use kvraft_api::control::ServedRequests;
+use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_engine::kv::Answer;
+use kvraft_engine::replica::{RefusalReason, Response};
 
 /// Kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Server side of `client.capnp`.
 //!
-//! The server decodes a request, passes it to the [`InFlightRequests`], and returns the replica's response. An
-//! invalid request also gets a normal response ("refused: invalid"). A client can act on that, but
-//! not on a protocol error.
+//! The server decodes a request, passes it to the [`InFlightRequests`], and returns the replica's
+//! response. An invalid request also gets a normal response ("refused: invalid"). A client can act
+//! on that, but not on a protocol error.
 
 mod long_reads;
 
@@ -11,10 +11,10 @@ use std::time::Instant;
 
 use super::client_metrics::{ClientMetrics, RequestKind};
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
-use crate::observe::trace::within;
-use crate::replica::{Consistency, RefusalReason, Request, Response};
-use crate::rpc::client_messages::{self, Hello, ReceivedRequest};
-use crate::schema::client_capnp::client as schema;
+use kvraft_api::observe::trace::within;
+use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_schema::client_capnp::client as schema;
 pub use long_reads::LongReads;
 
 /// Function that returns the node's greeting.
@@ -24,16 +24,17 @@ pub type HelloSource = Rc<dyn Fn() -> Hello>;
 pub struct ClientServer {
     in_flight: Rc<InFlightRequests>,
     share: Rc<ConnectionShare>,
-    long_reads: Rc<LongReads>,
+    long_reads: Option<Rc<LongReads>>,
     greeting: HelloSource,
     metrics: Rc<ClientMetrics>,
 }
 
 impl ClientServer {
-    /// Returns the capability for one connection.
-    pub fn capability(
+    /// Returns the capability for one connection. Without `long_reads`, all reads run on the node's
+    /// thread.
+    pub fn for_connection(
         in_flight: Rc<InFlightRequests>,
-        long_reads: Rc<LongReads>,
+        long_reads: Option<Rc<LongReads>>,
         greeting: HelloSource,
         metrics: Rc<ClientMetrics>,
     ) -> capnp::capability::Client {
@@ -63,8 +64,10 @@ impl ClientServer {
             Request::Read { consistency: Consistency::Stale, .. } => RequestKind::StaleRead,
             Request::Lease { .. } => RequestKind::Lease,
         };
-        if let Some(wanted) = LongReads::wanted(&request) {
-            let answer = self.long_reads.answer(&self.share, wanted, timeout);
+        if let Some(wanted) = LongReads::wanted(&request)
+            && let Some(long_reads) = &self.long_reads
+        {
+            let answer = long_reads.answer(&self.share, wanted, timeout);
             return Ok((kind, within(trace, answer).await));
         }
         let submitted =

@@ -9,11 +9,13 @@ use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
 use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use crate::chaos::FaultTable;
-use crate::control::{NodeStatus, admin_timeout, read_changes, write_outcome};
-use crate::replica::{AdminRequest, AdminResult};
-use crate::schema::control_capnp::node as schema;
-use crate::types::NodeId;
+use kvraft_api::control::{NodeStatus, admin_timeout, read_changes, write_outcome};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::FaultTable;
+use kvraft_engine::replica::{AdminRequest, AdminResult};
+use kvraft_schema::control_capnp::node as schema;
+
+const LOG_TARGET: &str = "kvraft::node::control_server";
 
 /// Server shared by all connections of the node.
 pub struct ControlServer {
@@ -37,7 +39,7 @@ impl ControlServer {
     async fn submit(&self, request: AdminRequest, timeout: Duration) -> AdminResult {
         let result = self.operators.submit(request.clone(), timeout).await;
         self.metrics.ended(&request, &result);
-        tracing::info!("{request:?}: {result:?}");
+        tracing::info!(target: LOG_TARGET, "{request:?}: {result:?}");
         result
     }
 }

@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use super::lock::LockError;
-use crate::observe::{HttpError, MetricError};
-use crate::replica::Fatal;
-use crate::rpc::TransportError;
-use crate::storage::{DiskError, LogError};
+use kvraft_api::observe::{HttpError, MetricError};
+use kvraft_api::rpc::TransportError;
+use kvraft_engine::replica::Fatal;
+use kvraft_engine::storage::{DiskError, LogError};
 
 /// Exit code for configuration errors, BSD's EX_CONFIG. A supervisor need not restart the node.
 pub const EXIT_CONFIGURATION: u8 = 78;
@@ -25,7 +25,7 @@ pub enum NodeError {
     #[error("{0}")]
     Disk(#[from] DiskError),
     #[error("node {node} is not one of the members listed in {}", file.display())]
-    NotAMember { node: crate::types::NodeId, file: PathBuf },
+    NotAMember { node: kvraft_consensus::types::NodeId, file: PathBuf },
     #[error(transparent)]
     Faults(#[from] super::faults::FaultsError),
     #[error(transparent)]

@@ -16,10 +16,10 @@ use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 use super::metrics::{metrics, set_total};
 use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
-use crate::grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
-use crate::observe::{MetricError, Registry, StaticCounters, StaticHistograms};
-use crate::replica::ReplicaStatus;
-use crate::types::NodeId;
+use kvraft_api::grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
+use kvraft_api::observe::{MetricError, Registry, StaticCounters, StaticHistograms};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::replica::ReplicaStatus;
 
 /// Upper bounds in seconds, as in etcd, whose dashboards refer to some of them.
 const FSYNC_BUCKETS: [f64; 14] = [

@@ -47,12 +47,14 @@ use super::metrics::NodeMetrics;
 use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
-use crate::consensus::raft::{Message, Raft};
-use crate::grpc::watch::Hub;
-use crate::replica::{Event, Fatal, Output, Replica};
-use crate::rpc::LogThrottle;
-use crate::storage::Disk;
-use crate::types::NodeId;
+use kvraft_api::grpc::watch::Hub;
+use kvraft_api::rpc::LogThrottle;
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::replica::{Event, Fatal, Output, Replica};
+use kvraft_engine::storage::Disk;
+
+const LOG_TARGET: &str = "kvraft::node::event_loop";
 
 /// Maximum number of events in one turn.
 const MAX_EVENTS: usize = 1024;
@@ -217,12 +219,15 @@ impl<D: Disk> EventLoop<D> {
                 Output::Configuration(configuration) => {
                     let members: Vec<_> =
                         configuration.members().iter().map(NodeId::to_string).collect();
-                    tracing::info!("the members are {}", members.join(", "));
+                    tracing::info!(target: LOG_TARGET, "the members are {}", members.join(", "));
                     peers.reconcile(&configuration);
                 }
                 Output::PeerRejected { from, why } => {
                     if let Some(held_back) = self.complaint.allow() {
-                        tracing::warn!(peer = %from, held_back, "rejected a message: {why}");
+                        tracing::warn!(
+                            target: LOG_TARGET, peer = %from, held_back,
+                            "rejected a message: {why}"
+                        );
                     }
                 }
             }
@@ -259,7 +264,7 @@ impl<D: Disk> EventLoop<D> {
     fn is_done(&self) -> bool {
         let Some(since) = self.stopping_since.get() else { return false };
         if since.elapsed() >= STOP_GRACE {
-            tracing::warn!(
+            tracing::warn!(target: LOG_TARGET,
                 unanswered = self.desk.waiting(),
                 "stopping with work still unfinished after {STOP_GRACE:?}"
             );

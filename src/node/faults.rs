@@ -20,9 +20,11 @@ use tokio::sync::Notify;
 use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
-use crate::chaos::{FaultId, FaultTable};
-use crate::control::unix_millis;
-use crate::storage::DiskFaultInjector;
+use kvraft_api::control::unix_millis;
+use kvraft_engine::chaos::{FaultId, FaultTable};
+use kvraft_engine::storage::DiskFaultInjector;
+
+const LOG_TARGET: &str = "kvraft::node::faults";
 
 /// Name of the file in the node's directory.
 pub const FAULTS_FILE: &str = "faults.json";
@@ -91,7 +93,7 @@ impl Faults {
         };
         let active = faults.active_count();
         if active > 0 {
-            tracing::warn!("{active} injected faults are active at startup");
+            tracing::warn!(target: LOG_TARGET, "{active} injected faults are active at startup");
         }
         faults.apply();
         Rc::new(faults)
@@ -105,7 +107,10 @@ impl Faults {
         self.version.set(table.version);
         let before = self.table.replace(table);
         if before.faults != self.table.borrow().faults {
-            tracing::info!("{} injected faults are active", self.active_count());
+            tracing::info!(
+                target: LOG_TARGET,
+                "{} injected faults are active", self.active_count()
+            );
         }
         self.apply();
         self.changed.notify_one();

@@ -1,10 +1,10 @@
 //! Access to the node for etcd's services.
 //!
-//! A write goes through the [`InFlightRequests`] like a write of `client.capnp`. It is counted in the same
-//! metrics and has the same limits, and each connection has its own share. A query is answered
-//! directly from the current state, without a turn of the event loop. A linearizable query first
-//! waits for [`ReadBatcher`]. An expensive query is counted here as soon as it is known to be expensive,
-//! and is then answered from a copy of the state elsewhere.
+//! A write goes through the [`InFlightRequests`] like a write of `client.capnp`. It is counted in
+//! the same metrics and has the same limits, and each connection has its own share. A query is
+//! answered directly from the current state, without a turn of the event loop. A linearizable query
+//! first waits for [`ReadBatcher`]. An expensive query is counted here as soon as it is known to be
+//! expensive, and is then answered from a copy of the state elsewhere.
 
 mod connection_limit;
 
@@ -22,18 +22,20 @@ use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use super::read_batcher::ReadBatcher;
 use super::snapshot_file::SnapshotFile;
 use super::status::NodeView;
-use crate::grpc::watch::{Hub, Source};
-use crate::grpc::{Backend, Identity, SnapshotBytes};
-use crate::kv::{Answer, Query, StateMachine};
+use kvraft_api::grpc::watch::{Hub, Source};
+use kvraft_api::grpc::{Backend, Identity, SnapshotBytes};
 #[cfg(feature = "otel")]
-use crate::observe::trace;
-use crate::quota::Quota;
-use crate::replica::{
+use kvraft_api::observe::trace;
+use kvraft_api::rpc::LogThrottle;
+use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
+use kvraft_engine::kv::{Answer, Query, StateMachine};
+use kvraft_engine::quota::Quota;
+use kvraft_engine::replica::{
     AdminRequest, AdminResult, Consistency, RefusalReason, ReplicaStatus, Request, Response,
 };
-use crate::rpc::LogThrottle;
-use crate::storage::Disk;
-use crate::types::{LeaseId, NodeId, Revision, Term};
+use kvraft_engine::storage::Disk;
+
+const LOG_TARGET: &str = "kvraft::node::grpc_backend";
 
 /// Backend of one connection.
 pub struct GrpcBackend<D: Disk> {
@@ -126,7 +128,7 @@ impl<D: Disk + 'static> Backend for GrpcBackend<D> {
         let operators = Rc::clone(&self.operators);
         async move {
             let result = operators.submit(order.clone(), timeout).await;
-            tracing::info!("etcd client requested {order:?}: {result:?}");
+            tracing::info!(target: LOG_TARGET, "etcd client requested {order:?}: {result:?}");
             result
         }
         .boxed_local()
@@ -180,11 +182,14 @@ impl<D: Disk + 'static> Backend for GrpcBackend<D> {
 
 /// Logs the reason for a timeout, because clients of etcd's API get only "request timed out".
 fn log_timeout(response: &Response, throttle: &LogThrottle) {
-    if let Response::Unknown(why) | Response::Refused { why: RefusalReason::TimedOut, message: why } =
-        response
+    use RefusalReason::TimedOut;
+    if let Response::Unknown(why) | Response::Refused { why: TimedOut, message: why } = response
         && let Some(held_back) = throttle.allow()
     {
-        tracing::warn!(held_back, "returned \"request timed out\" to an etcd client: {why}");
+        tracing::warn!(
+            target: LOG_TARGET, held_back,
+            "returned \"request timed out\" to an etcd client: {why}"
+        );
     }
 }
 

@@ -24,10 +24,10 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::Inbox;
-use crate::observe::trace;
-use crate::replica::{Event, RefusalReason, Request, Response};
-use crate::rpc::client_messages::request_size;
-use crate::types::{RequestId, TraceContext};
+use kvraft_api::observe::trace;
+use kvraft_api::rpc::client_messages::request_size;
+use kvraft_consensus::types::{RequestId, TraceContext};
+use kvraft_engine::replica::{Event, RefusalReason, Request, Response};
 
 mod write_gate;
 

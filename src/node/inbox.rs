@@ -4,9 +4,9 @@
 //! The loop is woken once, however many events arrive.
 //!
 //! The queue is bounded but never loses an event. Clients' requests are limited where they arrive
-//! ([`InFlightRequests`](super::in_flight::InFlightRequests)). Messages from peers are counted in bytes. Above the limit,
-//! [`Inbox::room`] makes a `deliver` call wait, and its sender limits the number of calls in
-//! flight.
+//! ([`InFlightRequests`](super::in_flight::InFlightRequests)). Messages from peers are counted in
+//! bytes. Above the limit, [`Inbox::room`] makes a `deliver` call wait, and its sender limits the
+//! number of calls in flight.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::consensus::raft::Message;
-use crate::replica::{Event, PeerMessage};
-use crate::rpc::peer_messages;
-use crate::types::NodeId;
+use kvraft_api::rpc::peer_messages;
+use kvraft_consensus::raft::Message;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::replica::{Event, PeerMessage};
 
 /// Maximum size in bytes of the waiting messages from peers.
 const MAX_PEER_BYTES: usize = 16 << 20;
@@ -88,8 +88,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::replica::Response;
-    use crate::types::RequestId;
+    use kvraft_consensus::types::RequestId;
+    use kvraft_engine::replica::Response;
 
     #[test]
     fn a_flooding_peer_waits_until_the_inbox_has_room() {

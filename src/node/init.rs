@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::{DirectoryLock, NodeError};
-use crate::config::{Members, NodeConfig};
-use crate::storage::{FileDisk, Identity, SegmentLog};
+use kvraft_engine::config::{Members, NodeConfig};
+use kvraft_engine::storage::{FileDisk, Identity, SegmentLog};
 
 /// Creates the log of the node that `config` describes. Its first entry contains `members`, which
 /// were read from `file`. Fails if there is a log already, because a node is initialised only once.

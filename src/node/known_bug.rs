@@ -4,7 +4,9 @@
 //! variable names the bug, and a supervisor passes it on to its nodes: `KVRAFT_BUG=ack-before-disk
 //! kvctl cluster up`.
 
-use crate::known_bugs::{Bug, EnabledBug};
+use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+
+const LOG_TARGET: &str = "kvraft::node::museum";
 
 /// Environment variable that names the bug.
 pub const VARIABLE: &str = "KVRAFT_BUG";
@@ -16,6 +18,9 @@ pub const VARIABLE: &str = "KVRAFT_BUG";
 pub fn from_environment() -> Result<EnabledBug, String> {
     let Some(name) = std::env::var_os(VARIABLE) else { return Ok(EnabledBug::none()) };
     let bug: Bug = name.to_string_lossy().parse()?;
-    tracing::warn!("the known bug `{bug}` is deliberately enabled on this node");
+    tracing::warn!(
+        target: LOG_TARGET,
+        "the known bug `{bug}` is deliberately enabled on this node"
+    );
     Ok(EnabledBug::only(bug))
 }

@@ -5,7 +5,7 @@
 use prometheus::{GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
 use super::metrics::{MetricSources, metrics, set_total};
-use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
 
 metrics! {
     /// Metrics of the links to and from the other members, and of the sockets.

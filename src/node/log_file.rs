@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::config::LogFormat;
+use kvraft_engine::config::LogFormat;
 
 /// Maximum size of a file in bytes.
 const MAX_BYTES: u64 = 8 << 20;

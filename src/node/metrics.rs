@@ -16,14 +16,14 @@ use super::etcd_metrics::{EtcdMetrics, etcd_id};
 use super::link_metrics::LinkMetrics;
 use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
-use crate::consensus::Role;
-use crate::consensus::raft::Message;
-use crate::grpc::CallMetrics;
-use crate::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use crate::replica::{PeerMessage, ReplicaStatus, Samples};
-use crate::rpc::ServerCounters;
-use crate::storage::WriteTimings;
-use crate::types::{Instant, NodeId};
+use kvraft_api::grpc::CallMetrics;
+use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_api::rpc::ServerCounters;
+use kvraft_consensus::Role;
+use kvraft_consensus::raft::Message;
+use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_engine::replica::{PeerMessage, ReplicaStatus, Samples};
+use kvraft_engine::storage::WriteTimings;
 
 /// Declares a struct of metrics, each of which is registered with its name and its help text.
 macro_rules! metrics {

@@ -15,8 +15,8 @@ use std::{io, thread};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::config::{Address, PeerEndpoint, PeerUrls};
-use crate::rpc::{Stream, connect};
+use kvraft_api::rpc::{Stream, connect};
+use kvraft_engine::config::{Address, PeerEndpoint, PeerUrls};
 
 /// Time limit for resolving a name, and for connecting to each address.
 const TIMEOUT: Duration = Duration::from_secs(1);

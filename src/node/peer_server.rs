@@ -14,9 +14,11 @@ use std::rc::Rc;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
-use crate::rpc::peer_messages::{self, Batch};
-use crate::schema::peer_capnp::peer as schema;
-use crate::types::{ClusterId, NodeId};
+use kvraft_api::rpc::peer_messages::{self, Batch};
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_schema::peer_capnp::peer as schema;
+
+const LOG_TARGET: &str = "kvraft::node::peer_server";
 
 /// Maximum number of senders that are remembered for logging and counting.
 const MAX_TRACKED_SENDERS: usize = 64;
@@ -106,7 +108,7 @@ impl PeerServer {
         self.refused.set(self.refused.get() + 1);
         let mut logged = self.logged.borrow_mut();
         if logged.len() < MAX_TRACKED_SENDERS && logged.insert(from) {
-            tracing::warn!(peer = %from, "refused messages: {why}");
+            tracing::warn!(target: LOG_TARGET, peer = %from, "refused messages: {why}");
         }
         capnp::Error::failed(why)
     }

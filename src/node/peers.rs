@@ -6,9 +6,9 @@
 //! that was down while every other member was replaced knows only the former members. `node.toml`
 //! contains addresses for these cases. They are used only if the configuration has none.
 //!
-//! Each peer has a [`Sender`] task. Before it, every message passes the fault policy of the
-//! directed link ([`link`](crate::link)), so no message can bypass a partition. An empty policy
-//! costs one branch.
+//! Each peer has a [`PeerSender`] task. Before it, every message passes the fault policy of the
+//! directed link ([`link`](kvraft_engine::link)), so no message can bypass a partition. An empty
+//! policy costs one branch.
 //!
 //! In slow motion, every message that has passed the policy is also delayed by a fixed time. This
 //! delay is not a fault: it is not reported as one, and clearing the faults does not remove it.
@@ -21,14 +21,16 @@ use prometheus::HistogramVec;
 use tokio::task::AbortHandle;
 
 use super::send_queue::QueuedMessage;
-use super::sender::{PeerLink, Sender};
-use crate::config::{Address, PeerUrls};
-use crate::consensus::Configuration;
-use crate::consensus::raft::Message;
-use crate::control::LinkTraffic;
-use crate::link::{Counters, Link, Policy};
-use crate::replica::PeerMessage;
-use crate::types::{ClusterId, Instant, NodeId, Random};
+use super::sender::{PeerLink, PeerSender};
+use kvraft_api::control::LinkTraffic;
+use kvraft_consensus::Configuration;
+use kvraft_consensus::raft::Message;
+use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
+use kvraft_engine::config::{Address, PeerUrls};
+use kvraft_engine::link::{Counters, Link, Policy};
+use kvraft_engine::replica::PeerMessage;
+
+const LOG_TARGET: &str = "kvraft::node::peers";
 
 /// One peer.
 #[derive(Debug)]
@@ -92,9 +94,9 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates an empty set of peers. `random` drives the links' faults. `join_addresses` contains the
-    /// addresses of nodes that are missing from the configuration. `delivery` records the delivery
-    /// times by peer.
+    /// Creates an empty set of peers. `random` drives the links' faults. `join_addresses` contains
+    /// the addresses of nodes that are missing from the configuration. `delivery` records the
+    /// delivery times by peer.
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
@@ -135,8 +137,18 @@ impl Peers {
                         self.peers.insert(id, peer);
                     }
                 }
-                Some(Err(error)) => tracing::error!(peer = %id, "invalid configuration: {error}"),
-                None => tracing::error!(peer = %id, "the configuration has no address"),
+                Some(Err(error)) => {
+                    tracing::error!(
+                        target: LOG_TARGET, peer = %id,
+                        "invalid configuration: {error}"
+                    )
+                }
+                None => {
+                    tracing::error!(
+                        target: LOG_TARGET, peer = %id,
+                        "the configuration has no address"
+                    )
+                }
             }
         }
     }
@@ -144,7 +156,7 @@ impl Peers {
     fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer {
         let delivery = self.delivery.with_label_values(&[to.to_string()]);
         let link = Rc::new(PeerLink::measured_by(delivery));
-        let sender = Sender {
+        let sender = PeerSender {
             link: link.clone(),
             cluster: self.cluster,
             from: self.own,
@@ -156,7 +168,10 @@ impl Peers {
         if let Some(policy) = self.policies.get(&to)
             && let Err(error) = faults.set_policy(policy.clone(), Instant::default())
         {
-            tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
+            tracing::error!(
+                target: LOG_TARGET, peer = %to,
+                "cannot apply an invalid fault: {error}"
+            );
         }
         let delay = (!self.delay.is_zero()).then(|| self.delay_link(to));
         Peer { urls, faults, delay_link: delay, link, task }
@@ -166,7 +181,7 @@ impl Peers {
         let mut delay = Link::new(Random::from_seed(self.random.bits()));
         let policy = Policy { delay: self.delay, ..Policy::default() };
         if let Err(error) = delay.set_policy(policy, Instant::default()) {
-            tracing::error!(peer = %to, "cannot enable slow motion: {error}");
+            tracing::error!(target: LOG_TARGET, peer = %to, "cannot enable slow motion: {error}");
         }
         delay
     }
@@ -177,7 +192,10 @@ impl Peers {
             && to != self.own
             && let Some(address) = self.join_addresses.get(&to).cloned()
         {
-            tracing::info!(peer = %to, "peer is not in the configuration; using node.toml");
+            tracing::info!(
+                target: LOG_TARGET, peer = %to,
+                "peer is not in the configuration; using node.toml"
+            );
             let peer = self.start(to, address.into());
             self.peers.insert(to, peer);
         }
@@ -218,7 +236,10 @@ impl Peers {
             let policy = self.policies.get(to).cloned().unwrap_or_default();
             if let Err(error) = peer.faults.set_policy(policy, now) {
                 // Policies are validated where they arrive.
-                tracing::error!(peer = %to, "cannot apply an invalid fault: {error}");
+                tracing::error!(
+                    target: LOG_TARGET, peer = %to,
+                    "cannot apply an invalid fault: {error}"
+                );
             }
         }
     }

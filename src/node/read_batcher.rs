@@ -25,8 +25,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
-use crate::kv::Query;
-use crate::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_engine::kv::Query;
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Permission to access the state, or the reason for a refusal.
 type Confirmation = Result<(), Response>;
@@ -104,10 +104,10 @@ mod tests {
     use tokio::task::{LocalSet, yield_now};
 
     use super::*;
-    use crate::node::in_flight::InFlightLimits;
-    use crate::node::inbox::Inbox;
-    use crate::replica::Event;
-    use crate::types::RequestId;
+    use crate::in_flight::InFlightLimits;
+    use crate::inbox::Inbox;
+    use kvraft_consensus::types::RequestId;
+    use kvraft_engine::replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 

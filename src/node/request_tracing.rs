@@ -21,11 +21,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use crate::consensus::raft::Raft;
-use crate::observe::trace::export::{self, Span, SpanRole};
-use crate::replica::{Replica, Stage, Traced};
-use crate::storage::Disk;
-use crate::types::{LogIndex, NodeId, Term, Ticket, TraceContext};
+use kvraft_api::observe::trace::export::{self, Span, SpanRole};
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::types::{LogIndex, NodeId, Term, Ticket, TraceContext};
+use kvraft_engine::replica::{Replica, Stage, Traced};
+use kvraft_engine::storage::Disk;
 
 /// Open traces of one node.
 #[derive(Debug)]

@@ -31,24 +31,26 @@ use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::watch_metrics::WatchMetrics;
 use super::{DirectoryLock, LogFile, NodeError};
-use crate::config::{Address, NodeConfig};
-use crate::consensus::raft::Raft;
-use crate::consensus::{Config, Lease};
-use crate::control::{ServedRequests, unix_millis};
-use crate::grpc::watch::{Hub, HubOptions};
-use crate::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
-use crate::kv::{Announcement, StateMachine};
-use crate::observe::log::{self, LogContext};
+use kvraft_api::control::{ServedRequests, unix_millis};
+use kvraft_api::grpc::watch::{Hub, HubOptions};
+use kvraft_api::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
+use kvraft_api::observe::log::{self, LogContext};
 #[cfg(feature = "otel")]
-use crate::observe::trace;
-use crate::observe::{
+use kvraft_api::observe::trace;
+use kvraft_api::observe::{
     self, ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, VERSION,
 };
-use crate::quota::Quota;
-use crate::replica::{Options, Replica};
-use crate::rpc::{Limits, Server, ServerCounters, ServerOptions, listen_within};
-use crate::storage::{Disk, FileDisk, LogOptions};
-use crate::types::Random;
+use kvraft_api::rpc::{Limits, Server, ServerCounters, ServerOptions, listen_within};
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::types::Random;
+use kvraft_consensus::{Config, Lease};
+use kvraft_engine::config::{Address, NodeConfig};
+use kvraft_engine::kv::{Announcement, StateMachine};
+use kvraft_engine::quota::Quota;
+use kvraft_engine::replica::{Options, Replica};
+use kvraft_engine::storage::{Disk, FileDisk, LogOptions};
+
+const LOG_TARGET: &str = "kvraft::node::run";
 
 /// Time for which an occupied address is retried, because its previous owner may be exiting.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,24 +74,27 @@ const MAX_OPERATORS: usize = 32;
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
     let context = start_log(&config)?;
-    tracing::info!(
+    tracing::info!(target: LOG_TARGET,
         cluster = %config.cluster_name,
         pid = std::process::id(),
         durability = config.durability.as_str(),
         "kvnode {VERSION} is starting"
     );
     if let Some(error) = config.lease_clock_error_millis {
-        tracing::info!("lease reads are enabled; clocks may differ by at most {error} ms");
+        tracing::info!(
+            target: LOG_TARGET,
+            "lease reads are enabled; clocks may differ by at most {error} ms"
+        );
     }
     #[cfg(feature = "otel")]
     if let Err(error) = trace::export::init("kvnode", Some(config.node)) {
-        tracing::error!("cannot export traces: {error}");
+        tracing::error!(target: LOG_TARGET, "cannot export traces: {error}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = LocalSet::new().block_on(&runtime, run_node(config, context));
     match &result {
-        Ok(()) => tracing::info!("stopped"),
-        Err(error) => tracing::error!("stopped: {error}"),
+        Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
+        Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
     }
     #[cfg(feature = "otel")]
     trace::export::shutdown(EXPORT_TIMEOUT);
@@ -109,7 +114,7 @@ fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
     let _ = tracing::subscriber::set_global_default(subscriber);
     let to_standard_error = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!("{panic}");
+        tracing::error!(target: LOG_TARGET, "{panic}");
         to_standard_error(panic);
     }));
     Ok(context)
@@ -187,21 +192,30 @@ fn open(
     let (mut replica, report) = Replica::<Raft, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
     if let Some(tear) = &report.tear {
-        tracing::warn!("the last stop left a torn write, which was never acknowledged: {tear:?}");
+        tracing::warn!(
+            target: LOG_TARGET,
+            "the last stop left a torn write, which was never acknowledged: {tear:?}"
+        );
     }
     if let Some(first) = report.damaged.first() {
         let (count, index) = (report.damaged.len(), first.index);
-        tracing::warn!(
+        tracing::warn!(target: LOG_TARGET,
             "{count} entries of the log are damaged, the first at index {index} ({}, offset {}): \
              this node will fetch them from its peers before it takes part",
             first.file,
             first.offset
         );
     }
-    tracing::info!(last_index = %report.last_index, "recovered the log in {:?}", clock.uptime());
+    tracing::info!(
+        target: LOG_TARGET, last_index = %report.last_index,
+        "recovered the log in {:?}", clock.uptime()
+    );
     if config.record {
         let place = config.directory.join("record");
-        tracing::info!("recording the inputs of the consensus core in {}", place.display());
+        tracing::info!(
+            target: LOG_TARGET,
+            "recording the inputs of the consensus core in {}", place.display()
+        );
         let options = recorder::Options::new(place, config.cluster, config.node);
         replica.record(Box::new(Recorder::start(&options)?));
     }
@@ -324,7 +338,7 @@ async fn serve<D: Disk + 'static>(
     let greeting: super::client_server::HelloSource = Rc::new(move || view.hello());
     servers.push(spawn(client.run(move || {
         let (long_reads, greeting) = (long_reads.clone(), greeting.clone());
-        ClientServer::capability(in_flight.clone(), long_reads, greeting, metrics.clone())
+        ClientServer::for_connection(in_flight.clone(), Some(long_reads), greeting, metrics.clone())
     })));
 
     let probe = NodeProbe {
@@ -472,22 +486,4 @@ impl<D: Disk> ProbeSource for NodeProbe<D> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leases_are_off_unless_their_bound_is_declared() {
-        let mut node = node_config();
-        assert_eq!(options(&node).consensus.lease, None);
-        node.lease_clock_error_millis = Some(7);
-        let lease = Lease { clock_error: Duration::from_millis(7) };
-        assert_eq!(options(&node).consensus.lease, Some(lease));
-    }
-
-    fn node_config() -> NodeConfig {
-        let text = "cluster_name = \"x\"\ncluster = 9\nnode = 2\ndirectory = \"/d\"\n\
-                    peer = \"unix:/d/peer\"\nclient = \"unix:/d/client\"\n\
-                    control = \"unix:/d/control\"\nhttp = \"127.0.0.1:1\"\n";
-        toml::from_str(text).unwrap()
-    }
-}
+mod tests;

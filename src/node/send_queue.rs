@@ -20,10 +20,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use crate::consensus::raft::Message;
-use crate::link::Class;
-use crate::replica::PeerMessage;
-use crate::rpc::peer_messages;
+use kvraft_api::rpc::peer_messages;
+use kvraft_consensus::raft::Message;
+use kvraft_engine::link::Class;
+use kvraft_engine::replica::PeerMessage;
 
 /// Limits for the messages that wait for one peer.
 #[derive(Clone, Copy, Debug)]
@@ -190,8 +190,8 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::consensus::{Entry, Payload};
-    use crate::types::{LogIndex, Term};
+    use kvraft_consensus::types::{LogIndex, Term};
+    use kvraft_consensus::{Entry, Payload};
 
     fn vote(term: u64) -> PeerMessage<Message> {
         PeerMessage::Consensus(Message::RequestVoteReply { term: Term(term), granted: true })

@@ -35,10 +35,12 @@ use tokio::sync::Notify;
 
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
-use crate::config::PeerUrls;
-use crate::rpc::{Connection, Limits, LogThrottle, peer_messages};
-use crate::schema::peer_capnp::peer as schema;
-use crate::types::{ClusterId, NodeId};
+use kvraft_api::rpc::{Connection, Limits, LogThrottle, peer_messages};
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_engine::config::PeerUrls;
+use kvraft_schema::peer_capnp::peer as schema;
+
+const LOG_TARGET: &str = "kvraft::node::sender";
 
 /// Maximum size of a batch in bytes, unless a single message is larger.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -114,7 +116,7 @@ impl PeerLink {
 }
 
 /// Sends messages to one peer until dropped.
-pub struct Sender {
+pub struct PeerSender {
     pub link: Rc<PeerLink>,
     pub cluster: ClusterId,
     pub from: NodeId,
@@ -122,7 +124,7 @@ pub struct Sender {
     pub urls: PeerUrls,
 }
 
-impl Sender {
+impl PeerSender {
     /// Connects, sends messages, and connects again when the connection ends. Must run in a
     /// `LocalSet`.
     pub async fn run(self) {
@@ -147,7 +149,10 @@ impl Sender {
             self.link.failures.set(self.link.failures.get() + 1);
             self.link.queue.borrow_mut().drop_bulk();
             if let Some(held_back) = throttle.allow() {
-                tracing::info!(peer = %self.to, held_back, "not connected: {ended}");
+                tracing::info!(
+                    target: LOG_TARGET, peer = %self.to, held_back,
+                    "not connected: {ended}"
+                );
             }
             if !should_wait {
                 continue;
@@ -161,14 +166,14 @@ impl Sender {
 
 /// State of one connection.
 struct PeerConnection<'s> {
-    sender: &'s Sender,
+    sender: &'s PeerSender,
     client: schema::Client,
     window: usize,
     bytes_in_flight: usize,
 }
 
 impl<'s> PeerConnection<'s> {
-    fn new(sender: &'s Sender, client: schema::Client) -> PeerConnection<'s> {
+    fn new(sender: &'s PeerSender, client: schema::Client) -> PeerConnection<'s> {
         PeerConnection { sender, client, window: 1, bytes_in_flight: 0 }
     }
 
@@ -190,7 +195,7 @@ impl<'s> PeerConnection<'s> {
                         }
                         self.window = WINDOW;
                         if !link.connected.replace(true) {
-                            tracing::info!(peer = %self.sender.to, "connected");
+                            tracing::info!(target: LOG_TARGET, peer = %self.sender.to, "connected");
                         }
                     }
                     Err(why) => return why,
@@ -221,7 +226,7 @@ impl<'s> PeerConnection<'s> {
         &self,
         OutgoingBatch { bytes, since, messages }: OutgoingBatch,
     ) -> impl Future<Output = Result<(usize, Option<Instant>), String>> + use<> {
-        let Sender { link, cluster, from, to, .. } = self.sender;
+        let PeerSender { link, cluster, from, to, .. } = self.sender;
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
         peer_messages::write_batch(route, messages.iter(), request.get().init_batch());

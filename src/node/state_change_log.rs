@@ -3,9 +3,11 @@
 //! The consensus core does not write to the log: it only handles inputs and returns effects. So the
 //! node compares its position before and after every turn, and logs the difference.
 
-use crate::consensus::Role;
-use crate::observe::log::LogContext;
-use crate::replica::RaftPosition;
+use kvraft_api::observe::log::LogContext;
+use kvraft_consensus::Role;
+use kvraft_engine::replica::RaftPosition;
+
+const LOG_TARGET: &str = "kvraft::node::chronicle";
 
 /// Logs a node's elections, conflicts and snapshots.
 #[derive(Debug)]
@@ -41,36 +43,48 @@ fn log_changes(before: &RaftPosition, now: &RaftPosition) {
     if now.role != before.role {
         match now.role {
             Role::PreCandidate => {
-                tracing::info!(%term, %index, "heard from no leader; starting a pre-vote");
+                tracing::info!(
+                    target: LOG_TARGET, %term, %index,
+                    "heard from no leader; starting a pre-vote"
+                );
             }
-            Role::Candidate => tracing::info!(%term, %index, "started an election"),
-            Role::Leader => tracing::info!(%term, %index, "became leader"),
+            Role::Candidate => {
+                tracing::info!(target: LOG_TARGET, %term, %index, "started an election")
+            }
+            Role::Leader => tracing::info!(target: LOG_TARGET, %term, %index, "became leader"),
             Role::Follower if before.role == Role::Leader => {
-                tracing::warn!(%term, %index, "stepped down as leader");
+                tracing::warn!(target: LOG_TARGET, %term, %index, "stepped down as leader");
             }
-            Role::Learner => tracing::info!(%term, %index, "became a learner"),
+            Role::Learner => tracing::info!(target: LOG_TARGET, %term, %index, "became a learner"),
             Role::Follower if before.role == Role::Learner => {
-                tracing::info!(%term, %index, "became a voter");
+                tracing::info!(target: LOG_TARGET, %term, %index, "became a voter");
             }
             Role::Follower => {}
         }
     }
     if now.leader != before.leader && now.role != Role::Leader {
         match now.leader {
-            Some(leader) => tracing::info!(%term, %index, %leader, "following a leader"),
-            None if !now.role.is_candidate() => tracing::info!(%term, %index, "no leader is known"),
+            Some(leader) => {
+                tracing::info!(target: LOG_TARGET, %term, %index, %leader, "following a leader")
+            }
+            None if !now.role.is_candidate() => {
+                tracing::info!(target: LOG_TARGET, %term, %index, "no leader is known")
+            }
             None => {}
         }
     }
     if now.snapshots_installed > before.snapshots_installed {
-        tracing::info!(%term, index = %now.snapshot_index, "installed a snapshot");
+        tracing::info!(
+            target: LOG_TARGET, %term, index = %now.snapshot_index,
+            "installed a snapshot"
+        );
     } else if now.snapshot_index > before.snapshot_index {
-        tracing::info!(%term, index = %now.snapshot_index, "took a snapshot");
+        tracing::info!(target: LOG_TARGET, %term, index = %now.snapshot_index, "took a snapshot");
     }
     if now.removals > before.removals
         && let Some((first, last)) = now.removed
     {
-        tracing::warn!(
+        tracing::warn!(target: LOG_TARGET,
             %term,
             %index,
             "removed uncommitted entries {first} to {last}, which conflict with the leader's log"

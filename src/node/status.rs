@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::faults::Faults;
-use crate::config::NodeConfig;
-use crate::consensus::GroupCommit;
-use crate::consensus::raft::Raft;
-use crate::control::{LinkTraffic, NodeStatus, PeerStatus, ServedRequests};
-use crate::kv::{Answer, Query};
-use crate::observe::VERSION;
-use crate::replica::{Replica, ReplicaStatus};
-use crate::rpc::client_messages::Hello;
-use crate::storage::Disk;
-use crate::types::Instant;
+use kvraft_api::control::{LinkTraffic, NodeStatus, PeerStatus, ServedRequests};
+use kvraft_api::observe::VERSION;
+use kvraft_api::rpc::client_messages::Hello;
+use kvraft_consensus::GroupCommit;
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::types::Instant;
+use kvraft_engine::config::NodeConfig;
+use kvraft_engine::kv::{Answer, Query};
+use kvraft_engine::replica::{Replica, ReplicaStatus};
+use kvraft_engine::storage::Disk;
 
 /// Maximum number of committed entries that a ready node may lack.
 const MAX_LAG: u64 = 1000;
@@ -38,7 +38,7 @@ pub struct NodeView<D: Disk> {
 /// has committed. So readiness depends on the commit index that the current leader reports. A new
 /// leader does not know how far its predecessors came until an entry of its own term is committed.
 /// Its followers do not know it before they have heard of that.
-fn readiness(
+pub(crate) fn check_readiness(
     status: &ReplicaStatus,
     commit: Option<GroupCommit>,
     now: Instant,
@@ -78,12 +78,12 @@ impl<D: Disk> NodeView<D> {
     pub fn readiness(&self, status: &ReplicaStatus) -> Result<(), String> {
         let heartbeat = Duration::from_millis(self.config.heartbeat_millis);
         let commit = self.replica.borrow().group_commit();
-        readiness(status, commit, self.clock.now(), heartbeat)
+        check_readiness(status, commit, self.clock.now(), heartbeat)
     }
 
     /// Answers a valid query from the local state. Returns `None` if there is no state, and
-    /// `Some(None)` if the answer is [more work](crate::kv::StateMachine::query_small) than this thread
-    /// has time for.
+    /// `Some(None)` if the answer is [more work](kvraft_engine::kv::StateMachine::query_small) than
+    /// this thread has time for.
     pub fn look(&self, query: &Query) -> Option<Option<Answer>> {
         self.replica.borrow().with_state(|machine| machine.query_small(query))
     }
@@ -158,8 +158,8 @@ impl<D: Disk> NodeView<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::Role;
-    use crate::types::{LogIndex, NodeId, Term};
+    use kvraft_consensus::Role;
+    use kvraft_consensus::types::{LogIndex, NodeId, Term};
 
     const HEARTBEAT: Duration = Duration::from_millis(50);
     const NOW: Instant = Instant::from_millis(100_000);
@@ -175,7 +175,7 @@ mod tests {
         let heard = Some(Instant::from_millis(99_960));
         let mut commit = GroupCommit { index: LogIndex(5001), is_of_this_term: true, heard };
         change(&mut status, &mut commit);
-        readiness(&status, Some(commit), NOW, HEARTBEAT).err()
+        check_readiness(&status, Some(commit), NOW, HEARTBEAT).err()
     }
 
     #[test]

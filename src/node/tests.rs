@@ -10,16 +10,16 @@ use tokio::task::JoinHandle;
 use super::link_metrics::LinkMetrics;
 use super::peers::Peers;
 use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
-use super::sender::{PeerLink, Sender};
-use crate::config::Address;
-use crate::consensus::raft::Message;
-use crate::consensus::{Configuration, Entry, Payload};
-use crate::link::Policy;
-use crate::observe::Registry;
-use crate::replica::PeerMessage;
-use crate::rpc::{Listener, Stream, listen, peer_messages};
-use crate::schema::peer_capnp;
-use crate::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
+use super::sender::{PeerLink, PeerSender};
+use kvraft_api::observe::Registry;
+use kvraft_api::rpc::{Listener, Stream, listen, peer_messages};
+use kvraft_consensus::raft::Message;
+use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
+use kvraft_consensus::{Configuration, Entry, Payload};
+use kvraft_engine::config::Address;
+use kvraft_engine::link::Policy;
+use kvraft_engine::replica::PeerMessage;
+use kvraft_schema::peer_capnp;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId(7);
@@ -84,7 +84,7 @@ impl peer_capnp::peer::Server for Peer {
 fn answer(stream: Stream, peer: &Rc<Peer>) -> JoinHandle<Result<(), capnp::Error>> {
     let client: peer_capnp::peer::Client = capnp_rpc::new_client_from_rc(peer.clone());
     let limits = super::sender::PEER_LIMITS;
-    tokio::task::spawn_local(crate::rpc::serve(stream, client.client, limits))
+    tokio::task::spawn_local(kvraft_api::rpc::serve(stream, client.client, limits))
 }
 
 async fn until(mut condition: impl FnMut() -> bool) {
@@ -99,7 +99,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
         let fixture = fixture();
         let limits = SendQueueLimits { messages: 1000, bytes: 1 << 20 };
         let link = Rc::new(PeerLink::with_queue(SendQueue::with_limits(limits)));
-        let sender = Sender {
+        let sender = PeerSender {
             link: link.clone(),
             cluster: CLUSTER,
             from: US,
@@ -137,7 +137,7 @@ fn queued_messages_are_delivered_in_order() {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
         (1..=500).for_each(|term| link.push(QueuedMessage::from(vote(term))));
-        let sender = Sender {
+        let sender = PeerSender {
             link: link.clone(),
             cluster: CLUSTER,
             from: US,
@@ -158,7 +158,7 @@ fn a_connection_begins_with_an_empty_batch() {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
         let urls = fixture.address.clone().into();
-        let sender = Sender { link: link.clone(), cluster: CLUSTER, from: US, to: THEM, urls };
+        let sender = PeerSender { link: link.clone(), cluster: CLUSTER, from: US, to: THEM, urls };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);

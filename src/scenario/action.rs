@@ -5,9 +5,9 @@ use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::node_fault_parser;
 use super::spanned::SpannedText;
-use crate::chaos::{FaultSpec, Links, NodeSelector};
-use crate::link::{Distribution, Policy};
-use crate::units::{parse_duration, parse_fraction, parse_positive_duration, parse_rate};
+use kvraft_engine::chaos::{FaultSpec, Links, NodeSelector};
+use kvraft_engine::link::{Distribution, Policy};
+use kvraft_text::units::{parse_duration, parse_fraction, parse_positive_duration, parse_rate};
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]

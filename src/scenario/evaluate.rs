@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario};
 use super::timeline::{Answered, Timeline};
-use crate::units::short_duration;
+use kvraft_text::units::short_duration;
 
 /// Result of an expectation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -192,7 +192,7 @@ fn longest_gap(calls: OperationKind, span: &Range<Duration>, seen: &Timeline) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::NodeId;
+    use kvraft_consensus::types::NodeId;
 
     fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -223,8 +223,8 @@ mod tests {
     }
 
     fn check(text: &str, of: ExpectationScope) -> (ExpectationResult, String) {
-        let word = crate::scenario::spanned::SpannedText { text, at: 0 };
-        let what = crate::scenario::expectation::parse(word).unwrap();
+        let word = crate::spanned::SpannedText { text, at: 0 };
+        let what = crate::expectation::parse(word).unwrap();
         let seen = seen();
         evaluate_in_span(&what, seen.span(of).unwrap(), &seen)
     }

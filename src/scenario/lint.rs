@@ -8,8 +8,8 @@ use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::trigger::Condition;
-use crate::chaos::{ClusterView, FaultId, Injection};
-use crate::types::NodeId;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
 /// Records an error for every inconsistency.
 pub fn check(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {

@@ -3,9 +3,9 @@
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
-use crate::chaos::{ClockFault, FaultSpec, NodeFault};
-use crate::storage::DiskFaultPolicy;
-use crate::units::{
+use kvraft_engine::chaos::{ClockFault, FaultSpec, NodeFault};
+use kvraft_engine::storage::DiskFaultPolicy;
+use kvraft_text::units::{
     parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_size,
 };
 

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
-use crate::units;
+use kvraft_text::units;
 
 /// Table, with the errors found so far.
 pub struct TableReader<'a, 't> {
@@ -192,7 +192,7 @@ impl<'a, 't> TableReader<'a, 't> {
             match value.get_ref() {
                 DeValue::String(text) => texts.push(TomlString::new(self.file, text, value.span())),
                 _ => {
-                    drop::<Option<()>>(self.type_error(key, value, "a string or a list of strings"))
+                    self.type_error::<()>(key, value, "a string or a list of strings");
                 }
             }
         }

@@ -8,11 +8,11 @@ use super::node::Node;
 use super::properties::PropertyResult;
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation, unsound};
-use crate::consensus::raft::Raft;
-use crate::consensus::{Configuration, Consensus, MembershipChange, Payload};
-use crate::known_bugs::Bug;
-use crate::replica::{AdminRequest, AdminResult, Event, Observation};
-use crate::types::{LogIndex, NodeId, RequestId};
+use kvraft_consensus::known_bugs::Bug;
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
+use kvraft_consensus::{Configuration, Consensus, MembershipChange, Payload};
+use kvraft_engine::replica::{AdminRequest, AdminResult, Event, Observation};
 
 /// Timeout of an operator's request.
 const TIMEOUT: Duration = Duration::from_secs(3);

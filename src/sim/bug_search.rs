@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use super::fault_patterns::FaultPattern;
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use crate::known_bugs::{Bug, EnabledBug};
-use crate::scenario::{self, Source};
+use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+use kvraft_scenario::{self as scenario, Source};
 
 /// Search plan for a known bug.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +48,7 @@ pub fn search_for(bug: Bug) -> BugSearch {
 /// forbid it. The search therefore uses the scenario that allows no election, as on a real cluster.
 fn half_dead_leader(plan: SimulationOptions) -> SimulationOptions {
     let name = "ops/scenarios/half-dead-leader.toml";
-    let text = include_str!("../../ops/scenarios/half-dead-leader.toml");
+    let text = include_str!("half-dead-leader.toml");
     match scenario::read(Source { name, text }) {
         Ok(scenario) => SimulationOptions {
             nodes: (scenario.nodes, scenario.nodes),

@@ -19,14 +19,14 @@ use super::response::{ClientOutcome, interpret};
 use super::schedule::{ClientPlan, Schedule};
 use super::simulation::{ScheduledEvent, Simulation};
 use super::trace::Trace;
-use crate::kv::{
+use kvraft_checker::linearizable;
+use kvraft_checker::register::{Action, History, RegisterResponse};
+use kvraft_consensus::types::{Instant, LogIndex, Random, RequestId, Revision};
+use kvraft_engine::kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
-use crate::replica::{Consistency, RefusalReason, Request, Response};
-use crate::types::{Instant, LogIndex, Random, RequestId, Revision};
-use crate::verify::linearizable;
-use crate::verify::register::{Action, History, RegisterResponse};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// All clients and the histories of their operations.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind, Target};
 use super::swarm::{loss, ms};
-use crate::types::{NodeId, Random};
+use kvraft_consensus::types::{NodeId, Random};
 
 /// Adds fault combinations to a schedule, each with a certain probability.
 pub fn combine(random: &mut Random, schedule: &mut Schedule) {

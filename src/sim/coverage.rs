@@ -2,8 +2,8 @@
 
 use std::ops::AddAssign;
 
-use crate::consensus::raft::Message;
-use crate::replica::Counters;
+use kvraft_consensus::raft::Message;
+use kvraft_engine::replica::Counters;
 
 /// Declares the kinds of event.
 macro_rules! kinds {

@@ -9,10 +9,10 @@ use super::liveness::limit_jitter;
 use super::properties::PropertyResult;
 use super::schedule::{CrashLoss, FaultTrigger, SimFaultKind, Target};
 use super::simulation::{ScheduledEvent, Simulation};
-use crate::kv::version::LATEST_VERSION;
-use crate::link::Policy;
-use crate::replica::Event;
-use crate::storage::DiskFaultPolicy;
+use kvraft_engine::kv::version::LATEST_VERSION;
+use kvraft_engine::link::Policy;
+use kvraft_engine::replica::Event;
+use kvraft_engine::storage::DiskFaultPolicy;
 
 /// Active fault and the nodes it affects.
 #[derive(Clone, Debug)]

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use std::collections::BTreeSet;
 
-use crate::consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
-use crate::consensus::{Configuration, Entry, Payload, Persist};
-use crate::kv::{
+use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
+use kvraft_consensus::types::NodeId;
+use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_engine::kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
     Transaction, after,
 };
-use crate::link::Class;
-use crate::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
-use crate::types::NodeId;
+use kvraft_engine::link::Class;
+use kvraft_engine::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
 
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
@@ -333,8 +333,8 @@ pub fn class_and_size(message: &PeerMessage<Message>) -> (Class, usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{PutRequest, RangeRequest, Refusal};
-    use crate::types::Revision;
+    use kvraft_consensus::types::Revision;
+    use kvraft_engine::kv::{PutRequest, RangeRequest, Refusal};
 
     #[test]
     fn a_transaction_lists_its_operations() {

@@ -15,9 +15,9 @@ use super::node::Node;
 use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
-use crate::consensus::{Configuration, Consensus};
-use crate::link::{Distribution, Policy};
-use crate::types::{NodeId, Random};
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_consensus::{Configuration, Consensus};
+use kvraft_engine::link::{Distribution, Policy};
 
 /// Returns true if the nodes in `left` form a quorum.
 fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>) -> bool {
@@ -205,8 +205,8 @@ impl Simulation {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::{Class, Link};
-    use crate::sim::{SimulationOptions, draw};
+    use crate::{SimulationOptions, draw};
+    use kvraft_engine::link::{Class, Link};
 
     #[test]
     fn during_recovery_messages_arrive_well_within_an_election_timeout() {

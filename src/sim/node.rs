@@ -5,15 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::schedule::{CrashLoss, RunSettings};
-use crate::chaos::SkewedClock;
-use crate::consensus::raft::{Message, Raft};
-use crate::consensus::{Config, Configuration, Lease};
-use crate::kv::StateMachineOptions;
-use crate::kv::version::{FIRST_VERSION, LATEST_VERSION};
-use crate::replica::{Event, OpenReport, Options, Replica};
-use crate::retention::Retention;
-use crate::storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
-use crate::types::{ClusterId, Instant, NodeId, Random, RequestId};
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random, RequestId};
+use kvraft_consensus::{Config, Configuration, Lease};
+use kvraft_engine::chaos::SkewedClock;
+use kvraft_engine::kv::StateMachineOptions;
+use kvraft_engine::kv::version::{FIRST_VERSION, LATEST_VERSION};
+use kvraft_engine::replica::{Event, OpenReport, Options, Replica};
+use kvraft_engine::retention::Retention;
+use kvraft_engine::storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);

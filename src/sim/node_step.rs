@@ -7,11 +7,11 @@ use super::format;
 use super::properties::{PropertyResult, PropertyViolation, check_quorum};
 use super::schedule::CrashLoss;
 use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
-use crate::consensus::Consensus;
-use crate::consensus::raft::{Message, Raft};
-use crate::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
-use crate::storage::LogError;
-use crate::types::{NodeId, RequestId};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::types::{NodeId, RequestId};
+use kvraft_engine::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
+use kvraft_engine::storage::LogError;
 
 /// Event processing of the nodes.
 impl Simulation {

@@ -2,10 +2,10 @@
 
 use super::properties::PropertyViolation;
 use super::simulation::unsound;
-use crate::kv::{Answer, OperationResult, Outcome, Refusal, ResponseOp};
-use crate::replica::{Consistency, RefusalReason, Request, Response};
-use crate::types::Revision;
-use crate::verify::register::RegisterResponse;
+use kvraft_checker::register::RegisterResponse;
+use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::{Answer, OperationResult, Outcome, Refusal, ResponseOp};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Interpretation of a response.
 pub enum ClientOutcome {

@@ -107,7 +107,7 @@ pub mod millis_range {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::{SimulationOptions, draw};
+    use crate::{SimulationOptions, draw};
 
     #[test]
     fn every_schedule_round_trips_through_json() {

@@ -13,10 +13,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::saved::{millis, millis_range};
-use crate::known_bugs::EnabledBug;
-use crate::link::Policy;
-use crate::scenario::Scenario;
-use crate::types::NodeId;
+use kvraft_consensus::known_bugs::EnabledBug;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::link::Policy;
+use kvraft_scenario::Scenario;
 
 /// Complete description of a run. The same schedule always produces exactly the same run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use super::schedule::Schedule;
 use super::{Report, run_schedule};
-use crate::types::Instant;
+use kvraft_consensus::types::Instant;
 
 /// Maximum number of runs spent on one failure.
 pub const MAX_RUNS: usize = 600;

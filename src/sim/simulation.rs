@@ -19,12 +19,12 @@ use super::properties::{
 use super::scenario_runner::SimScenarioRunner;
 use super::schedule::Schedule;
 use super::trace::Trace;
-use crate::chaos::Fault;
-use crate::consensus::Configuration;
-use crate::consensus::raft::Message;
-use crate::link::{Link, Policy};
-use crate::replica::{Event, PeerMessage};
-use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
+use kvraft_consensus::Configuration;
+use kvraft_consensus::raft::Message;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
+use kvraft_engine::chaos::Fault;
+use kvraft_engine::link::{Link, Policy};
+use kvraft_engine::replica::{Event, PeerMessage};
 
 /// Scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -21,10 +21,10 @@ use super::schedule::{
     ClientPlan, CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
     SimFaultKind, Target,
 };
-use crate::known_bugs::EnabledBug;
-use crate::link::{Distribution, Policy};
-use crate::scenario::Scenario;
-use crate::types::{NodeId, Random};
+use kvraft_consensus::known_bugs::EnabledBug;
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_engine::link::{Distribution, Policy};
+use kvraft_scenario::Scenario;
 
 /// Options shared by a series of runs.
 #[derive(Clone, Debug, PartialEq)]

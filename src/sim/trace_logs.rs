@@ -5,10 +5,10 @@
 
 use super::properties::log_model::Log;
 use super::simulation::{InFlightMessage, Simulation};
-use crate::consensus::Consensus;
-use crate::consensus::raft::{AppendResult, Message};
-use crate::replica::PeerMessage;
-use crate::types::NodeId;
+use kvraft_consensus::Consensus;
+use kvraft_consensus::raft::{AppendResult, Message};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::replica::PeerMessage;
 
 /// Number of log entries shown on one line.
 const MAX_ENTRIES: usize = 12;

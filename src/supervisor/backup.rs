@@ -1,10 +1,11 @@
 //! Backups: inspecting a snapshot file and creating a cluster from it.
 //!
 //! The file is a snapshot in the format that nodes use
-//! ([`snapshot_format`](crate::storage::snapshot_format)). It contains the state as of one entry,
-//! with checksums, and the cluster and members that it was taken from. So a backup needs no
+//! ([`snapshot_format`](kvraft_engine::storage::snapshot_format)). It contains the state as of one
+//! entry, with checksums, and the cluster and members that it was taken from. So a backup needs no
 //! additional data, and it passes the same checks as on a node. `etcdctl snapshot save` gets the
-//! same file with an appendix ([`grpc::snapshot`](crate::grpc::snapshot)), which is accepted too.
+//! same file with an appendix ([`grpc::snapshot`](kvraft_api::grpc::snapshot)), which is accepted
+//! too.
 //!
 //! # Special cases
 //!
@@ -30,13 +31,15 @@ use super::launch::removal;
 use super::offline_log::{self, OfflineError};
 use super::run::lock;
 use super::state::{Mode, StateError, StateFile};
-use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, Home, LayoutError, create_file};
-use crate::consensus::SnapshotMetadata;
-use crate::grpc::snapshot::{self, UnwrapError};
-use crate::kv::StateMachine;
-use crate::storage::Identity;
-use crate::storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
-use crate::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_api::grpc::snapshot::{self, UnwrapError};
+use kvraft_consensus::SnapshotMetadata;
+use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_engine::config::{
+    ClusterConfig, ClusterDirectory, ConfigError, Home, LayoutError, create_file,
+};
+use kvraft_engine::kv::StateMachine;
+use kvraft_engine::storage::Identity;
+use kvraft_engine::storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 
 /// Number of bytes per read.
 const CHUNK: usize = 1 << 20;
@@ -411,97 +414,4 @@ fn write_files(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::storage::snapshot_format::SnapshotEncoder;
-
-    fn file(directory: &Path) -> PathBuf {
-        let mut machine = StateMachine::new();
-        (1..=9).for_each(|index| machine.skip(LogIndex(index)));
-        let mark = SnapshotMetadata { index: LogIndex(9), term: Term(4), ..Default::default() };
-        let (mut encoder, mut bytes) = SnapshotEncoder::begin(ClusterId(3), &mark);
-        let mut all = std::mem::take(&mut bytes).to_vec();
-        machine.snapshot().for_each(|part| all.extend(encoder.part(&part)));
-        all.extend(encoder.end());
-        let path = directory.join("backup");
-        fs::write(&path, all).unwrap();
-        path
-    }
-
-    #[test]
-    fn a_cluster_is_restored_from_a_file_atomically() {
-        let temporary = tempfile::tempdir().unwrap();
-        let path = file(temporary.path());
-        let home = Home::at(temporary.path().join("home")).unwrap();
-        fs::create_dir(home.path()).unwrap();
-        let config = ClusterConfig::new("new".parse().unwrap(), 3);
-        let info = restore(&home, &config, &path, &mut |_| {}).unwrap();
-        assert_eq!((info.index, info.term, info.cluster), (LogIndex(9), Term(4), ClusterId(3)));
-        let directory = home.cluster(&config.name);
-        let state = StateFile::read(&directory).unwrap().unwrap();
-        assert!(state.nodes.values().all(|node| node.initialised && node.founder));
-        for id in config.node_ids() {
-            let identity = Identity { cluster: config.id, node: id };
-            let held = offline_log::inspect(&directory.node(id).log_directory(), identity).unwrap();
-            assert_eq!((held.last_index, held.last_term), (LogIndex(9), Term(4)));
-            assert_eq!(held.configuration, state.members().configuration());
-        }
-        let again = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
-        assert!(matches!(again, BackupError::Exists { .. }), "{again}");
-        assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "no staging directory is left");
-    }
-
-    #[test]
-    fn restoring_into_an_empty_directory_works_after_an_interrupted_attempt() {
-        let temporary = tempfile::tempdir().unwrap();
-        let path = file(temporary.path());
-        let home = Home::at(temporary.path()).unwrap();
-        let config = ClusterConfig::new("volume".parse().unwrap(), 1);
-        let directory = home.cluster(&config.name);
-        let notes = directory.path().join("notes");
-        fs::create_dir_all(directory.path().join("lost+found")).unwrap();
-        fs::write(&notes, "somebody's").unwrap();
-        let refused = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
-        assert!(matches!(refused, BackupError::Occupied { .. }) && notes.exists(), "{refused}");
-        // State after a restore that was killed while it moved the logs into place.
-        fs::create_dir_all(directory.path().join(RESTORING).join("nodes/2")).unwrap();
-        fs::create_dir_all(directory.node(NodeId(1)).log_directory()).unwrap();
-        let refused = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
-        assert!(matches!(refused, BackupError::Occupied { .. }) && notes.exists(), "{refused}");
-        fs::remove_file(&notes).unwrap();
-        // A file that appears while the backup is being checked.
-        let refused = restore(&home, &config, &path, &mut |_| fs::write(&notes, "new").unwrap());
-        assert!(matches!(refused, Err(BackupError::Occupied { .. })) && notes.exists());
-        fs::remove_file(&notes).unwrap();
-        restore(&home, &config, &path, &mut |_| {}).unwrap();
-        let state = StateFile::read_or_new(&config, &directory).unwrap();
-        assert!(state.nodes[&NodeId(1)].initialised);
-        assert!(!directory.path().join(RESTORING).exists());
-        let again = restore(&home, &config, &path, &mut |_| {}).unwrap_err();
-        assert!(matches!(again, BackupError::Exists { .. }), "{again}");
-    }
-
-    #[test]
-    fn a_damaged_file_is_refused_with_the_offset_and_changes_nothing() {
-        let temporary = tempfile::tempdir().unwrap();
-        let path = file(temporary.path());
-        let whole = fs::read(&path).unwrap();
-        let home = Home::at(temporary.path().join("home")).unwrap();
-        let config = ClusterConfig::new("new".parse().unwrap(), 3);
-        let refused = |bytes: &[u8], says: &str| {
-            fs::write(&path, bytes).unwrap();
-            let error = restore(&home, &config, &path, &mut |_| {}).unwrap_err().to_string();
-            assert!(error.contains(says) && error.contains("backup"), "{error}");
-            assert!(!home.path().exists(), "nothing was created");
-        };
-        for at in 0..whole.len() {
-            let mut bytes = whole.clone();
-            bytes[at] ^= 4;
-            refused(&bytes, "offset");
-        }
-        refused(&whole[..whole.len() - 1], "ends here");
-        refused(&whole[..10], "cut off after 10 bytes");
-        refused(&[], "cut off after 0 bytes");
-        refused(&[&whole[..], b"x"].concat(), "follows the end marker");
-    }
-}
+mod tests;

@@ -41,13 +41,15 @@ use serde::{Deserialize, Serialize};
 use super::daemon::{Inner, Phase, Supervisor};
 use super::process::Identity;
 use super::refused::Refused;
-use crate::chaos::{
+use kvraft_api::control::{Action, NodeClient, NodeState, State, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{
     ClusterProgress, ClusterView, DirectedLink, Fault, FaultId, FaultSpec, FaultTable, Healed,
     Injection, NodeFault,
 };
-use crate::config::{Address, replace_file};
-use crate::control::{Action, NodeClient, NodeState, State, unix_millis};
-use crate::types::NodeId;
+use kvraft_engine::config::{Address, replace_file};
+
+const LOG_TARGET: &str = "kvraft::supervisor::chaos";
 
 /// Maximum number of active faults.
 const MAX_FAULTS: usize = 256;
@@ -424,7 +426,10 @@ impl Supervisor {
             false => replace_file(&path, table.to_json().as_bytes()),
         };
         if let Err(error) = written {
-            tracing::error!(node = %id, %error, "cannot write {}", path.display());
+            tracing::error!(
+                target: LOG_TARGET, node = %id, %error,
+                "cannot write {}", path.display()
+            );
         }
     }
 

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use tokio::sync::{Mutex, watch};
-use tokio::time::Instant as Moment;
+use tokio::time::Instant as TokioInstant;
 
 use super::chaos::EndedFault;
 use super::events::{EventLog, KINDS};
@@ -31,10 +31,12 @@ use super::monitoring::{Sidecar, SidecarRuntime};
 use super::process::Process;
 use super::state::{NodeRecord, StateFile};
 use super::throughput::ThroughputHistory;
-use crate::chaos::{Fault, FaultId};
-use crate::config::{ClusterConfig, ClusterDirectory};
-use crate::control::{NodeStatus, Role, State, Stopped, unix_millis};
-use crate::types::{Instant, NodeId, Term};
+use kvraft_api::control::{NodeStatus, Role, State, Stopped, unix_millis};
+use kvraft_consensus::types::{Instant, NodeId, Term};
+use kvraft_engine::chaos::{Fault, FaultId};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory};
+
+const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 
 /// Supervisor of one cluster.
 pub struct Supervisor {
@@ -49,7 +51,7 @@ pub struct Supervisor {
     pub(super) membership: Mutex<()>,
     /// Recent throughput of the cluster.
     pub(super) throughput: RefCell<ThroughputHistory>,
-    origin: Moment,
+    origin: TokioInstant,
     /// Signals a change of a node's state.
     changed: watch::Sender<u64>,
     /// Signals any visible change.
@@ -164,7 +166,7 @@ impl Supervisor {
             kvnode,
             membership: Mutex::new(()),
             throughput: RefCell::default(),
-            origin: Moment::now(),
+            origin: TokioInstant::now(),
             changed: watch::Sender::new(0),
             updates: watch::Sender::new(0),
             saved: watch::Sender::new(0),
@@ -178,7 +180,7 @@ impl Supervisor {
     }
 
     /// Converts a lifecycle's time to a runtime instant.
-    pub(super) fn runtime_instant(&self, instant: Instant) -> Moment {
+    pub(super) fn runtime_instant(&self, instant: Instant) -> TokioInstant {
         self.origin + instant.0
     }
 
@@ -210,7 +212,7 @@ impl Supervisor {
 
     fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
         debug_assert!(KINDS.contains(&kind), "{kind} is not a known event kind");
-        tracing::info!(node = node.map(|node| node.0), kind, "{detail}");
+        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
         self.inner.borrow_mut().events.record(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);
         self.mark_dirty();
@@ -258,7 +260,10 @@ impl Supervisor {
                 LifecycleAction::Send(signal) => {
                     let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));
                     if let Err(error) = sent {
-                        tracing::error!(node = %id, ?signal, %error, "cannot send a signal");
+                        tracing::error!(
+                            target: LOG_TARGET, node = %id, ?signal, %error,
+                            "cannot send a signal"
+                        );
                     }
                 }
                 LifecycleAction::Spawn(reason) => self.spawn(id, reason),
@@ -381,14 +386,16 @@ impl Supervisor {
                 let path = self.directory.supervisor_json();
                 let written = tokio::task::spawn_blocking(move || {
                     if let Some(Err(error)) = events.map(|events| events.sync_data()) {
-                        tracing::warn!(%error, "cannot sync the history");
+                        tracing::warn!(target: LOG_TARGET, %error, "cannot sync the history");
                     }
                     state.write(&path)
                 });
                 match written.await {
                     Ok(Ok(())) => {}
-                    Ok(Err(error)) => tracing::error!("{error}"),
-                    Err(error) => tracing::error!(%error, "cannot write the state"),
+                    Ok(Err(error)) => tracing::error!(target: LOG_TARGET, "{error}"),
+                    Err(error) => {
+                        tracing::error!(target: LOG_TARGET, %error, "cannot write the state")
+                    }
                 }
                 self.saved.send_replace(version);
                 continue;

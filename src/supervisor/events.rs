@@ -14,10 +14,12 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use crate::chaos::Fault;
-use crate::config::ClusterDirectory;
-use crate::control::Event;
-use crate::types::NodeId;
+use kvraft_api::control::Event;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::Fault;
+use kvraft_engine::config::ClusterDirectory;
+
+const LOG_TARGET: &str = "kvraft::supervisor::events";
 
 /// Number of events kept in memory.
 const MAX_RECENT_EVENTS: usize = 4096;
@@ -29,12 +31,11 @@ const FILE_BYTES: u64 = 1 << 20;
 const DETAIL_BYTES: usize = 2048;
 
 /// All kinds of events.
-pub const KINDS: [&str; 38] = [
+pub const KINDS: [&str; 37] = [
     "alert-fires",
     "alert-over",
     "cluster-down",
     "cluster-going-down",
-    "cluster-moved",
     "cluster-recovered",
     "cluster-up",
     "fault-began",
@@ -135,7 +136,10 @@ impl EventLog {
         match file.write_all(line) {
             Ok(()) => self.bytes += line.len() as u64,
             Err(error) => {
-                tracing::warn!(%error, path = %self.path.display(), "cannot write the history");
+                tracing::warn!(
+                    target: LOG_TARGET, %error, path = %self.path.display(),
+                    "cannot write the history"
+                );
             }
         }
     }
@@ -166,7 +170,10 @@ impl EventLog {
         if self.bytes >= self.rotate_at {
             let rotated = fs::rename(&self.path, &self.older).and_then(|()| self.reopen());
             if let Err(error) = rotated {
-                tracing::warn!(%error, path = %self.path.display(), "cannot rotate the history");
+                tracing::warn!(
+                    target: LOG_TARGET, %error, path = %self.path.display(),
+                    "cannot rotate the history"
+                );
             }
         }
         if let Ok(mut line) = serde_json::to_vec(&event) {

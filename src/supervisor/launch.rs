@@ -23,8 +23,8 @@ use super::spawn::{
     ProgramNotFound, detached, last_lines, last_lines_from, open_stderr_file, program,
 };
 use super::state::{Mode, StateError, StateFile};
-use crate::config::{Address, ClusterDirectory, ConfigError, LayoutError};
-use crate::control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_api::control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_engine::config::{Address, ClusterDirectory, ConfigError, LayoutError};
 
 mod create;
 mod disk_reserve;
@@ -69,7 +69,7 @@ pub enum LaunchError {
     /// The files are intact, but this program cannot read them.
     #[error(
         "a newer kvraft{build} wrote {} (format version {version}), but this is kvraft {}: use the \
-         newer one", path.display(), crate::observe::VERSION
+         newer one", path.display(), kvraft_api::observe::VERSION
     )]
     Newer { path: PathBuf, build: String, version: u64 },
     #[error("there is no cluster `{name}`: `kvctl cluster up --name {name}` creates one")]

@@ -4,7 +4,8 @@
 //! the request. The response is then "refused", which means no effect, or "unknown": the change may
 //! take effect at once, later or never.
 //!
-//! So the supervisor does not rely on responses. It pursues a [`MembershipGoal`] and repeats these steps:
+//! So the supervisor does not rely on responses. It pursues a [`MembershipGoal`] and repeats these
+//! steps:
 //!
 //! 1. Read the leader's configuration.
 //! 2. If the goal is reached there and committed, stop. It does not matter who made the change.
@@ -21,16 +22,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::Instant as Moment;
+use tokio::time::Instant as TokioInstant;
 
 use super::daemon::{Phase, Supervisor};
-use crate::config::Address;
-use crate::consensus::MembershipChange;
-use crate::control::{
+use kvraft_api::control::{
     ControlError, LeaderTransfer, NodeClient, NodeStatus, Role, SnapshotResult, State, unix_millis,
 };
-use crate::replica::{AdminRequest, AdminResult};
-use crate::types::NodeId;
+use kvraft_consensus::MembershipChange;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::Address;
+use kvraft_engine::replica::{AdminRequest, AdminResult};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -92,8 +93,8 @@ impl MembershipGoal {
 }
 
 /// Returns the time left until `deadline`.
-fn time_left(deadline: Moment) -> Duration {
-    deadline.saturating_duration_since(Moment::now())
+fn time_left(deadline: TokioInstant) -> Duration {
+    deadline.saturating_duration_since(TokioInstant::now())
 }
 
 impl Supervisor {
@@ -115,12 +116,15 @@ impl Supervisor {
     }
 
     /// Waits for a leader.
-    pub(super) async fn wait_for_leader(&self, deadline: Moment) -> Result<NodeStatus, GoalError> {
+    pub(super) async fn wait_for_leader(
+        &self,
+        deadline: TokioInstant,
+    ) -> Result<NodeStatus, GoalError> {
         loop {
             if let Some(view) = self.leader_status().await {
                 return Ok(view);
             }
-            if Moment::now() >= deadline {
+            if TokioInstant::now() >= deadline {
                 return Err(GoalError::Unfinished("there is no leader".into()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -149,13 +153,13 @@ impl Supervisor {
     pub(super) async fn wait_for_commit(
         &self,
         view: &NodeStatus,
-        deadline: Moment,
+        deadline: TokioInstant,
     ) -> Option<NodeStatus> {
         loop {
             match self.fetch_status(view.node, STATUS_TIMEOUT).await {
                 Ok(now) if now.term != view.term || now.role != Role::Leader => return None,
                 Ok(now) if now.commit_index >= view.last_index => return Some(now),
-                _ if Moment::now() >= deadline => return None,
+                _ if TokioInstant::now() >= deadline => return None,
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
@@ -165,12 +169,12 @@ impl Supervisor {
     pub(super) async fn reach_goal(
         self: &Rc<Self>,
         goal: &MembershipGoal,
-        deadline: Moment,
+        deadline: TokioInstant,
         on_delay: impl Fn(&NodeStatus, &str),
     ) -> Result<NodeStatus, GoalError> {
         let mut missing = "there is no leader".to_owned();
         loop {
-            if Moment::now() >= deadline {
+            if TokioInstant::now() >= deadline {
                 return Err(GoalError::Unfinished(missing));
             }
             self.check_up()?;
@@ -227,10 +231,10 @@ impl Supervisor {
         to: Option<NodeId>,
         timeout: Duration,
     ) -> Result<LeaderTransfer, GoalError> {
-        let deadline = Moment::now() + timeout;
+        let deadline = TokioInstant::now() + timeout;
         let first = self.wait_for_leader(deadline).await?;
         self.check_transfer_target(to, &first)?;
-        let began = Moment::now();
+        let began = TokioInstant::now();
         let mut view = first.clone();
         let mut missing = String::new();
         loop {
@@ -258,14 +262,15 @@ impl Supervisor {
             };
             // After a refusal, the leader may still have changed. Otherwise a change is imminent.
             let time_limit = if refused { RETRY_DELAY } else { STATUS_TIMEOUT };
-            let next = self.next_leader(&view, deadline.min(Moment::now() + time_limit)).await;
+            let next =
+                self.next_leader(&view, deadline.min(TokioInstant::now() + time_limit)).await;
             if let Some(next) = next {
                 if to.is_none_or(|to| to == next.node) {
                     return Ok(self.record_transfer(first.node, &next, began.elapsed()));
                 }
                 view = next;
             }
-            if Moment::now() >= deadline {
+            if TokioInstant::now() >= deadline {
                 let whom = to.map_or_else(|| "another node".to_owned(), |to| format!("node {to}"));
                 let why = format!("node {} still leads instead of {whom}: {missing}", view.node);
                 return Err(GoalError::Unfinished(why));
@@ -306,7 +311,7 @@ impl Supervisor {
     }
 
     /// Waits for a leader of a later term than that of `before`.
-    async fn next_leader(&self, before: &NodeStatus, deadline: Moment) -> Option<NodeStatus> {
+    async fn next_leader(&self, before: &NodeStatus, deadline: TokioInstant) -> Option<NodeStatus> {
         loop {
             for voter in &before.voters {
                 match self.fetch_status(*voter, STATUS_TIMEOUT).await {
@@ -316,7 +321,7 @@ impl Supervisor {
                     _ => {}
                 }
             }
-            if Moment::now() >= deadline {
+            if TokioInstant::now() >= deadline {
                 return None;
             }
             tokio::time::sleep(FAST_POLL_INTERVAL).await;
@@ -346,7 +351,7 @@ impl Supervisor {
         node: Option<NodeId>,
         timeout: Duration,
     ) -> Result<Vec<SnapshotResult>, GoalError> {
-        let deadline = Moment::now() + timeout;
+        let deadline = TokioInstant::now() + timeout;
         let running = |id: &NodeId| {
             let inner = self.inner.borrow();
             inner.nodes.get(id).map(|node| node.lifecycle.state())

@@ -16,7 +16,7 @@ use super::monitoring::{Sidecar, files::MonitoringPaths};
 use super::process::{self, Identity};
 use super::run::{SupervisorError, lock};
 use super::state::StateFile;
-use crate::config::{Address, ClusterDirectory};
+use kvraft_engine::config::{Address, ClusterDirectory};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);

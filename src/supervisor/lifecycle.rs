@@ -25,38 +25,18 @@
 //! - Exit code 78 means that the node refuses its configuration or data. A restart cannot help and
 //!   could hide the problem from the operator.
 
+mod exit;
+
 use std::collections::VecDeque;
-use std::fmt;
 use std::time::Duration;
 
-use crate::config::Supervision;
-use crate::control::{Action, State};
-use crate::types::Instant;
+pub use exit::Exit;
+use kvraft_api::control::{Action, State};
+use kvraft_consensus::types::Instant;
+use kvraft_engine::config::Supervision;
 
 /// Exit code of a node that refuses its configuration or data (`EX_CONFIG`).
 pub const EXIT_REFUSED: i32 = 78;
-
-/// Exit status of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    Code(i32),
-    Signal(i32),
-    /// The process was not a child of this supervisor, so its status is unknown.
-    Unknown,
-}
-
-impl fmt::Display for Exit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Exit::Code(code) => write!(f, "exit code {code}"),
-            Exit::Signal(number) => match nix::sys::signal::Signal::try_from(*number) {
-                Ok(signal) => write!(f, "signal {number} ({signal})"),
-                Err(_) => write!(f, "signal {number}"),
-            },
-            Exit::Unknown => f.write_str("unknown"),
-        }
-    }
-}
 
 /// Signal that the supervisor sends to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@
 //!
 //! # Design
 //!
-//! - The supervisor records the intended membership first ([`MembershipIntent`]) and then carries it out.
-//!   The actual membership is in the log. The status shows both. A repeated request skips the steps
-//!   that are already done.
+//! - The supervisor records the intended membership first ([`MembershipIntent`]) and then carries
+//!   it out. The actual membership is in the log. The status shows both. A repeated request skips
+//!   the steps that are already done.
 //! - Ids are never reused. A node that failed to join keeps its id, and so does a removed node.
 //! - A node joins as a learner with an empty log, so it does not affect the quorum. It gets a vote
 //!   once it has caught up; the core refuses to promote it earlier.
@@ -22,16 +22,18 @@ use std::rc::Rc;
 use std::time::Duration;
 use std::{fs, io};
 
-use tokio::time::Instant as Moment;
+use tokio::time::Instant as TokioInstant;
 
 use super::daemon::{SupervisedNode, Supervisor};
 use super::launch::removal;
 use super::leader::{GoalError, MembershipGoal};
 use super::node_actions::{START_TIMEOUT, remove_sockets};
 use super::state::Retirement;
-use crate::config::MAX_NODES;
-use crate::control::{MembershipIntent, NodeStatus, State, unix_millis};
-use crate::types::NodeId;
+use kvraft_api::control::{MembershipIntent, NodeStatus, State, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::MAX_NODES;
+
+const LOG_TARGET: &str = "kvraft::supervisor::membership";
 
 /// Maximum wait for a leader before anything is created for a new node.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -76,7 +78,7 @@ impl Supervisor {
     /// Waits until no other membership change is under way.
     async fn lock_membership(
         &self,
-        deadline: Moment,
+        deadline: TokioInstant,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
         let turn = tokio::time::timeout_at(deadline, self.membership.lock()).await;
         turn.map_err(|_| GoalError::Refused("another membership change is in progress".into()))
@@ -89,7 +91,7 @@ impl Supervisor {
         learner: bool,
         timeout: Duration,
     ) -> Result<NodeId, GoalError> {
-        let deadline = Moment::now() + timeout;
+        let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         let id = match node {
@@ -120,7 +122,7 @@ impl Supervisor {
         id: NodeId,
         timeout: Duration,
     ) -> Result<(), GoalError> {
-        let deadline = Moment::now() + timeout;
+        let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         if !self.inner.borrow().nodes.contains_key(&id) {
@@ -145,7 +147,7 @@ impl Supervisor {
     async fn promote(
         self: &Rc<Self>,
         id: NodeId,
-        deadline: Moment,
+        deadline: TokioInstant,
         progress: &ProgressMessage<'_>,
     ) -> Result<(), GoalError> {
         progress.report("is being promoted to a voter");
@@ -164,7 +166,7 @@ impl Supervisor {
         purge: bool,
         timeout: Duration,
     ) -> Result<(), GoalError> {
-        let deadline = Moment::now() + timeout;
+        let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
         self.check_up()?;
         if !self.inner.borrow().nodes.contains_key(&id) {
@@ -179,7 +181,7 @@ impl Supervisor {
             // If the transfer fails, the cluster is without a leader for one election timeout. That
             // is acceptable.
             let time_limit =
-                TRANSFER_TIMEOUT.min(deadline.saturating_duration_since(Moment::now()));
+                TRANSFER_TIMEOUT.min(deadline.saturating_duration_since(TokioInstant::now()));
             let _ = self.transfer(None, time_limit).await;
         }
         progress.report("is being removed");
@@ -214,7 +216,7 @@ impl Supervisor {
     /// Returns a node that has not finished joining, or creates a new one.
     async fn find_or_create_joining_node(
         self: &Rc<Self>,
-        deadline: Moment,
+        deadline: TokioInstant,
     ) -> Result<NodeId, GoalError> {
         let unfinished = {
             let inner = self.inner.borrow();
@@ -232,7 +234,7 @@ impl Supervisor {
         }
         // Without a leader, the node could not join, so nothing is created.
         let view =
-            self.wait_for_leader(deadline.min(Moment::now() + self.leader_timeout())).await?;
+            self.wait_for_leader(deadline.min(TokioInstant::now() + self.leader_timeout())).await?;
         // Clients of the etcd API can add members too. The supervisor's records do not contain
         // those.
         let members = [&view.voters, &view.learners, &view.outgoing].into_iter().flatten();
@@ -259,7 +261,7 @@ impl Supervisor {
     async fn start_joining_node(
         self: &Rc<Self>,
         id: NodeId,
-        deadline: Moment,
+        deadline: TokioInstant,
         progress: &ProgressMessage<'_>,
     ) -> Result<(), GoalError> {
         progress.report("is starting");
@@ -270,7 +272,7 @@ impl Supervisor {
             self.transition(id, |node, _| node.up());
         }
         let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
-        let time_limit = START_TIMEOUT.min(deadline.saturating_duration_since(Moment::now()));
+        let time_limit = START_TIMEOUT.min(deadline.saturating_duration_since(TokioInstant::now()));
         self.wait_until(time_limit, settled).await;
         match state() {
             Some(State::Running) => Ok(()),
@@ -289,7 +291,7 @@ impl Supervisor {
         &self,
         view: &NodeStatus,
         id: NodeId,
-        deadline: Moment,
+        deadline: TokioInstant,
         progress: &ProgressMessage<'_>,
     ) -> Result<(), GoalError> {
         let target = view.last_index;
@@ -306,7 +308,7 @@ impl Supervisor {
                 progress.report(format!("is catching up: {has} of {of} entries ({})", peer.state));
                 missing = format!("node {id} has caught up with {has} of {of} entries");
             }
-            if Moment::now() >= deadline {
+            if TokioInstant::now() >= deadline {
                 return Err(GoalError::Unfinished(missing));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -383,7 +385,7 @@ impl Supervisor {
             };
             view.voters.iter().filter(follows).count() * 2 > view.voters.len()
         };
-        let deadline = Moment::now() + self.leader_timeout();
+        let deadline = TokioInstant::now() + self.leader_timeout();
         let stands = |inner: &super::daemon::Inner| {
             inner.state.nodes.get(&id).is_some_and(|it| it.standing == MembershipIntent::Member)
         };
@@ -398,7 +400,7 @@ impl Supervisor {
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
         self.record_event(Some(id), "member-removed", "by a client of etcd's API");
         if let Err(unmet) = self.retire(id).await {
-            tracing::warn!(node = %id, ?unmet, "cannot stop a removed node");
+            tracing::warn!(target: LOG_TARGET, node = %id, ?unmet, "cannot stop a removed node");
         }
     }
 
@@ -416,7 +418,7 @@ impl Supervisor {
         let retired = node_directory.path().join("retired.toml");
         match fs::rename(node_directory.node_toml(), &retired) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "cannot write {}", retired.display());
+                tracing::warn!(target: LOG_TARGET, %error, "cannot write {}", retired.display());
             }
             _ => {}
         }

@@ -9,11 +9,11 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::events::KINDS;
 use super::lifecycle::StartReason;
-use crate::chaos::{Fault, HIDDEN, LINK_KINDS, NODE_KINDS};
-use crate::control::{ClusterStatus, State, VerdictReport};
-use crate::observe::{MetricError, Registry};
-use crate::types::NodeId;
-use crate::verify::judge::Property;
+use kvraft_api::control::{ClusterStatus, State, VerdictReport};
+use kvraft_api::observe::{MetricError, Registry};
+use kvraft_checker::judge::Property;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, HIDDEN, LINK_KINDS, NODE_KINDS};
 
 /// Possible verdicts of a trial.
 pub(super) const VERDICTS: [&str; 3] = ["valid", "violation", "unknown"];

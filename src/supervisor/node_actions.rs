@@ -6,8 +6,10 @@ use std::time::Duration;
 use super::daemon::{Phase, Supervisor};
 use super::process;
 use super::refused::Refused;
-use crate::control::{Action, State, Stopped};
-use crate::types::NodeId;
+use kvraft_api::control::{Action, State, Stopped};
+use kvraft_consensus::types::NodeId;
+
+const LOG_TARGET: &str = "kvraft::supervisor::act";
 
 /// Maximum wait for a leader if an action names "the leader". An election may be under way.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -227,7 +229,7 @@ impl Supervisor {
             let stop =
                 |node: &mut super::lifecycle::Lifecycle, now| node.act(now, Action::Stop, grace);
             if let Err(why) = self.try_transition(*id, stop) {
-                tracing::error!(node = %id, why, "cannot stop the node");
+                tracing::error!(target: LOG_TARGET, node = %id, why, "cannot stop the node");
             }
         }
         let gone = || {
@@ -260,7 +262,12 @@ impl Supervisor {
             let node_directory = self.directory.node(*id);
             match process::running("kvnode", &node_directory.node_toml()) {
                 Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
-                Err(error) => tracing::warn!(node = %id, %error, "cannot list stray processes"),
+                Err(error) => {
+                    tracing::warn!(
+                        target: LOG_TARGET, node = %id, %error,
+                        "cannot list stray processes"
+                    )
+                }
             }
             remove_sockets(&node_directory);
         }
@@ -268,11 +275,14 @@ impl Supervisor {
 }
 
 /// Removes the socket files that a node left behind.
-pub(super) fn remove_sockets(node_directory: &crate::config::NodeDirectory) {
+pub(super) fn remove_sockets(node_directory: &kvraft_engine::config::NodeDirectory) {
     for socket in node_directory.sockets() {
         match std::fs::remove_file(&socket) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, path = %socket.display(), "cannot remove a socket");
+                tracing::warn!(
+                    target: LOG_TARGET, %error, path = %socket.display(),
+                    "cannot remove a socket"
+                );
             }
             _ => {}
         }
@@ -283,7 +293,10 @@ fn kill(id: NodeId, stray: &process::Identity) {
     let killed = process::Process::of_identity(stray).and_then(|process| {
         process.map_or(Ok(()), |process| process.send(super::lifecycle::Signal::Kill))
     });
-    tracing::warn!(node = %id, pid = stray.pid, ?killed, "killed a stray process");
+    tracing::warn!(
+        target: LOG_TARGET, node = %id, pid = stray.pid, ?killed,
+        "killed a stray process"
+    );
 }
 
 /// True if a start has succeeded or failed.

@@ -30,8 +30,10 @@ use super::launch::port_holder;
 use super::lifecycle::{EXIT_REFUSED, Exit, StartReason};
 use super::process::Process;
 use super::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
-use crate::control::State;
-use crate::types::NodeId;
+use kvraft_api::control::State;
+use kvraft_consensus::types::NodeId;
+
+const LOG_TARGET: &str = "kvraft::supervisor::start";
 
 /// Timeout of `kvnode init`, which writes one small file.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,7 +74,7 @@ impl Supervisor {
             inner.state.write_node_config(&self.config, &self.directory, id)
         };
         if let Err(error) = written {
-            tracing::warn!(node = %id, "{error}");
+            tracing::warn!(target: LOG_TARGET, node = %id, "{error}");
         }
         self.write_faults(id);
         if let Err((why, permanent)) = self.initialise(id).await {
@@ -199,7 +201,10 @@ impl Supervisor {
         let this = self.clone();
         tokio::task::spawn_local(async move {
             let exit = process.ended().await.unwrap_or_else(|error| {
-                tracing::error!(node = %id, %error, "cannot wait for the node's process to exit");
+                tracing::error!(
+                    target: LOG_TARGET, node = %id, %error,
+                    "cannot wait for the node's process to exit"
+                );
                 Exit::Unknown
             });
             this.exited(id, exit, stderr_offset);

@@ -15,15 +15,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use crate::config::Durability;
-use crate::consensus::raft::HardState;
-use crate::consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
-use crate::kv::StateMachine;
-use crate::storage::{
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::types::{LogIndex, Term, WriteId};
+use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
+use kvraft_engine::config::Durability;
+use kvraft_engine::kv::StateMachine;
+use kvraft_engine::storage::{
     Completion, Disk, DiskError, FileDisk, Identity, LogError, LogEvent, LogOptions, Operation,
     OperationId, Outcome, Recovered, SegmentLog,
 };
-use crate::types::{LogIndex, Term, WriteId};
 
 /// Timeout of a disk operation.
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -153,7 +153,8 @@ impl OpenLog {
         let deadline = Instant::now() + DISK_TIMEOUT;
         loop {
             self.log.flush();
-            let now = crate::types::Instant(Duration::from_secs(1) + self.began.elapsed());
+            let now =
+                kvraft_consensus::types::Instant(Duration::from_secs(1) + self.began.elapsed());
             let events = self.log.poll(now).map_err(|source| OfflineError::Log {
                 directory: self.directory.clone(),
                 source,
@@ -266,7 +267,7 @@ fn read_back(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{ClusterId, NodeId};
+    use kvraft_consensus::types::{ClusterId, NodeId};
 
     const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(2) };
 

@@ -16,8 +16,10 @@ use super::daemon::Supervisor;
 use super::lifecycle::Signal;
 use super::process::{Identity, Process};
 use super::spawn::detached;
-use crate::control::unix_millis;
-use crate::types::NodeId;
+use kvraft_api::control::unix_millis;
+use kvraft_consensus::types::NodeId;
+
+const LOG_TARGET: &str = "kvraft::supervisor::guard";
 
 /// Maximum sleep of a guard, so that it notices a change of the system clock in time.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -100,7 +102,12 @@ impl Supervisor {
             match Process::of_identity(&guard.process) {
                 Ok(Some(process)) => self.watch_guard(guard.node, process),
                 Ok(None) => self.resume_if_slowed(guard.node),
-                Err(error) => tracing::error!(node = %guard.node, %error, "cannot watch the guard"),
+                Err(error) => {
+                    tracing::error!(
+                        target: LOG_TARGET, node = %guard.node, %error,
+                        "cannot watch the guard"
+                    )
+                }
             }
         }
     }
@@ -111,7 +118,10 @@ impl Supervisor {
         let this = self.clone();
         tokio::task::spawn_local(async move {
             if let Err(error) = guard.ended().await {
-                tracing::error!(node = %id, %error, "cannot wait for the node's guard to exit");
+                tracing::error!(
+                    target: LOG_TARGET, node = %id, %error,
+                    "cannot wait for the node's guard to exit"
+                );
             }
             this.resume_if_slowed(id);
         });
@@ -125,7 +135,7 @@ impl Supervisor {
         if self.is_slowed(id)
             && let Some(Err(error)) = process.map(|process| process.send(Signal::Continue))
         {
-            tracing::error!(node = %id, %error, "cannot resume the node");
+            tracing::error!(target: LOG_TARGET, node = %id, %error, "cannot resume the node");
         }
     }
 }
@@ -139,6 +149,6 @@ pub(super) async fn stop_guard(guard: &Identity) {
     };
     let ended: io::Result<()> = end.await;
     if let Err(error) = ended {
-        tracing::warn!(pid = guard.pid, %error, "cannot stop a node's guard");
+        tracing::warn!(target: LOG_TARGET, pid = guard.pid, %error, "cannot stop a node's guard");
     }
 }

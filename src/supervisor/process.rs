@@ -176,7 +176,8 @@ impl Process {
         self.identity.pid
     }
 
-    /// Sends a signal. Succeeds if the process has exited: [`to_completion`](Process::ended) reports that.
+    /// Sends a signal. Succeeds if the process has exited: [`to_completion`](Process::ended)
+    /// reports that.
     pub fn send(&self, signal: Signal) -> io::Result<()> {
         use rustix::process::Signal as Number;
         let number = match signal {

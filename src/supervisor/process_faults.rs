@@ -22,9 +22,11 @@ use super::daemon::Supervisor;
 use super::lifecycle::Signal;
 use super::pause_guard::stop_guard;
 use super::process::Process;
-use crate::chaos::{Fault, FaultId, NodeFault};
-use crate::control::{Action, State, unix_millis};
-use crate::types::NodeId;
+use kvraft_api::control::{Action, State, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, FaultId, NodeFault};
+
+const LOG_TARGET: &str = "kvraft::supervisor::node_faults";
 
 /// Maximum wait for a process to exit after SIGKILL.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -187,7 +189,7 @@ impl Supervisor {
         };
         // The node may already run again, or be gone.
         if let Err(why) = done {
-            tracing::info!(node = %id, why, "nothing to undo on the node");
+            tracing::info!(target: LOG_TARGET, node = %id, why, "nothing to undo on the node");
         }
         // If the node was crash-looping because of the fault, start it again.
         let gave_up = state == Some(State::CrashLooping);
@@ -195,7 +197,7 @@ impl Supervisor {
             && others.is_empty()
             && let Err(why) = self.act(Some(id), Action::Start).await
         {
-            tracing::warn!(node = %id, why, "cannot restart the node");
+            tracing::warn!(target: LOG_TARGET, node = %id, why, "cannot restart the node");
         }
     }
 
@@ -223,7 +225,10 @@ impl Supervisor {
                 _ => Ok(()),
             };
             if let Err(why) = done {
-                tracing::error!(node = %id, why, "cannot apply fault {}", fault.id);
+                tracing::error!(
+                    target: LOG_TARGET, node = %id, why,
+                    "cannot apply fault {}", fault.id
+                );
             }
         }
     }
@@ -254,7 +259,10 @@ impl Supervisor {
                     _ => Ok(()),
                 };
                 if let Err(why) = done {
-                    tracing::error!(node = %id, why, "cannot apply fault {}", fault.id);
+                    tracing::error!(
+                        target: LOG_TARGET, node = %id, why,
+                        "cannot apply fault {}", fault.id
+                    );
                 }
             }
         }
@@ -279,7 +287,10 @@ impl Supervisor {
             }
             // A node that does not run yet is killed in the next round.
             if let Err(why) = self.act(Some(id), Action::Kill).await {
-                tracing::info!(node = %id, why, "the node has no process to kill");
+                tracing::info!(
+                    target: LOG_TARGET, node = %id, why,
+                    "the node has no process to kill"
+                );
             }
             tokio::time::sleep(every).await;
         }
@@ -326,7 +337,10 @@ impl Supervisor {
         self.wait_until(KILL_TIMEOUT, || self.process(id).is_none()).await;
         if let Some(process) = self.process(id) {
             // SIGKILL cannot be undone, so the fault is active although the process still exists.
-            tracing::warn!(node = %id, pid = process.pid(), "the node is alive after SIGKILL");
+            tracing::warn!(
+                target: LOG_TARGET, node = %id, pid = process.pid(),
+                "the node is alive after SIGKILL"
+            );
         }
         Ok(())
     }

@@ -46,11 +46,11 @@ use super::offline_log::{self, LogSummary, OfflineError};
 use super::process;
 use super::run::{SupervisorError, lock};
 use super::state::{Mode, Retirement, StateError, StateFile};
-use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
-use crate::consensus::Configuration;
-use crate::control::unix_millis;
-use crate::storage::Identity;
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_api::control::unix_millis;
+use kvraft_consensus::Configuration;
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
+use kvraft_engine::storage::Identity;
 
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -249,9 +249,9 @@ fn survivor(node: NodeId, summary: &Result<LogSummary, String>, best: &LogSummar
     }
 }
 
-/// Returns the first entry of `summary` that `best` does not have. An entry is identified by index and
-/// term, and terms never decrease in a log. So the logs diverge at the first index where the terms
-/// differ.
+/// Returns the first entry of `summary` that `best` does not have. An entry is identified by index
+/// and term, and terms never decrease in a log. So the logs diverge at the first index where the
+/// terms differ.
 fn first_divergent_index(summary: &LogSummary, best: &LogSummary) -> Option<LogIndex> {
     let from = summary.snapshot.max(best.snapshot).next();
     let differs = |index: &LogIndex| summary.term_at(*index) != best.term_at(*index);

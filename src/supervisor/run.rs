@@ -42,10 +42,14 @@ use super::server::SupervisorService;
 use super::spawn::{ProgramNotFound, program};
 use super::state::{Mode, StateError, StateFile};
 use super::status::SupervisorProbe;
-use crate::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, create_file};
-use crate::observe::{HttpError, HttpLimits, HttpServer, MetricError, Registry};
-use crate::rpc::{Limits, Server, ServerOptions, TransportError, listen};
-use crate::schema::control_capnp::supervisor;
+use kvraft_api::observe::{HttpError, HttpLimits, HttpServer, MetricError, Registry};
+use kvraft_api::rpc::{Limits, Server, ServerOptions, TransportError, listen};
+use kvraft_engine::config::{
+    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, create_file,
+};
+use kvraft_schema::control_capnp::supervisor;
+
+const LOG_TARGET: &str = "kvraft::supervisor::run";
 
 /// Maximum wait for the last responses to be sent.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -222,7 +226,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
 /// Handles a signal: ends the cluster in the foreground, and only this process in the background.
 async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExit {
     if supervisor.foreground || supervisor.inner.borrow().phase != Phase::Up {
-        tracing::info!("{name}: taking the cluster down");
+        tracing::info!(target: LOG_TARGET, "{name}: taking the cluster down");
         supervisor.down(None).await;
         return SupervisorExit::Down;
     }
@@ -249,7 +253,7 @@ fn watch_owner(pid: u32) -> Result<Option<Process>, SupervisorError> {
     watched.map_err(failed(format!("watch process {pid}")))
 }
 
-type RunningNodes = Vec<(crate::types::NodeId, Process)>;
+type RunningNodes = Vec<(kvraft_consensus::types::NodeId, Process)>;
 
 /// Returns the nodes that are already running.
 fn find_nodes(

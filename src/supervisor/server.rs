@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::daemon::Supervisor;
 use super::leader::GoalError;
-use crate::chaos::{Fault, FaultId, Injection};
-use crate::control::{MAX_GRACE, MonitoringRequest, VerdictReport};
-use crate::schema::control_capnp::supervisor;
-use crate::types::NodeId;
+use kvraft_api::control::{MAX_GRACE, MonitoringRequest, VerdictReport};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, FaultId, Injection};
+use kvraft_schema::control_capnp::supervisor;
 
 /// Maximum number of events in one response.
 const MAX_EVENTS: usize = 1000;

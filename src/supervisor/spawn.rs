@@ -12,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::observe::log::to_text;
+use kvraft_api::observe::log::to_text;
 
 /// Size above which a file for standard error is emptied when a program starts.
 const MAX_STDERR_BYTES: u64 = 256 << 10;

@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 use super::chaos::ChaosState;
 use super::monitoring::MonitoringSettings;
 use super::process::Identity;
-use crate::config::{
+use kvraft_api::control::MembershipIntent;
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory,
     Transport, replace_file,
 };
-use crate::control::MembershipIntent;
-use crate::types::{ClusterId, NodeId};
 
 /// Version of the file format.
 const VERSION: u32 = 1;
@@ -198,7 +198,7 @@ impl StateFile {
         }
         Ok(StateFile {
             version: VERSION,
-            build: crate::observe::VERSION.to_owned(),
+            build: kvraft_api::observe::VERSION.to_owned(),
             cluster: config.id,
             transport: config.transport,
             mode: Mode::Up,
@@ -222,7 +222,7 @@ impl StateFile {
         let mut state: StateFile =
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         // The next write comes from this version.
-        state.build = crate::observe::VERSION.to_owned();
+        state.build = kvraft_api::observe::VERSION.to_owned();
         match state.version {
             VERSION => Ok(Some(state)),
             other => {

@@ -3,11 +3,13 @@
 use std::rc::Rc;
 
 use super::daemon::{Inner, SupervisedNode, Supervisor};
-use crate::chaos::Fault;
-use crate::config::Address;
-use crate::control::{ClusterStatus, MembershipIntent, NodeState, Retired, State, VerdictReport};
-use crate::observe::{ProbeSource, VERSION};
-use crate::types::NodeId;
+use kvraft_api::control::{
+    ClusterStatus, MembershipIntent, NodeState, Retired, State, VerdictReport,
+};
+use kvraft_api::observe::{ProbeSource, VERSION};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::Fault;
+use kvraft_engine::config::Address;
 
 /// Maximum number of a trial's violations that are named in the history.
 const MAX_VIOLATIONS: usize = 8;

@@ -22,9 +22,11 @@ use std::time::Duration;
 
 use super::daemon::Supervisor;
 use super::process::Identity;
-use crate::config::Address;
-use crate::control::{NodeClient, NodeStatus, Role, State, unix_millis};
-use crate::types::NodeId;
+use kvraft_api::control::{NodeClient, NodeStatus, Role, State, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::Address;
+
+const LOG_TARGET: &str = "kvraft::supervisor::poll";
 
 /// Polling interval of a settled cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,7 +80,7 @@ impl Supervisor {
                         self.handle_status(id, &process.identity, status, state);
                     }
                     Err(error) => {
-                        tracing::debug!(node = %id, %error, "no status");
+                        tracing::debug!(target: LOG_TARGET, node = %id, %error, "no status");
                         let paused = process.is_paused() && !self.is_slowed(id);
                         self.handle_poll_failure(id, paused);
                     }
@@ -99,7 +101,7 @@ impl Supervisor {
         &self,
         id: NodeId,
         client: Option<NodeClient>,
-    ) -> Result<(NodeClient, NodeStatus), crate::control::ControlError> {
+    ) -> Result<(NodeClient, NodeStatus), kvraft_api::control::ControlError> {
         let client = match client {
             Some(client) => client,
             None => {

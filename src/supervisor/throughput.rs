@@ -9,8 +9,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::daemon::Supervisor;
-use crate::control::{ServedRequests, State, Throughput, unix_millis};
-use crate::types::NodeId;
+use kvraft_api::control::{ServedRequests, State, Throughput, unix_millis};
+use kvraft_consensus::types::NodeId;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use crate::chaos::{Fault, FaultId, FaultSpec, Injection};
-use crate::control::{HealResult, InjectionResult};
+use kvraft_api::control::{HealResult, InjectionResult};
+use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection};
 
 impl Cluster {
     /// Starts a fault that lasts until it is healed.

@@ -1,8 +1,8 @@
 //! Changes of the members and the leader of a test's cluster.
 
 use super::{Cluster, TIMEOUT, TestError};
-use crate::control::{LeaderTransfer, SnapshotResult};
-use crate::types::NodeId;
+use kvraft_api::control::{LeaderTransfer, SnapshotResult};
+use kvraft_consensus::types::NodeId;
 
 impl Cluster {
     /// Adds a node and waits until it votes. Returns its ID.

@@ -44,22 +44,25 @@ use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
-use crate::client::{Client, ClientError, Options};
-use crate::config::{
+use kvraft_api::client::{Client, ClientError, Options};
+use kvraft_api::control::{Action, ClusterStatus, ControlError, Event, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Home, Transport,
 };
-use crate::control::{Action, ClusterStatus, ControlError, Event, SupervisorClient};
-use crate::replica::Consistency;
-use crate::supervisor::launch::{
+use kvraft_engine::replica::Consistency;
+use kvraft_supervisor::launch::{
     self, LaunchError, RequestedSettings, ShutdownReport, StartOptions, Until,
 };
-use crate::supervisor::leak_check;
-use crate::supervisor::lifecycle::Signal;
-use crate::supervisor::process::{Identity, Process};
-use crate::types::NodeId;
+use kvraft_supervisor::leak_check;
+use kvraft_supervisor::lifecycle::Signal;
+use kvraft_supervisor::process::{Identity, Process};
 
 /// Default time limit for a cluster to become ready, or for a condition to become true.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+
+#[doc(hidden)]
+pub use self::TIMEOUT as PATIENCE;
 
 /// Interval between two checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

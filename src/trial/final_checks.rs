@@ -18,14 +18,14 @@ use super::planned_operation::PlannedOperation;
 use super::verdict::{TrialCheck, Unmet};
 use super::watchers::WatchObservations;
 use super::workload::{WorkloadKind, WorkloadReads};
-use crate::client::prefix_end;
-use crate::config::Address;
-use crate::control::{ClusterStatus, NodeStatus, SupervisorClient};
-use crate::etcd_client::{Client, Options, pb};
-use crate::scenario::ExpectationResult;
-use crate::supervisor::launch::{self, Until};
-use crate::types::{LogIndex, NodeId, Revision};
-use crate::verify::history::{Call, Outcome};
+use kvraft_api::client::prefix_end;
+use kvraft_api::control::{ClusterStatus, NodeStatus, SupervisorClient};
+use kvraft_api::etcd_client::{Client, Options, pb};
+use kvraft_checker::history::{Call, Outcome};
+use kvraft_consensus::types::{LogIndex, NodeId, Revision};
+use kvraft_engine::config::Address;
+use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::launch::{self, Until};
 
 /// Time limit for a cluster without faults to become ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -190,8 +190,8 @@ async fn check_recovery(supervisor: &Address) -> TrialCheck {
 }
 
 /// Reads each key once through each node, with all nodes in parallel. The readers use the lanes of
-/// `history_handle` from `lane` on. A node that does not respond is a violation only if it was known to run:
-/// `seen` is true if the supervisor responded.
+/// `history_handle` from `lane` on. A node that does not respond is a violation only if it was
+/// known to run: `seen` is true if the supervisor responded.
 async fn read_everywhere(
     keys: &[String],
     nodes: &[NodeEndpoints],

@@ -12,7 +12,9 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadKind;
-use crate::verify::history::{Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type};
+use kvraft_checker::history::{
+    Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type,
+};
 
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -252,7 +254,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    use crate::types::LeaseId;
+    use kvraft_consensus::types::LeaseId;
 
     fn asked(process: u64, call: Call) -> Invocation {
         Invocation {

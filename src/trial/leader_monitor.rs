@@ -18,9 +18,9 @@ use tokio::time::sleep;
 use super::disruptions::Disruptions;
 use super::history_handle::HistoryHandle;
 use super::verdict::{TrialCheck, Unmet};
-use crate::config::Address;
-use crate::control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
-use crate::types::{NodeId, Term};
+use kvraft_api::control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
+use kvraft_consensus::types::{NodeId, Term};
+use kvraft_engine::config::Address;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::history_writer::{Invocation, OperationEnd};
-use crate::types::LeaseId;
-use crate::verify::history::{Call, Event, Found, Outcome, Type};
+use kvraft_checker::history::{Call, Event, Found, Outcome, Type};
+use kvraft_consensus::types::LeaseId;
 
 /// State of one lease.
 #[derive(Clone, Copy, Debug)]
@@ -125,10 +125,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::trial::history_handle::HistoryHandle;
-    use crate::trial::planned_operation::PlannedOperation;
-    use crate::trial::workload::WorkloadKind;
-    use crate::verify::judge::{Limits, SubjectVerdict, check_history};
+    use crate::history_handle::HistoryHandle;
+    use crate::planned_operation::PlannedOperation;
+    use crate::workload::WorkloadKind;
+    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
 
     /// Returns the checker's verdicts on a lease of one hour that ends at once.
     fn judged(upset: impl FnOnce(&HistoryHandle), upset_before: bool) -> Vec<SubjectVerdict> {

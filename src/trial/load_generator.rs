@@ -25,11 +25,11 @@ use super::history_writer::{Invocation, OperationEnd};
 use super::node_endpoints::NodeEndpoints;
 use super::watchers::Watchers;
 use super::workload::Workload;
-use crate::client::{Client, Options};
-use crate::config::Address;
-use crate::etcd_client;
-use crate::types::{NodeId, Random};
-use crate::verify::history::Outcome;
+use kvraft_api::client::{Client, Options};
+use kvraft_api::etcd_client;
+use kvraft_checker::history::Outcome;
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_engine::config::Address;
 
 /// Number of operations that a client performs on one node before it switches to another.
 const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;
@@ -60,8 +60,9 @@ pub struct StoppedLoad {
 }
 
 impl LoadGenerator {
-    /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients use the
-    /// next ones. No other trial may use keys that begin with `prefix`. Must run on a `LocalSet`.
+    /// Starts the clients. They use the lanes of `history_handle` from 0 on, and the watch clients
+    /// use the next ones. No other trial may use keys that begin with `prefix`. Must run on a
+    /// `LocalSet`.
     pub fn start(
         workload: &Workload,
         seed: u64,

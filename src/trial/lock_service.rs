@@ -24,9 +24,9 @@ use tokio::time::timeout;
 
 use super::etcd::{error_completion, ok};
 use super::history_writer::OperationEnd;
-use crate::etcd_client::{Client, pb};
-use crate::types::LeaseId;
-use crate::verify::history::{Found, Outcome};
+use kvraft_api::etcd_client::{Client, pb};
+use kvraft_checker::history::{Found, Outcome};
+use kvraft_consensus::types::LeaseId;
 
 /// Time that a client waits for its turn. It is a fraction of the shortest lease, because the lease
 /// gets no keep-alives meanwhile.
@@ -70,12 +70,12 @@ fn unknown(why: &str) -> OperationEnd {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trial::history_handle::HistoryHandle;
-    use crate::trial::history_writer::Invocation;
-    use crate::trial::planned_operation::PlannedOperation;
-    use crate::trial::workload::WorkloadKind;
-    use crate::verify::history::Call;
-    use crate::verify::judge::{Limits, Property, SubjectVerdict, check_history};
+    use crate::history_handle::HistoryHandle;
+    use crate::history_writer::Invocation;
+    use crate::planned_operation::PlannedOperation;
+    use crate::workload::WorkloadKind;
+    use kvraft_checker::history::Call;
+    use kvraft_checker::judge::{Limits, Property, SubjectVerdict, check_history};
 
     /// Records the responses of one lock to clients with leases of one hour, each a process.
     /// Returns the violated property, if there is one.

@@ -1,8 +1,8 @@
 //! Operation that a client is about to perform.
 
 use super::workload::WorkloadKind;
-use crate::types::LeaseId;
-use crate::verify::history::Call;
+use kvraft_checker::history::Call;
+use kvraft_consensus::types::LeaseId;
 
 /// Operation, with the names of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,7 @@ impl PlannedOperation {
     }
 
     /// Returns true if the operation concerns a lease itself.
+    #[deprecated(note = "kvraft no longer uses it")]
     pub fn is_of_lease(&self) -> bool {
         matches!(self.call, Call::Grant(_) | Call::KeepAlive | Call::Revoke)
     }

@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 
-use crate::scenario::ExpectationResult;
-use crate::verify::history::{History, KeyKind};
-use crate::verify::judge::{Property, Subject, SubjectVerdict};
+use kvraft_checker::history::{History, KeyKind};
+use kvraft_checker::judge::{Property, Subject, SubjectVerdict};
+use kvraft_scenario::ExpectationResult;
 
 /// Verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -40,7 +40,10 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
         (false, 1) => "1 key".to_owned(),
         (false, count) => format!("{count} keys"),
     };
-    let violates = |it: &SubjectVerdict| matches!(it, SubjectVerdict::Violated(found) if found.property == property);
+    let violates = |it: &SubjectVerdict| match it {
+        SubjectVerdict::Violated(found) => found.property == property,
+        _ => false,
+    };
     let violated = count(&violates);
     let undecided = count(&|it| matches!(it, SubjectVerdict::Unknown(_)));
     let (held, detail) = match (violated, undecided) {

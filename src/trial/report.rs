@@ -17,9 +17,9 @@ use super::properties::{PropertyVerdict, properties};
 use super::statistics::{Curves, Statistics};
 use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
-use crate::observe::VERSION;
-use crate::verify::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
-use crate::verify::judge::{Subject, SubjectVerdict, Violation};
+use kvraft_api::observe::VERSION;
+use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
+use kvraft_checker::judge::{Subject, SubjectVerdict, Violation};
 
 const TEMPLATE: &str = include_str!("report.html");
 const SCRIPT: &str = include_str!("report.js");

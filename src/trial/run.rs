@@ -14,9 +14,9 @@ use super::nemesis::plan::NemesisPlan;
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
 use super::workload::Workload;
-use crate::config::Address;
-use crate::control::{ControlError, SupervisorClient};
-use crate::types::NodeId;
+use kvraft_api::control::{ControlError, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::Address;
 
 /// Reason why there is no record.
 #[derive(Debug, thiserror::Error)]

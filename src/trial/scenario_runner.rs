@@ -19,14 +19,16 @@ use tokio::time::Instant;
 use super::admin_action::{ResolvedAdminAction, execute};
 use super::history_handle::HistoryHandle;
 use super::nemesis::InjectedFault;
-use crate::chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
-use crate::config::Address;
-use crate::control::{Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
-use crate::scenario::action::{AdminStep, StepAction};
-use crate::scenario::expectation::OperationKind;
-use crate::scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
-use crate::types::{NodeId, Term};
-use crate::verify::history::{Call, History, Operation, Outcome};
+use kvraft_api::control::{
+    Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient,
+};
+use kvraft_checker::history::{Call, History, Operation, Outcome};
+use kvraft_consensus::types::{NodeId, Term};
+use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
+use kvraft_engine::config::Address;
+use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_scenario::expectation::OperationKind;
+use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
 
 /// Polling interval.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(50);

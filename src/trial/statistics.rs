@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::disruptions::DisruptionTotals;
 use super::verdict::TrialRecording;
 use super::watchers::WatchObservations;
-use crate::verify::history::{Call, Count, History, Operation, Outcome};
+use kvraft_checker::history::{Call, Count, History, Operation, Outcome};
 
 /// Maximum number of points on a curve.
 const MAX_BUCKETS: u64 = 300;

@@ -10,11 +10,11 @@ use super::leader_monitor::Leadership;
 use super::nemesis::InjectedFault;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
-use crate::control::{ClusterStatus, ControlError};
-use crate::scenario::ExpectationResult;
-use crate::supervisor::launch::LaunchError;
-use crate::verify::history::History;
-use crate::verify::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_api::control::{ClusterStatus, ControlError};
+use kvraft_checker::history::History;
+use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::launch::LaunchError;
 
 /// Condition that must hold, in addition to a consistent history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -180,7 +180,7 @@ pub struct TrialResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::verify::judge::UnknownReason;
+    use kvraft_checker::judge::UnknownReason;
 
     #[test]
     fn a_failed_expectation_is_a_violation_and_an_unknown_result_is_not_valid() {

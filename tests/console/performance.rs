@@ -61,7 +61,8 @@ fn measure_page_performance() {
     let frames = page.evaluate("window.frames_").as_f64().unwrap() - frames.as_f64().unwrap();
     let a_frame = |name: &str| (after(name) - before(name)) * 1e3 / frames;
     println!(
-        "{frames} frames in {MEASUREMENT_TIME:?}; of each, script {:.3} ms, style {:.3} ms, layout {:.3} ms, \
+        "{frames} frames in {MEASUREMENT_TIME:?}; of each, \
+         script {:.3} ms, style {:.3} ms, layout {:.3} ms, \
          all tasks {:.3} ms; the longest task over 50 ms: {} ms; heap {:.1} MiB",
         a_frame("ScriptDuration"),
         a_frame("RecalcStyleDuration"),

@@ -84,8 +84,8 @@ impl ClusterPair {
         ours
     }
 
-    /// Runs a command like [`ClusterPair::same`], but compares the lines in sorted order, each converted
-    /// by `words`.
+    /// Runs a command like [`ClusterPair::same`], but compares the lines in sorted order, each
+    /// converted by `words`.
     pub fn same_after(&self, arguments: &[&str], words: impl Fn(&str) -> String) -> Vec<String> {
         let outputs = self.each(|side| side.run(arguments, ""));
         let [theirs, ours] = [0, 1].map(|number: usize| {

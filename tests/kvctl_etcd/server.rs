@@ -21,10 +21,10 @@ pub struct TestServer {
 macro_rules! at_each {
     ($($test:ident),* $(,)?) => {
         mod at_an_etcd {
-            $(#[test] fn $test() { super::$test(&crate::place::TestServer::of_etcd()) })*
+            $(#[test] fn $test() { super::$test(&crate::server::TestServer::of_etcd()) })*
         }
         mod at_our_nodes {
-            $(#[test] fn $test() { super::$test(&crate::place::TestServer::of_kvraft()) })*
+            $(#[test] fn $test() { super::$test(&crate::server::TestServer::of_kvraft()) })*
         }
     };
 }

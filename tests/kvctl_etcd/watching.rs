@@ -101,9 +101,8 @@ fn a_watch_fails_over_from_a_stalled_server() {
         first.stall();
         client(&[&etcd.addresses[0]]).put(put("a", "1")).await.unwrap();
         let received = next(&mut watcher).await.unwrap();
-        assert!(
-            matches!(&received, WatchResponse::Interrupted { endpoint, .. } if *endpoint == first.address)
-        );
+        assert!(matches!(&received,
+                WatchResponse::Interrupted { endpoint, .. } if *endpoint == first.address));
         assert_eq!(wait_until_established(&mut watcher).await, Revision(2));
         let WatchResponse::Events { events, .. } = next(&mut watcher).await.unwrap() else {
             panic!()

@@ -4,11 +4,13 @@
 
 mod command_line;
 mod json_fields;
+mod library_paths;
 mod schemas;
 mod stored_data;
 
 /// Programs written against the library of 030d7f8. Only their `main` functions became tests: what
 /// they import and call must stay as it is.
+#[allow(deprecated)]
 mod library {
     mod a_cluster_survives_its_leader;
     mod etcd_client;

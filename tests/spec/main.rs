@@ -43,6 +43,7 @@ mod disk;
 mod explore;
 mod full;
 mod history;
+mod interner;
 mod mutants;
 mod node;
 mod properties;

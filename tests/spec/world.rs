@@ -7,8 +7,6 @@
 //! handles each event in each node state only once. After that the result is looked up.
 
 use std::collections::HashMap;
-use std::hash::Hash;
-use std::sync::Arc;
 
 use kvraft::consensus::raft::Message;
 use kvraft::consensus::raft::canonical::{FAR, LATE, NOW};
@@ -18,39 +16,9 @@ use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 use crate::bounds::{Bounds, Elections, Network};
 use crate::disk::{Disk, Log};
 use crate::history::History;
+use crate::interner::Interner;
 use crate::node::{Event, Node, NodeFacts, Outcome, SnapshotRegistry, apply_event};
 use crate::properties::{self, State};
-
-/// Numbered values, in the order in which they were first seen.
-pub struct Interner<T> {
-    values: Vec<Arc<T>>,
-    numbers: HashMap<Arc<T>, u32>,
-}
-
-impl<T: Hash + Eq> Interner<T> {
-    fn new() -> Interner<T> {
-        Interner { values: Vec::new(), numbers: HashMap::new() }
-    }
-
-    /// Returns the number of a value, and true if the value is new.
-    fn intern(&mut self, value: T) -> (u32, bool) {
-        if let Some(number) = self.numbers.get(&value) {
-            return (*number, false);
-        }
-        let (number, value) = (self.values.len() as u32, Arc::new(value));
-        self.values.push(value.clone());
-        self.numbers.insert(value, number);
-        (number, true)
-    }
-
-    pub fn get(&self, number: u32) -> &Arc<T> {
-        &self.values[number as usize]
-    }
-
-    pub fn len(&self) -> usize {
-        self.values.len()
-    }
-}
 
 /// Number of events of each kind that may still happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

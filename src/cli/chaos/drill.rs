@@ -7,23 +7,23 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::cli::check::run_blocking;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::{self, short_duration};
-use crate::cli::verify;
-use crate::cli::verify::output_files::{self, OutputFileArgs, OutputFiles};
-use crate::cli::verify::supervisor_watchdog::SupervisorWatchdog;
-use crate::cli::{Global, connection};
-use crate::scenario::ExpectationResult;
-use crate::supervisor::launch::StartOptions;
-use crate::trial::drill::exercise::{EXERCISES, Exercise, exercise};
-use crate::trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
-use crate::trial::statistics::Gap;
-use crate::trial::{Statistics, TrialRecording, TrialVerdict, report};
-use crate::types::Random;
-use crate::verify::judge::{Limits, SubjectVerdict};
+use crate::check::run_blocking;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format, Progress};
+use crate::units::{self, short_duration};
+use crate::verify;
+use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
+use crate::verify::supervisor_watchdog::SupervisorWatchdog;
+use crate::{Global, connection};
+use kvraft_checker::judge::{Limits, SubjectVerdict};
+use kvraft_consensus::types::Random;
+use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::launch::StartOptions;
+use kvraft_trial::drill::exercise::{EXERCISES, Exercise, exercise};
+use kvraft_trial::drill::{Drill, DrillOptions, Score, cancel, check_preconditions};
+use kvraft_trial::statistics::Gap;
+use kvraft_trial::{Statistics, TrialRecording, TrialVerdict, report};
 
 /// Practise repairing an unknown failure, and see how well it went
 ///
@@ -99,7 +99,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let directory = connection::directory(global)?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
-    check_preconditions(&crate::cli::cluster::supervisor(global).await?).await?;
+    check_preconditions(&crate::cluster::supervisor(global).await?).await?;
     let output_files =
         OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
     let supervisor = directory.supervisor_address();
@@ -147,7 +147,9 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
             Progress::spinner("the drill is over; reading every key through every node");
         tokio::select! {
             record = trial.finish() => record?,
-            () = interrupt.signalled() => return Err(verify::interrupted_failure(global, &output_files)),
+            () = interrupt.signalled() => {
+                return Err(verify::interrupted_failure(global, &output_files));
+            }
         }
     };
     record.injuries.push(injected_fault);

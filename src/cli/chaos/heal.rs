@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::units::short_duration;
-use crate::cli::{Global, cluster};
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use crate::units::short_duration;
+use crate::{Global, cluster};
 
 pub async fn run(global: &Global, command: super::Heal) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;

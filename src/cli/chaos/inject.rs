@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use super::nodes::NodeFaultArgs;
 use super::{Chaos, FaultOptions, LinkFaultArgs};
-use crate::chaos::{
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use crate::{Global, cluster};
+use kvraft_api::control::{ControlError, InjectionResult};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{
     FaultSpec, Injection, Links, NodeFault, ParseError, SpannedSelector, groups, links,
 };
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::{Global, cluster};
-use crate::control::{ControlError, InjectionResult};
-use crate::link::Policy;
-use crate::supervisor::launch::{self, Until};
-use crate::types::NodeId;
+use kvraft_engine::link::Policy;
+use kvraft_supervisor::launch::{self, Until};
 
 /// Time allowed for an election to finish.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -27,7 +27,10 @@ struct FaultArgParser {
 }
 
 impl FaultArgParser {
-    fn groups(&self, text: &str) -> Result<Vec<Vec<crate::chaos::NodeSelector>>, ParseError> {
+    fn groups(
+        &self,
+        text: &str,
+    ) -> Result<Vec<Vec<kvraft_engine::chaos::NodeSelector>>, ParseError> {
         let groups = groups(text)?;
         self.check(text, groups.iter().flatten())?;
         let selectors =
@@ -36,7 +39,7 @@ impl FaultArgParser {
     }
 
     /// Parses nodes with any separator between them.
-    fn nodes(&self, text: &str) -> Result<Vec<crate::chaos::NodeSelector>, ParseError> {
+    fn nodes(&self, text: &str) -> Result<Vec<kvraft_engine::chaos::NodeSelector>, ParseError> {
         Ok(self.groups(text)?.concat())
     }
 
@@ -177,7 +180,7 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     let fault = &injected.fault;
     let span = fault.until_millis.map(|until| until.saturating_sub(fault.since_millis));
     let span = span.map_or("until healed".to_owned(), |millis| {
-        format!("for {}", crate::cli::units::short_duration(Duration::from_millis(millis)))
+        format!("for {}", crate::units::short_duration(Duration::from_millis(millis)))
     });
     let summary = format!("fault {}: {fault}, {span}", fault.id);
     if let Some(warning) = &injected.warning {

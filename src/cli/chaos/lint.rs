@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::output::{self, Format};
-use crate::scenario::{Diagnostic, Scenario, Source, read};
-use crate::sim::scenario_runner::faults::unsupported_steps;
-use crate::text;
+use crate::Global;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format};
+use kvraft_scenario::{Diagnostic, Scenario, Source, read};
+use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_text as text;
 
 /// Maximum size of a scenario file in bytes.
 const MAX_BYTES: u64 = 1 << 20;

@@ -16,8 +16,8 @@ use std::time::Duration;
 use super::Global;
 use super::failure::CommandResult;
 use super::units::{parse_fraction, parse_positive_duration, parse_rate};
-use crate::chaos::{FaultId, Flap, NodeSelector};
-use crate::link::Distribution;
+use kvraft_engine::chaos::{FaultId, Flap, NodeSelector};
+use kvraft_engine::link::Distribution;
 
 /// Subcommands of `kvctl chaos`.
 #[derive(Debug, clap::Subcommand)]

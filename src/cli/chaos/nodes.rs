@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::FaultOptions;
-use crate::chaos::{ClockFault, NodeFault};
-use crate::cli::units::{
+use crate::units::{
     parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_size,
 };
-use crate::storage::DiskFaultPolicy;
+use kvraft_engine::chaos::{ClockFault, NodeFault};
+use kvraft_engine::storage::DiskFaultPolicy;
 
 /// Nodes affected by a fault, and its duration.
 #[derive(Clone, Debug, clap::Args)]

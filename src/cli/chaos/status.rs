@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::chaos::Fault;
-use crate::cli::failure::CommandResult;
-use crate::cli::output::{self, Format};
-use crate::cli::units::{short_duration, since, unix_millis};
-use crate::cli::{Global, cluster};
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use crate::units::{short_duration, since, unix_millis};
+use crate::{Global, cluster};
+use kvraft_engine::chaos::Fault;
 
 /// JSON output of the command.
 #[derive(Serialize)]

@@ -1,8 +1,8 @@
 //! `kvctl check`: checks a recorded history.
 //!
-//! [`verify`](crate::verify) does the work. This module reads the file, enforces the time limit and
-//! prints the verdict. The search runs in its own thread, so that it does not block the progress
-//! bar.
+//! [`verify`](kvraft_checker) does the work. This module reads the file, enforces the time limit
+//! and prints the verdict. The search runs in its own thread, so that it does not block the
+//! progress bar.
 
 pub mod render;
 
@@ -19,9 +19,9 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::Progress;
 use super::units;
-use crate::text::TextReader;
-use crate::verify::history::{History, KeyKind, MAX_LINE, Reader};
-use crate::verify::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
+use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_text::TextReader;
 
 /// Check whether a recorded history is linearizable
 ///

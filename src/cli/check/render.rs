@@ -6,12 +6,12 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use serde::Serialize;
 
 use super::CheckResult;
-use crate::cli::Global;
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Format};
-use crate::cli::units::short_duration;
-use crate::verify::history::{Count, KeyKind};
-use crate::verify::judge::{Property, Subject, SubjectVerdict, UnknownReason, Violation};
+use crate::Global;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::units::short_duration;
+use kvraft_checker::history::{Count, KeyKind};
+use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason, Violation};
 
 #[derive(Serialize)]
 pub struct CheckJson<'a> {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::parse_positive_duration;
-use crate::cli::{Global, connection};
-use crate::supervisor::launch::{self, LaunchError, ShutdownReport};
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format, Progress};
+use crate::units::parse_positive_duration;
+use crate::{Global, connection};
+use kvraft_supervisor::launch::{self, LaunchError, ShutdownReport};
 
 /// Stop every node and the supervisor, and verify that nothing is left running
 ///

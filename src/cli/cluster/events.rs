@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::units::timestamp;
-use crate::control::Event;
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use crate::units::timestamp;
+use kvraft_api::control::Event;
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);

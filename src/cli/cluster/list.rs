@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
-use crate::control::{ClusterStatus, State, SupervisorClient};
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 
 /// Time limit for each supervisor, so that a paused or overloaded one does not hold up the list.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ struct ClusterRow {
     state: &'static str,
     nodes: Option<u32>,
     running: usize,
-    leader: Option<crate::types::NodeId>,
+    leader: Option<kvraft_consensus::types::NodeId>,
     transport: Option<&'static str>,
     directory: std::path::PathBuf,
 }

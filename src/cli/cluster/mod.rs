@@ -19,9 +19,9 @@ pub use up::warn_if_even;
 
 use super::failure::{CommandResult, Failure};
 use super::{Global, connection, output};
-use crate::config::ClusterDirectory;
-use crate::control::{ClusterStatus, ControlError, SupervisorClient};
-use crate::supervisor::launch::{self, LaunchError, StartOptions};
+use kvraft_api::control::{ClusterStatus, ControlError, SupervisorClient};
+use kvraft_engine::config::ClusterDirectory;
+use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Subcommands of `kvctl cluster`.
 #[derive(Debug, clap::Subcommand)]

@@ -5,11 +5,11 @@ use std::io::{self, BufRead, IsTerminal};
 
 use serde::Serialize;
 
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::{Global, connection};
-use crate::supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
-use crate::types::NodeId;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format};
+use crate::{Global, connection};
+use kvraft_consensus::types::NodeId;
+use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost
 ///

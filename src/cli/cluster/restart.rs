@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::{parse_positive_duration, short_duration};
-use crate::control::{Action, ClusterStatus, NodeState, SupervisorClient};
-use crate::types::NodeId;
+use crate::Global;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::output::{self, Format, Progress};
+use crate::units::{parse_positive_duration, short_duration};
+use kvraft_api::control::{Action, ClusterStatus, NodeState, SupervisorClient};
+use kvraft_consensus::types::NodeId;
 
 /// Interval between status requests to the supervisor.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

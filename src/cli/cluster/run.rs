@@ -2,7 +2,8 @@
 //!
 //! # Edge cases
 //!
-//! - *Ctrl-C.* The command decides how to exit (see `subprocess`). The cluster is removed afterwards.
+//! - *Ctrl-C.* The command decides how to exit (see `subprocess`). The cluster is removed
+//!   afterwards.
 //! - *kvctl itself is killed.* The supervisor watches this process. When it exits, for any reason,
 //!   the supervisor removes everything and exits.
 
@@ -14,16 +15,16 @@ use tempfile::TempDir;
 use tokio::process::Child;
 
 use super::up::warn_if_even;
-use crate::cli::Global;
-use crate::cli::env::variables;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Progress};
-use crate::cli::subprocess;
-use crate::cli::units::parse_positive_duration;
-use crate::config::{ClusterConfig, ClusterDirectory, Home, Transport};
-use crate::control::ClusterStatus;
-use crate::supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
+use crate::Global;
+use crate::env::variables;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Progress};
+use crate::subprocess;
+use crate::units::parse_positive_duration;
+use kvraft_api::control::ClusterStatus;
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, Transport};
+use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
 /// Run a command with a temporary cluster
 ///
@@ -39,7 +40,7 @@ Examples:
 pub struct Run {
     /// Number of nodes
     #[arg(short, long, default_value_t = 3, value_name = "N",
-          value_parser = clap::value_parser!(u32).range(1..=i64::from(crate::config::MAX_NODES)))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: u32,
     /// Transport between nodes, and from clients to nodes
     #[arg(long, default_value = "unix", value_name = "unix|tcp")]

@@ -5,12 +5,12 @@ use serde::Serialize;
 use anstyle::{AnsiColor, Style};
 
 use super::{disk, ports};
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::units::{self, short_duration};
-use crate::config::{Address, Durability, SlowMotion};
-use crate::control::{ClusterStatus, NodeState, Role, State};
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use crate::units::{self, short_duration};
+use kvraft_api::control::{ClusterStatus, NodeState, Role, State};
+use kvraft_engine::config::{Address, Durability, SlowMotion};
 
 /// Show the nodes: state, role, progress, endpoints
 ///
@@ -124,7 +124,7 @@ fn slow(slow: SlowMotion) -> String {
 fn row(status: &ClusterStatus, node: &NodeState) -> Vec<String> {
     let none = || "-".to_owned();
     let report = node.report.as_ref().filter(|_| node.state == State::Running);
-    let cell = |pick: fn(&crate::control::NodeStatus) -> u64| {
+    let cell = |pick: fn(&kvraft_api::control::NodeStatus) -> u64| {
         report.map_or_else(none, |report| pick(report).to_string())
     };
     let since = units::since(node.since_millis);

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use super::{down, status};
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::{parse_positive_duration, short_duration};
-use crate::config::{
-    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, SlowMotion, Transport,
+use crate::Global;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format, Progress};
+use crate::units::{parse_positive_duration, short_duration};
+use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
+use kvraft_engine::config::{
+    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, Transport,
 };
-use crate::control::{ClusterStatus, State, SupervisorClient};
-use crate::supervisor::launch::{
+use kvraft_supervisor::launch::{
     self, LaunchError, PortList, Ports, RequestedSettings, StartOptions, Until,
 };
 
@@ -38,7 +38,7 @@ JSON fields: same as `kvctl cluster status`")]
 pub struct Up {
     /// Number of nodes (for a new cluster; default: 5)
     #[arg(short, long, value_name = "N",
-          value_parser = clap::value_parser!(u32).range(1..=i64::from(crate::config::MAX_NODES)))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: Option<u32>,
     /// Transport between nodes, and from clients to nodes (for a new cluster; default: unix)
     #[arg(long, value_name = "unix|tcp")]

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::status;
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::parse_positive_duration;
-use crate::supervisor::launch::{self, Until};
+use crate::Global;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format, Progress};
+use crate::units::parse_positive_duration;
+use kvraft_supervisor::launch::{self, Until};
 
 /// Wait until the cluster has a leader, or until every node is ready
 ///

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 
-use crate::cli::connection::ClusterConnection;
-use crate::cli::failure::Failure;
-use crate::kv::KeyValue;
-use crate::replica::Consistency;
-use crate::types::LeaseId;
+use crate::connection::ClusterConnection;
+use crate::failure::Failure;
+use kvraft_consensus::types::LeaseId;
+use kvraft_engine::kv::KeyValue;
+use kvraft_engine::replica::Consistency;
 
 /// Remaining seconds of each lease, as of the first key attached to it.
 #[derive(Debug, Default)]

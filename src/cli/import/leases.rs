@@ -9,9 +9,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use crate::client::{Client, ClientError};
-use crate::kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
-use crate::types::LeaseId;
+use kvraft_api::client::{Client, ClientError};
+use kvraft_consensus::types::LeaseId;
+use kvraft_engine::kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
 
 /// New leases by the IDs of the old ones.
 #[derive(Debug, Default)]

@@ -8,9 +8,9 @@
 use bytes::Bytes;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-use crate::cli::key_encoding::{RawJsonPair, from_base64, parse_lease};
-use crate::text::why_not_text;
-use crate::types::LeaseId;
+use crate::key_encoding::{RawJsonPair, from_base64, parse_lease};
+use kvraft_consensus::types::LeaseId;
+use kvraft_text::why_not_text;
 
 /// Maximum length of a line in bytes. A record may have 1.5 MiB, and JSON may need six bytes for
 /// each.

@@ -1,14 +1,14 @@
 //! `kvctl lease keep-alive`: renews a lease.
 
 use super::{LeaseOutput, lease_not_found};
-use crate::cli::Global;
-use crate::cli::etcd::{self, EtcdConnectOptions};
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::key_encoding::{format_lease, parse_lease};
-use crate::cli::output::{self, Format};
-use crate::etcd_client::GrantedLease;
-use crate::types::LeaseId;
+use crate::Global;
+use crate::etcd::{self, EtcdConnectOptions};
+use crate::failure::{CommandResult, Failure};
+use crate::interrupt::Interrupt;
+use crate::key_encoding::{format_lease, parse_lease};
+use crate::output::{self, Format};
+use kvraft_api::etcd_client::GrantedLease;
+use kvraft_consensus::types::LeaseId;
 
 /// Keep renewing a lease
 ///

@@ -4,11 +4,11 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::Failure;
-use crate::consensus::raft::Raft;
-use crate::node::recorder::spool::{Part, UnwrittenParts};
-use crate::node::recorder::{self, ring};
-use crate::record::{MAX_FILE, Reader, Record, State, Unreadable, block};
+use crate::failure::Failure;
+use kvraft_consensus::raft::Raft;
+use kvraft_engine::record::{MAX_FILE, Reader, Record, State, Unreadable, block};
+use kvraft_node::recorder::spool::{Part, UnwrittenParts};
+use kvraft_node::recorder::{self, ring};
 
 /// Files that existed when the directory was read, oldest first.
 pub struct RecordingFiles {

@@ -6,10 +6,10 @@ use serde::Serialize;
 
 use super::trace::ReplayTrace;
 use super::verdict::{self, NotRecorded, ReplayResult};
-use crate::cli::Global;
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Format};
-use crate::cli::units::timestamp;
+use crate::Global;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::units::timestamp;
 
 #[derive(Serialize)]
 struct ReplayJson<'a> {

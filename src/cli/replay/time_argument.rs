@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::cli::units::{parse_date, parse_duration};
+use crate::units::{parse_date, parse_duration};
 
 const DAY: u64 = 86_400_000_000_000;
 

@@ -1,12 +1,12 @@
 //! Description of the replayed steps in the format of the simulator's traces.
 
 use super::time_argument::TimeWindow;
-use crate::consensus::raft::{Message, Raft};
-use crate::consensus::{Consensus, Effect, Entry, Input, Role};
-use crate::record::ReplayedStep;
-use crate::replica::PeerMessage;
-use crate::sim::format;
-use crate::types::NodeId;
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::types::NodeId;
+use kvraft_consensus::{Consensus, Effect, Entry, Input, Role};
+use kvraft_engine::record::ReplayedStep;
+use kvraft_engine::replica::PeerMessage;
+use kvraft_sim::format;
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 100_000;

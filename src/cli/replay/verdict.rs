@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::files::RecordingFiles;
 use super::trace::ReplayTrace;
-use crate::cli::failure::{Exit, Failure};
-use crate::consensus::raft::Raft;
-use crate::record::{
+use crate::failure::{Exit, Failure};
+use kvraft_consensus::raft::Raft;
+use kvraft_engine::record::{
     Damage, Divergence, Ending, Header, Reader, Replayed, State, Unreadable, replay,
 };
 
@@ -229,7 +229,7 @@ impl ReplayResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{ClusterId, NodeId};
+    use kvraft_consensus::types::{ClusterId, NodeId};
 
     fn file(life: u64, first_step: u64, span: (u64, u64), ending: Ending) -> (Header, Replayed) {
         let header = Header {

@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 use super::{Sim, pool, render};
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format};
-use crate::known_bugs::{self, Bug, EnabledBug};
-use crate::sim::bug_search::{BugSearch, search_for};
-use crate::sim::{self, SimulationOptions};
+use crate::Global;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format};
+use kvraft_consensus::known_bugs::{self, Bug, EnabledBug};
+use kvraft_sim::bug_search::{BugSearch, search_for};
+use kvraft_sim::{self as sim, SimulationOptions};
 
 /// Result of the search for a run in which a bug does harm.
 #[derive(Serialize)]

@@ -15,10 +15,10 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::units;
-use crate::known_bugs::Bug;
-use crate::sim::saved::SavedRun;
-use crate::sim::scenario_runner::faults::unsupported_steps;
-use crate::sim::{Report, Schedule, SimulationOptions};
+use kvraft_consensus::known_bugs::Bug;
+use kvraft_sim::saved::SavedRun;
+use kvraft_sim::scenario_runner::faults::unsupported_steps;
+use kvraft_sim::{Report, Schedule, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
 ///
@@ -124,7 +124,7 @@ impl Sim {
     fn plan(&self) -> Result<SimulationOptions, Failure> {
         let defaults = SimulationOptions::default();
         if let Some(path) = &self.scenario {
-            let scenario = crate::cli::chaos::load(path, unsupported_steps)?;
+            let scenario = crate::chaos::load(path, unsupported_steps)?;
             let (nodes, duration) = ((scenario.nodes, scenario.nodes), scenario.lasts);
             return Ok(SimulationOptions {
                 nodes,
@@ -156,7 +156,7 @@ pub async fn run(global: &Global, command: Sim) -> CommandResult {
     let (schedule, replay) = match (command.seed, &command.life) {
         (Some(seed), _) => {
             let plan = command.plan()?;
-            (crate::sim::draw(seed, &plan), render::replay_command(seed, &plan))
+            (kvraft_sim::draw(seed, &plan), render::replay_command(seed, &plan))
         }
         (None, Some(file)) => (load(file)?, format!("kvctl sim --life {}", file.display())),
         (None, None) => return run_many(global, &command).await,

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
-use crate::cli::failure::{Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Progress;
-use crate::scenario::{ExpectationResult, Finding};
-use crate::sim::{self, Coverage, Report, Schedule, SimulationOptions};
+use crate::failure::{Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::Progress;
+use kvraft_scenario::{ExpectationResult, Finding};
+use kvraft_sim::{self as sim, Coverage, Report, Schedule, SimulationOptions};
 
 /// Combined results of many seeds.
 #[derive(Debug, Default)]

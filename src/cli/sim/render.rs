@@ -7,13 +7,13 @@ use serde::Serialize;
 
 use super::Sim;
 use super::pool::Totals;
-use crate::cli::Global;
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Format};
-use crate::cli::units::short_duration;
-use crate::scenario::Finding;
-use crate::sim::schedule::FaultTrigger;
-use crate::sim::{Report, Schedule, SimulationOptions, format};
+use crate::Global;
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::units::short_duration;
+use kvraft_scenario::Finding;
+use kvraft_sim::schedule::FaultTrigger;
+use kvraft_sim::{Report, Schedule, SimulationOptions, format};
 
 #[derive(Serialize)]
 struct SummaryJson<'a> {

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::save::{persist, refuse_to_overwrite, temp_file_beside};
-use crate::cli::Global;
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::short_size;
-use crate::grpc::etcd_database;
-use crate::supervisor::backup::{self, BackupError};
-use crate::types::Revision;
+use crate::Global;
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format, Progress};
+use crate::units::short_size;
+use kvraft_api::grpc::etcd_database;
+use kvraft_consensus::types::Revision;
+use kvraft_supervisor::backup::{self, BackupError};
 
 /// Write a saved snapshot in etcd's format
 ///

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::cli::Global;
-use crate::cli::failure::CommandResult;
-use crate::cli::output::{self, Format};
-use crate::supervisor::backup::{self, BackupInfo};
-use crate::types::NodeId;
+use crate::Global;
+use crate::failure::CommandResult;
+use crate::output::{self, Format};
+use kvraft_consensus::types::NodeId;
+use kvraft_supervisor::backup::{self, BackupInfo};
 
 /// Verify a snapshot file and show its contents
 ///
@@ -46,7 +46,7 @@ pub fn run(global: &Global, command: &Inspect) -> CommandResult {
     Ok(0)
 }
 
-fn print(facts: &BackupInfo) -> Result<(), crate::cli::failure::Failure> {
+fn print(facts: &BackupInfo) -> Result<(), crate::failure::Failure> {
     let ids = |ids: &[NodeId]| match ids {
         [] => "none".to_owned(),
         ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),

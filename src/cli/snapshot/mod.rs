@@ -8,7 +8,7 @@ pub(super) mod save;
 
 use super::Global;
 use super::failure::{CommandResult, Failure};
-use crate::supervisor::backup::{BackupError, BackupInfo};
+use kvraft_supervisor::backup::{BackupError, BackupInfo};
 
 /// Subcommands of `kvctl snapshot`.
 #[derive(Debug, clap::Subcommand)]

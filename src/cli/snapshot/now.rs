@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::cli::units::parse_positive_duration;
-use crate::cli::{Global, cluster, connection, member};
-use crate::control::SnapshotResult;
-use crate::types::NodeId;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use crate::units::parse_positive_duration;
+use crate::{Global, cluster, connection, member};
+use kvraft_api::control::SnapshotResult;
+use kvraft_consensus::types::NodeId;
 
 /// Take a snapshot now on every running node, one after the other
 ///

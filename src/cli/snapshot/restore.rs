@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::parse_positive_duration;
-use crate::cli::{Global, cluster};
-use crate::config::{ClusterConfig, Durability, Home, Transport};
-use crate::control::ClusterStatus;
-use crate::supervisor::backup::{self, BackupError, BackupInfo};
-use crate::supervisor::launch::{self, StartOptions, Until};
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format, Progress};
+use crate::units::parse_positive_duration;
+use crate::{Global, cluster};
+use kvraft_api::control::ClusterStatus;
+use kvraft_engine::config::{ClusterConfig, Durability, Home, MAX_NODES, Transport};
+use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
+use kvraft_supervisor::launch::{self, StartOptions, Until};
 
 /// Start a new cluster from a saved snapshot
 ///
@@ -33,7 +33,7 @@ pub struct Restore {
     pub file: PathBuf,
     /// Number of nodes in the new cluster
     #[arg(short, long, value_name = "N", default_value_t = launch::DEFAULT_NODES,
-          value_parser = clap::value_parser!(u32).range(1..=i64::from(crate::config::MAX_NODES)))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: u32,
     /// Transport between nodes, and from clients to nodes
     #[arg(long, value_name = "unix|tcp", default_value = "unix")]

@@ -19,17 +19,19 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use crate::cli::connection::{self, ConnectOptions};
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::{self, Format, Progress};
-use crate::cli::units::{parse_positive_duration, short_duration, short_size};
-use crate::cli::{Global, cluster};
-use crate::client::Range;
-use crate::control::{NodeClient, NodeState, NodeStatus, SnapshotDescription, SupervisorClient};
-use crate::replica::{AdminRequest, AdminResult, Consistency};
-use crate::supervisor::backup::SnapshotVerifier;
-use crate::types::{LogIndex, NodeId, Revision, Term};
+use crate::connection::{self, ConnectOptions};
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Format, Progress};
+use crate::units::{parse_positive_duration, short_duration, short_size};
+use crate::{Global, cluster};
+use kvraft_api::client::Range;
+use kvraft_api::control::{
+    NodeClient, NodeState, NodeStatus, SnapshotDescription, SupervisorClient,
+};
+use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
+use kvraft_engine::replica::{AdminRequest, AdminResult, Consistency};
+use kvraft_supervisor::backup::SnapshotVerifier;
 
 /// Interval between checks of a node that has not applied enough yet.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -192,10 +194,7 @@ pub(super) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
 }
 
 /// Like [`temp_file_beside`], with the permissions `mode` less the umask.
-pub(in crate::cli) fn temporary_with_mode(
-    path: &Path,
-    mode: u32,
-) -> Result<NamedTempFile, Failure> {
+pub(crate) fn temporary_with_mode(path: &Path, mode: u32) -> Result<NamedTempFile, Failure> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -251,11 +250,7 @@ async fn copy(
 }
 
 /// Gives the file its final name and makes that durable.
-pub(in crate::cli) fn persist(
-    file: NamedTempFile,
-    path: &Path,
-    force: bool,
-) -> Result<(), Failure> {
+pub(crate) fn persist(file: NamedTempFile, path: &Path, force: bool) -> Result<(), Failure> {
     let kept = match force {
         true => file.persist(path),
         false => file.persist_noclobber(path),

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
-use crate::cli::{Global, cluster};
-use crate::control::{Action, ControlError, SupervisorClient};
-use crate::link::Policy;
-use crate::types::NodeId;
+use crate::{Global, cluster};
+use kvraft_api::control::{Action, ControlError, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
+use kvraft_engine::link::Policy;
 
 /// Time limit for a transfer of leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);

@@ -12,10 +12,10 @@ use ratatui::widgets::{Clear, Paragraph};
 
 use super::sparkline;
 use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
-use crate::chaos::Fault;
-use crate::cli::units::timestamp;
-use crate::control::{Health, NodeState, Role, State, Throughput, unix_millis};
-use crate::types::NodeId;
+use crate::units::timestamp;
+use kvraft_api::control::{Health, NodeState, Role, State, Throughput, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::Fault;
 
 /// Width of the bar that shows the progress of a node's log.
 const BAR: usize = 14;

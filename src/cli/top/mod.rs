@@ -28,7 +28,7 @@ use self::view::ViewState;
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::{Global, cluster};
-use crate::control::SupervisorClient;
+use kvraft_api::control::SupervisorClient;
 
 /// Monitor the cluster and inject faults in the terminal
 ///
@@ -107,7 +107,7 @@ async fn watch(
             },
             Some(input) = keyboard.recv() => match key_bindings::command_for(&view, &input) {
                 Some(KeyCommand::Quit) => return Ok(()),
-                Some(KeyCommand::Run(user_action)) => start_action(global, user_action, &done, &mut view),
+                Some(KeyCommand::Run(action)) => start_action(global, action, &done, &mut view),
                 Some(KeyCommand::Show(change)) => change.apply(&mut view),
                 None => {}
             },

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::chaos::Fault;
-use crate::cli::failure::Failure;
-use crate::cli::{Global, connection};
-use crate::control::{ClusterStatus, ControlError, Event, SupervisorClient, Throughput};
-use crate::supervisor::launch::{self, StartOptions};
+use crate::failure::Failure;
+use crate::{Global, connection};
+use kvraft_api::control::{ClusterStatus, ControlError, Event, SupervisorClient, Throughput};
+use kvraft_engine::chaos::Fault;
+use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(250);

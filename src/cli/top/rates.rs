@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::control::{LinkTraffic, NodeState, ServedRequests};
-use crate::types::NodeId;
+use kvraft_api::control::{LinkTraffic, NodeState, ServedRequests};
+use kvraft_consensus::types::NodeId;
 
 /// Recent rates of one node.
 #[derive(Clone, Debug, Default, PartialEq)]

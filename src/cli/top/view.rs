@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
-use crate::chaos::Fault;
-use crate::control::{ClusterStatus, Event, NodeState, State, Throughput, unix_millis};
-use crate::types::NodeId;
+use kvraft_api::control::{ClusterStatus, Event, NodeState, State, Throughput, unix_millis};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::Fault;
 
 /// Age above which a report does not describe the current state of a node.
 const STALE_AFTER: Duration = Duration::from_secs(2);

@@ -17,12 +17,14 @@ use std::os::unix::ffi::OsStrExt;
 
 use bytes::Bytes;
 
-use crate::cli::failure::Failure;
-use crate::cli::key_encoding::{Encoding, parse_lease};
-use crate::cli::key_range::{RangeEnd, RangeOptions, SelectedKeys, SortBy, SortDirection};
-use crate::cli::put::PutOptions;
-use crate::kv::{Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, after};
-use crate::types::{LeaseId, Revision};
+use crate::failure::Failure;
+use crate::key_encoding::{Encoding, parse_lease};
+use crate::key_range::{RangeEnd, RangeOptions, SelectedKeys, SortBy, SortDirection};
+use crate::put::PutOptions;
+use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_engine::kv::{
+    Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, after,
+};
 
 fn message(failure: Failure) -> String {
     failure.message

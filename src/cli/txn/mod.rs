@@ -13,8 +13,8 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::Encoding;
 use super::output;
 use super::put::read_input;
-use crate::kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
-use crate::kv::{Operation, OperationResult};
+use kvraft_engine::kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
+use kvraft_engine::kv::{Operation, OperationResult};
 use parse::{Part, TransactionParts};
 
 /// Compare keys, then apply one of two lists of operations, at one revision

@@ -12,15 +12,15 @@ use bytes::Bytes;
 use clap::Parser;
 
 use super::etcdctl;
-use crate::cli::failure::Failure;
-use crate::cli::key_encoding::{Encoding, parse_lease};
-use crate::cli::key_range::{KeyRangeArgs, RangeOptions};
-use crate::cli::put::PutOptions;
-use crate::kv::{
+use crate::failure::Failure;
+use crate::key_encoding::{Encoding, parse_lease};
+use crate::key_range::{KeyRangeArgs, RangeOptions};
+use crate::put::PutOptions;
+use kvraft_consensus::types::{LeaseId, Revision};
+use kvraft_engine::kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, Transaction, after,
 };
-use crate::text;
-use crate::types::{LeaseId, Revision};
+use kvraft_text as text;
 
 /// Operation with its original text.
 #[derive(Clone, Debug, PartialEq)]
@@ -269,7 +269,7 @@ fn operation(text: &str, words: &[String], encoding: Encoding) -> Result<ParsedO
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{PutRequest, RangeRequest, SortOrder};
+    use kvraft_engine::kv::{PutRequest, RangeRequest, SortOrder};
 
     fn read(text: &str) -> Result<Transaction, String> {
         let parts = parse(text.as_bytes(), Encoding::default());

@@ -3,13 +3,13 @@
 use serde::Serialize;
 
 use super::parse::TransactionParts;
-use crate::cli::Global;
-use crate::cli::failure::Failure;
-use crate::cli::key_encoding::{Encoding, JsonItem};
-use crate::cli::listing::line;
-use crate::cli::output::{self, Format};
-use crate::kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
-use crate::types::Revision;
+use crate::Global;
+use crate::failure::Failure;
+use crate::key_encoding::{Encoding, JsonItem};
+use crate::listing::line;
+use crate::output::{self, Format};
+use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
 
 /// JSON output of the command.
 #[derive(Serialize)]
@@ -107,7 +107,7 @@ fn print_operation(
         _ => "",
     };
     let keys_only = matches!(request, RequestOp::Range(range) if range.keys_only);
-    output::line(format!("{}: {result}", crate::cli::key_encoding::printable(text.as_bytes())))?;
+    output::line(format!("{}: {result}", crate::key_encoding::printable(text.as_bytes())))?;
     items.iter().try_for_each(|item| {
         output::line(format!("  {before}{}", line(encoding, item, !keys_only)))
     })

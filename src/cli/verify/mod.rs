@@ -1,6 +1,6 @@
 //! `kvctl verify`: runs clients and faults, and checks the results.
 //!
-//! [`trial`](crate::trial) and [`verify`](crate::verify) do the work. This module selects the
+//! [`trial`](kvraft_trial) and [`verify`](kvraft_checker) do the work. This module selects the
 //! files, decides when the run ends and prints the results.
 
 pub mod output_files;
@@ -22,15 +22,15 @@ use super::interrupt::Interrupt;
 use super::output::{self, Progress};
 use super::units;
 use super::{Global, cluster, connection};
-use crate::control::VerdictReport;
-use crate::scenario::ExpectationResult;
-use crate::supervisor::launch::{self, StartOptions, Until};
-use crate::trial::nemesis::fault_kinds::{self, NemesisFaultKind};
-use crate::trial::{
+use kvraft_api::control::VerdictReport;
+use kvraft_checker::judge::{self, Limits};
+use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_trial::nemesis::fault_kinds::{self, NemesisFaultKind};
+use kvraft_trial::{
     Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult, TrialVerdict,
     Workload, WorkloadKind, WorkloadReads, report,
 };
-use crate::verify::judge::{self, Limits};
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
 ///

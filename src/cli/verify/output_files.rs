@@ -9,9 +9,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::cli::failure::Failure;
-use crate::cli::units::unix_millis;
-use crate::config::{ClusterDirectory, Home};
+use crate::failure::Failure;
+use crate::units::unix_millis;
+use kvraft_engine::config::{ClusterDirectory, Home};
 
 /// Number of runs to keep.
 const KEPT_RUNS: usize = 5;

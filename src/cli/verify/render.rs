@@ -6,18 +6,18 @@ use quick_junit::{NonSuccessKind, Report, TestCase, TestCaseStatus, TestSuite};
 use serde::Serialize;
 
 use super::OutputFiles;
-use crate::cli::Global;
-use crate::cli::check::{CheckResult, render};
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Format};
-use crate::cli::units::{short_duration, timestamp};
-use crate::observe::VERSION;
-use crate::scenario::ExpectationResult;
-use crate::trial::disruptions::DisruptionTotals;
-use crate::trial::statistics::{FaultKindStatistics, Spread};
-use crate::trial::verdict::ClusterDescription;
-use crate::trial::{Statistics, Trial, TrialCheck, TrialRecording, TrialVerdict, Workload};
-use crate::verify::history::Count;
+use crate::Global;
+use crate::check::{CheckResult, render};
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::units::{short_duration, timestamp};
+use kvraft_api::observe::VERSION;
+use kvraft_checker::history::Count;
+use kvraft_scenario::ExpectationResult;
+use kvraft_trial::disruptions::DisruptionTotals;
+use kvraft_trial::statistics::{FaultKindStatistics, Spread};
+use kvraft_trial::verdict::ClusterDescription;
+use kvraft_trial::{Statistics, Trial, TrialCheck, TrialRecording, TrialVerdict, Workload};
 
 /// Data to print.
 pub struct TrialSummary<'a> {

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::cli::output;
-use crate::config::ClusterDirectory;
-use crate::supervisor::launch::{self, LaunchError, StartOptions};
+use crate::output;
+use kvraft_engine::config::ClusterDirectory;
+use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,8 +29,8 @@ impl<'d> SupervisorWatchdog<'d> {
         SupervisorWatchdog { directory, start_options: how, next: Instant::now() + POLL_INTERVAL }
     }
 
-    /// Waits for the next check and returns the result of [`SupervisorWatchdog::check_if_due`]. The future may be
-    /// dropped.
+    /// Waits for the next check and returns the result of [`SupervisorWatchdog::check_if_due`]. The
+    /// future may be dropped.
     pub async fn next_check(&mut self) -> bool {
         tokio::time::sleep_until(self.next).await;
         self.check_if_due().await

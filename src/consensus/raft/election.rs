@@ -86,7 +86,7 @@ use std::collections::BTreeMap;
 use super::message::Message;
 use super::quorum::quorum;
 use super::state::{HardState, Raft, RoleState};
-use crate::consensus::Configuration;
+use crate::Configuration;
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term};
 

@@ -13,7 +13,7 @@
 //!                             snapshot
 //! ```
 //!
-//! The core reads older entries from disk ([`Effect::ReadLog`](crate::consensus::Effect::ReadLog)).
+//! The core reads older entries from disk ([`Effect::ReadLog`](crate::Effect::ReadLog)).
 //!
 //! Entries up to `start` are discarded, and a snapshot covers them (§7). The log usually keeps some
 //! of the entries that the snapshot covers, for followers that are slightly behind.
@@ -26,8 +26,8 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::{Configuration, Entry, Payload, SnapshotMetadata};
 use crate::types::{LogIndex, Term};
+use crate::{Configuration, Entry, Payload, SnapshotMetadata};
 
 /// Log of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

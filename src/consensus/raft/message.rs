@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::Entry;
+use crate::Entry;
 use crate::types::{LogIndex, Term};
 
 /// Message from one server to another.

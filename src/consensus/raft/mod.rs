@@ -38,10 +38,10 @@
 //! Each chapter states the problem and the rule. It then shows what can go wrong without the rule,
 //! and names the scripts that demonstrate it.
 //!
-//! The other modules support the chapters: [`message`] (the messages between servers), [`validation`]
-//! (validation of incoming messages), [`log`] (the log in memory), [`durability`] (pending disk
-//! writes), [`apply`] (delivery of committed entries to the state machine), [`quorum`]
-//! (majorities) and [`canonical`] (state reduction for the model checker).
+//! The other modules support the chapters: [`message`] (the messages between servers),
+//! [`validation`] (validation of incoming messages), [`log`] (the log in memory), [`durability`]
+//! (pending disk writes), [`apply`] (delivery of committed entries to the state machine),
+//! [`quorum`] (majorities) and [`canonical`] (state reduction for the model checker).
 //!
 //! # Scripts
 //! The scripts in `tests/raft/scripts` drive a few servers by hand, one message and one disk write
@@ -58,10 +58,10 @@
 //! A new cluster's log has one entry, `1/1`, which lists the members. So the first elected leader
 //! has term 2.
 //!
-//! A script whose name begins with *museum* enables a known bug (see [`known_bugs`](crate::known_bugs)). It
-//! ends with `BROKEN:` and the violated property, or with a group that makes no progress. The
-//! simulator finds the same bugs in whole clusters by random search, and explains what happened:
-//! `kvctl sim --bug figure-8`.
+//! A script whose name begins with *museum* enables a known bug (see
+//! [`known_bugs`](crate::known_bugs)). It ends with `BROKEN:` and the violated property, or with a
+//! group that makes no progress. The simulator finds the same bugs in whole clusters by random
+//! search, and explains what happened: `kvctl sim --bug figure-8`.
 //!
 //! `tests/paper` tests the claims of the paper one by one, each on a single server.
 //!

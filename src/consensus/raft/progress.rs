@@ -67,7 +67,8 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::snapshot::SnapshotSend;
-use crate::consensus::PeerStatus;
+use crate::Config;
+use crate::PeerStatus;
 use crate::types::{Instant, LogIndex};
 
 /// The leader's view of one follower.
@@ -276,5 +277,16 @@ impl Progress {
             State::Replicate(_) => "replicate",
             State::Snapshot(_) => "snapshot",
         }
+    }
+}
+
+/// Returns true if the follower's window is full. `parts` is the number of messages that make up a
+/// full one.
+pub(super) fn window_is_full(config: &Config, progress: &Progress, parts: usize) -> bool {
+    let Config { max_in_flight_messages, max_in_flight_bytes, .. } = config;
+    match &progress.state {
+        State::Probe { sent } => *sent,
+        State::Replicate(f) => f.is_full(max_in_flight_messages * parts, *max_in_flight_bytes),
+        State::Snapshot(_) => true,
     }
 }

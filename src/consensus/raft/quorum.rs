@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::consensus::Configuration;
+use crate::Configuration;
 use crate::types::NodeId;
 
 /// Returns true if `has` is true for a majority of `voters`, or if there are no voters.

@@ -24,7 +24,7 @@
 //! delayed responses to older requests, or to requests from before its restart.
 //!
 //! **Leases** make rounds unnecessary most of the time. They are optional
-//! ([`Config::lease`](crate::consensus::Config::lease)). A quorum that responded to a round is
+//! ([`Config::lease`](crate::Config::lease)). A quorum that responded to a round is
 //! loyal to this leader for the shortest election timeout ([`election`](super::election)). So no
 //! other leader can be elected until that time has passed since the round *began*, and the leader
 //! may serve reads without a round until then:
@@ -85,9 +85,9 @@ use serde::{Deserialize, Serialize};
 use super::message::{Message, ReadContext};
 use super::quorum::reached;
 use super::state::{Leader, Raft, RoleState};
-use crate::consensus::{Consensus, Effect, Refusal};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
+use crate::{Consensus, Effect, Refusal};
 
 /// Maximum number of rounds whose start is stored for the lease.
 const MAX_ROUNDS: usize = 64;

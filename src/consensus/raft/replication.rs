@@ -82,12 +82,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::log::Log;
 use super::message::{AppendResult, Message};
-use super::progress::{Progress, State};
+use super::progress::{Progress, State, window_is_full};
 use super::read_index::PendingReads;
 use super::state::{Leader, Raft, RoleState};
-use crate::consensus::{Config, Consensus, Effect, Entry, Payload, Proposal, Refusal};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, RequestId, Term};
+use crate::{Config, Consensus, Effect, Entry, Payload, Proposal, Refusal};
 
 /// Messages to a follower that is far behind are smaller by this factor, and as many more may be in
 /// flight. While one is read from the leader's disk, the next is on the network, a third is written
@@ -467,17 +467,6 @@ fn send_entries(
             true
         }
         (State::Replicate(_), None) | (State::Snapshot(_), _) => false,
-    }
-}
-
-/// Returns true if the follower's window is full. `parts` is the number of messages that make up a
-/// full one.
-fn window_is_full(config: &Config, progress: &Progress, parts: usize) -> bool {
-    let Config { max_in_flight_messages, max_in_flight_bytes, .. } = config;
-    match &progress.state {
-        State::Probe { sent } => *sent,
-        State::Replicate(f) => f.is_full(max_in_flight_messages * parts, *max_in_flight_bytes),
-        State::Snapshot(_) => true,
     }
 }
 

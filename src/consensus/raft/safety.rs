@@ -69,9 +69,9 @@
 
 use super::quorum;
 use super::state::Raft;
-use crate::consensus::{Checkpoint, Role};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId};
+use crate::{Checkpoint, Role};
 
 /// Commits.
 impl Raft {

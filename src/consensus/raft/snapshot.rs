@@ -15,7 +15,7 @@
 //! The server keeps some of the covered entries, because sending a few entries to a slow follower
 //! is cheaper than sending the whole state. The core counts entries and does not know their size on
 //! disk. Its driver does, and requests further compaction if the log becomes too large
-//! ([`Input::Compact`](crate::consensus::Input::Compact)).
+//! ([`Input::Compact`](crate::Input::Compact)).
 //!
 //! The leader sends its snapshot to a follower if it has already discarded the next entry that the
 //! follower needs. The snapshot is sent in chunks of limited size. Each chunk is acknowledged
@@ -84,9 +84,9 @@ use super::apply::ApplyProgress;
 use super::message::{Message, SnapshotResult};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
-use crate::consensus::{Effect, SnapshotChunk, SnapshotMetadata};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
+use crate::{Effect, SnapshotChunk, SnapshotMetadata};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::state::{Leader, Raft, RoleState};
-use crate::consensus::{Consensus, GroupCommit, PeerStatus, Status};
 use crate::types::{Instant, LogIndex, NodeId};
+use crate::{Consensus, GroupCommit, PeerStatus, Status};
 
 impl Raft {
     pub(super) fn describe(&self) -> Status {

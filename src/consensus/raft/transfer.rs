@@ -33,7 +33,8 @@
 //! # Details
 //! TimeoutNow may be lost, so the leader repeats it with each heartbeat. It may also arrive after
 //! the leader has given up, and still depose the leader. So a leader that has sent TimeoutNow
-//! serves no further reads by its lease, until it is elected again ([`read_index`](super::read_index)).
+//! serves no further reads by its lease, until it is elected again
+//! ([`read_index`](super::read_index)).
 //!
 //! If a request to the target is lost, the leader notices only after an election timeout
 //! ([`progress`](super::progress)). By then it has given up, and the operator must try again.
@@ -48,9 +49,9 @@ use serde::{Deserialize, Serialize};
 
 use super::message::Message;
 use super::state::Raft;
-use crate::consensus::{Proposal, Refusal};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, NodeId, RequestId, Term};
+use crate::{Proposal, Refusal};
 
 /// Transfer in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -88,7 +89,7 @@ impl Raft {
 
     fn transfer_target(&self, now: Instant, to: Option<NodeId>) -> Result<NodeId, Refusal> {
         let Some(leader) = self.leading() else {
-            use crate::consensus::Consensus;
+            use crate::Consensus;
             return Err(Refusal::NotLeader { leader: self.leader() });
         };
         if leader.transfer.is_some() {
@@ -169,7 +170,7 @@ impl Raft {
 
     /// Starts an election on request of the leader.
     pub(super) fn timeout_now(&mut self, now: Instant, from: NodeId, term: Term) {
-        use crate::consensus::Consensus;
+        use crate::Consensus;
         if term == self.term() && self.leader() == Some(from) {
             self.campaign(now, true);
         }

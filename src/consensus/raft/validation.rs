@@ -11,12 +11,12 @@
 //! `a_forged_confirmation_is_refused`. Without these checks, the forged conflict would stop the
 //! leader, and the forged confirmation would confirm all future reads.
 //!
-//! [`Effect::PeerRejected`]: crate::consensus::Effect::PeerRejected
+//! [`Effect::PeerRejected`]: crate::Effect::PeerRejected
 
 use super::message::{AppendResult, Message, SnapshotResult};
 use super::state::Raft;
-use crate::consensus::{Consensus, Entry, Payload};
 use crate::types::{LogIndex, NodeId, Term};
+use crate::{Consensus, Entry, Payload};
 
 /// Largest term or index accepted from other servers. It is far beyond the needs of any cluster,
 /// and prevents overflows in calculations.

@@ -7,10 +7,10 @@
 //!
 //! # The rule
 //! The replica only confirms such a read, as if the client had asked for the revision. If the read
-//! turns out to be [little work](crate::kv::StateMachine::query_small), it is then answered at once from
-//! the state. Otherwise a separate thread answers it from a copy. Only a few such reads run at the
-//! same time. The others wait, but no longer than their clients do. A waiting read counts as a
-//! request in flight, and these are limited.
+//! turns out to be [little work](kvraft_engine::kv::StateMachine::query_small), it is then answered
+//! at once from the state. Otherwise a separate thread answers it from a copy. Only a few such
+//! reads run at the same time. The others wait, but no longer than their clients do. A waiting read
+//! counts as a request in flight, and these are limited.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use crate::kv::{Query, StateMachine};
-use crate::node::in_flight::{ConnectionShare, InFlightRequests, refused};
-use crate::replica::{Consistency, RefusalReason, Request, Response};
+use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
+use kvraft_engine::kv::{Query, StateMachine};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Maximum number of answers that are computed at the same time.
 const MAX_CONCURRENT: usize = 2;
@@ -98,10 +98,10 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::kv::{Command, Operation, RangeRequest, SortTarget};
-    use crate::node::in_flight::InFlightLimits;
-    use crate::node::inbox::Inbox;
-    use crate::replica::Event;
+    use crate::in_flight::InFlightLimits;
+    use crate::inbox::Inbox;
+    use kvraft_engine::kv::{Command, Operation, RangeRequest, SortTarget};
+    use kvraft_engine::replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -33,13 +33,15 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::consensus::{Consensus, Effect, Input};
-use crate::record::{CORE, Header, Record, State, begin_file, digest, write_record};
-use crate::replica;
-use crate::types::{ClusterId, Instant, NodeId};
+use kvraft_consensus::types::{ClusterId, Instant, NodeId};
+use kvraft_consensus::{Consensus, Effect, Input};
+use kvraft_engine::record::{CORE, Header, Record, State, begin_file, digest, write_record};
+use kvraft_engine::replica;
 use ring::Ring;
 use spool::{Spool, UnwrittenParts};
 use write_queue::WriteQueue;
+
+const LOG_TARGET: &str = "kvraft::node::recorder";
 
 /// Maximum size of the steps in one file, in bytes.
 pub const FILE_BYTES: usize = 16 << 20;
@@ -124,7 +126,7 @@ impl Recorder {
         let header = Header {
             cluster: options.cluster,
             node: options.node,
-            build: crate::observe::VERSION.into(),
+            build: kvraft_api::observe::VERSION.into(),
             core: CORE.into(),
             life: unix_nanos(),
             first_step: 0,
@@ -261,7 +263,10 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
         Ok(spool) => Some(spool),
         Err(error) => {
             let _ = std::fs::remove_file(&path);
-            tracing::info!("a kill would lose the last steps of the recording: {error}");
+            tracing::info!(
+                target: LOG_TARGET,
+                "a kill would lose the last steps of the recording: {error}"
+            );
             None
         }
     }
@@ -269,7 +274,10 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
 
 fn recover_spool(killed: &Path, ring: &mut Ring) {
     if let Err(error) = ring.complete(killed) {
-        tracing::warn!("the recording lacks the last steps before the node was killed: {error}");
+        tracing::warn!(
+            target: LOG_TARGET,
+            "the recording lacks the last steps before the node was killed: {error}"
+        );
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::Instant as Clock;
 use bytes::Bytes;
 
 use super::*;
-use crate::consensus::raft::Raft;
-use crate::consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
-use crate::record::{Ending, Reader, Replayed, replay};
-use crate::replica::Recorder as _;
-use crate::types::RequestId;
+use kvraft_consensus::raft::Raft;
+use kvraft_consensus::types::RequestId;
+use kvraft_consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
+use kvraft_engine::record::{Ending, Reader, Replayed, replay};
+use kvraft_engine::replica::Recorder as _;
 
 /// Only member of a group, and its recorder.
 struct SingleNode {
@@ -164,7 +164,7 @@ fn a_panicking_core_is_recorded_up_to_the_failing_step() {
     let temporary = tempfile::tempdir().unwrap();
     let mut node = SingleNode::recorded_in(temporary.path());
     node.put();
-    let impossible = Input::Persisted { seq: crate::types::WriteId(999) };
+    let impossible = Input::Persisted { seq: kvraft_consensus::types::WriteId(999) };
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(move || {
         node.step(impossible);
     }));

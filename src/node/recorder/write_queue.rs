@@ -7,6 +7,8 @@ use std::time::Duration;
 use super::ring::Ring;
 use super::spool::{Mark, Part, Spool};
 
+const LOG_TARGET: &str = "kvraft::node::recorder::waiting";
+
 /// Maximum number of waiting bytes. A whole file with its checkpoint fits.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
@@ -164,12 +166,15 @@ pub fn write(waiting: &WriteQueue, mut ring: Ring, retry: Duration, spool: Optio
         match written {
             Ok(()) if failed => {
                 failed = false;
-                tracing::info!("recording resumed; the new file shows how many steps are missing");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    "recording resumed; the new file shows how many steps are missing"
+                );
             }
             Ok(()) => {}
             Err(error) => {
                 if !failed {
-                    tracing::warn!(
+                    tracing::warn!(target: LOG_TARGET,
                         "recording paused: cannot write {}: {error}; retrying every {retry:?}",
                         ring.directory().display()
                     );

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use super::{PropertyResult, Rule};
-use crate::types::{Instant, NodeId};
+use kvraft_consensus::types::{Instant, NodeId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
-use crate::types::{NodeId, Term};
+use kvraft_consensus::types::{NodeId, Term};
 
 /// At most one leader per term.
 pub static RULE: Rule = Rule {

@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
-use crate::kv::{Command, OperationResult, Outcome, SessionId};
-use crate::types::LogIndex;
+use kvraft_consensus::types::LogIndex;
+use kvraft_engine::kv::{Command, OperationResult, Outcome, SessionId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -6,9 +6,9 @@
 
 use super::log_model::LogModel;
 use super::{PropertyResult, Rule};
-use crate::consensus::Persist;
-use crate::consensus::raft::HardState;
-use crate::types::NodeId;
+use kvraft_consensus::Persist;
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::types::NodeId;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -12,7 +12,7 @@
 use super::log_model::LogModel;
 use super::state_machine_safety::Committed;
 use super::{PropertyResult, Rule};
-use crate::types::{NodeId, Term};
+use kvraft_consensus::types::{NodeId, Term};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -8,14 +8,14 @@
 //! revision that any client knew when the operation was called. It must not be older, and that of a
 //! write must be newer. This check costs nothing and finds a stale read at once. After the run, a
 //! search looks for an order that explains the history of each key
-//! ([`linearizable`](crate::verify::linearizable)). The search does not rely on revisions.
+//! ([`linearizable`](kvraft_checker::linearizable)). The search does not rely on revisions.
 
 use std::fmt::Display;
 
 use super::{PropertyResult, Rule};
-use crate::types::Revision;
-use crate::verify::linearizable::SearchVerdict;
-use crate::verify::register::{self, History};
+use kvraft_checker::linearizable::SearchVerdict;
+use kvraft_checker::register::{self, History};
+use kvraft_consensus::types::Revision;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use super::log_model::{Chain, LogModel};
 use super::{PropertyResult, Rule};
-use crate::consensus::Persist;
-use crate::consensus::raft::HardState;
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::Persist;
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

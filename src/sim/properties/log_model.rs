@@ -6,9 +6,9 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::consensus::raft::HardState;
-use crate::consensus::{Payload, Persist};
-use crate::types::{LogIndex, Term, WriteId};
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::types::{LogIndex, Term, WriteId};
+use kvraft_consensus::{Payload, Persist};
 
 /// Hash of an entry and all entries before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

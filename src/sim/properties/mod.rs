@@ -15,8 +15,8 @@
 //!
 //! # Rules and harm
 //! Some rules (a vote is durable before it is sent) can be violated for a long time without harm. A
-//! normal run ([`strict`](super::RunSettings::strict)) checks the rule itself and finds a violation at
-//! once. A run with a deliberately enabled bug checks only for harm, because it is meant to show
+//! normal run ([`strict`](super::RunSettings::strict)) checks the rule itself and finds a violation
+//! at once. A run with a deliberately enabled bug checks only for harm, because it is meant to show
 //! the harm that the bug does.
 
 pub mod check_quorum;
@@ -38,10 +38,10 @@ pub mod transfer;
 
 use std::collections::BTreeMap;
 
-use crate::consensus::raft::{AppendResult, HardState, Message, Raft};
-use crate::consensus::{Configuration, Payload, Status};
-use crate::replica::Observation;
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Configuration, Payload, Status};
+use kvraft_engine::replica::Observation;
 
 use log_model::{LogModel, Tail};
 

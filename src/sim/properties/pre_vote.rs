@@ -4,7 +4,7 @@
 //! time. If its question alone raised terms, it would depose a leader that works well.
 
 use super::{PropertyResult, Rule};
-use crate::types::NodeId;
+use kvraft_consensus::types::NodeId;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

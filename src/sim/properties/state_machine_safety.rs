@@ -7,9 +7,9 @@
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use crate::consensus::raft::HardState;
-use crate::consensus::{Payload, Persist};
-use crate::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::raft::HardState;
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Payload, Persist};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
@@ -20,7 +20,7 @@ pub static RULE: Rule = Rule {
 };
 
 /// Committed entries are permanent.
-pub static COMMITTED_ENTRIES_STAY: Rule = Rule {
+pub static COMMITS_STAY: Rule = Rule {
     name: "committed entries stay",
     section: "paper, §5.3 and §5.4",
     says: "an entry that a server has applied is never removed from its log",
@@ -114,7 +114,7 @@ impl Committed {
     pub fn is_not_removed(&self, id: NodeId, persist: &Persist<HardState>) -> PropertyResult {
         let applied = self.applied.get(&id).copied().unwrap_or_default();
         match persist.truncate_from {
-            Some(from) if from <= applied => COMMITTED_ENTRIES_STAY.violated(format!(
+            Some(from) if from <= applied => COMMITS_STAY.violated(format!(
                 "node {id} removes its entries from {from} on, but had applied up to {applied}"
             )),
             _ => Ok(()),
@@ -125,11 +125,9 @@ impl Committed {
     pub fn is_not_cut(&self, id: NodeId, model: &LogModel, tail: Tail) -> PropertyResult {
         let cut = tail.index.next();
         match (self.chain(cut), model.durable.chain(cut)) {
-            (Some(committed), Some(own)) if committed == own => {
-                COMMITTED_ENTRIES_STAY.violated(format!(
-                    "a repair cut the log of node {id} before entry {cut}, which was committed"
-                ))
-            }
+            (Some(committed), Some(own)) if committed == own => COMMITS_STAY.violated(format!(
+                "a repair cut the log of node {id} before entry {cut}, which was committed"
+            )),
             _ => Ok(()),
         }
     }

@@ -6,7 +6,7 @@
 
 use super::log_model::LogModel;
 use super::{PropertyResult, Rule};
-use crate::types::NodeId;
+use kvraft_consensus::types::NodeId;
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::{RESTART_DELAY, SimScenarioRunner};
-use crate::chaos::{NodeFault, NodeSelector};
-use crate::scenario::action::{AdminStep, StepAction};
-use crate::sim::properties::{PropertyResult, PropertyViolation};
-use crate::sim::schedule::{OperatorRequest, Target};
-use crate::sim::simulation::{ScheduledEvent, Simulation};
-use crate::types::NodeId;
+use crate::properties::{PropertyResult, PropertyViolation};
+use crate::schedule::{OperatorRequest, Target};
+use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{NodeFault, NodeSelector};
+use kvraft_scenario::action::{AdminStep, StepAction};
 
 /// Delay before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);

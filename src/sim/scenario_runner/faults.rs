@@ -3,22 +3,22 @@
 //!
 //! # Caveats
 //! A simulated process has no memory that could be limited. A simulated disk can fail its syncs,
-//! but not its reads or single writes. [`unsupported_steps`] reports such steps by line. The clock of a
-//! restarted node is correct until its faults are applied again, which happens at once.
+//! but not its reads or single writes. [`unsupported_steps`] reports such steps by line. The clock
+//! of a restarted node is correct until its faults are applied again, which happens at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{RESTART_DELAY, SimScenarioRunner, millis};
-use crate::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
-use crate::link::Policy;
-use crate::scenario::action::StepAction;
-use crate::scenario::{Diagnostic, Scenario, Step};
-use crate::sim::properties::{PropertyResult, PropertyViolation};
-use crate::sim::schedule::CrashLoss;
-use crate::sim::simulation::{ScheduledEvent, Simulation};
-use crate::storage::DiskFaultPolicy;
-use crate::types::NodeId;
+use crate::properties::{PropertyResult, PropertyViolation};
+use crate::schedule::CrashLoss;
+use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
+use kvraft_engine::link::Policy;
+use kvraft_engine::storage::DiskFaultPolicy;
+use kvraft_scenario::action::StepAction;
+use kvraft_scenario::{Diagnostic, Scenario, Step};
 
 /// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
 const PERIOD: u64 = 100;
@@ -195,7 +195,7 @@ impl Simulation {
             self.end_on_nodes(runner, &fault)?;
             self.apply_injected(runner);
         }
-        let is_new = |(index, node): (usize, &crate::sim::node::Node)| {
+        let is_new = |(index, node): (usize, &crate::node::Node)| {
             runner.incarnations.get(index).is_some_and(|life| *life != node.life)
         };
         let restarted = !runner.jumps.is_empty() && self.nodes.iter().enumerate().any(is_new);

@@ -1,9 +1,9 @@
 //! Runs a scenario in the simulator.
 //!
-//! The faults are those of [`chaos`](crate::chaos), and the links receive them in the same tables
-//! as in real nodes. Operators' requests are repeated until they succeed. The scenario begins when
-//! the cluster is ready. Its expectations are evaluated after the faults have ended and all
-//! histories have been checked.
+//! The faults are those of [`chaos`](kvraft_engine::chaos), and the links receive them in the same
+//! tables as in real nodes. Operators' requests are repeated until they succeed. The scenario
+//! begins when the cluster is ready. Its expectations are evaluated after the faults have ended and
+//! all histories have been checked.
 //!
 //! [`faults`] starts and ends faults, `admin` carries out operators' requests, and `verdict`
 //! evaluates the expectations.
@@ -19,11 +19,11 @@ use std::time::Duration;
 use self::admin::PendingAction;
 use super::properties::{PropertyResult, PropertyViolation};
 use super::simulation::{ScheduledEvent, Simulation};
-use crate::chaos::{ClusterView, FaultId};
-use crate::consensus::Consensus;
-use crate::scenario::action::StepAction;
-use crate::scenario::{ClusterObservation, Finding, Scenario, Step, StepScheduler, Timeline};
-use crate::types::{Instant, LogIndex, NodeId};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId};
+use kvraft_engine::chaos::{ClusterView, FaultId};
+use kvraft_scenario::action::StepAction;
+use kvraft_scenario::{ClusterObservation, Finding, Scenario, Step, StepScheduler, Timeline};
 
 /// Interval between two observations of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

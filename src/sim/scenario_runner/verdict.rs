@@ -1,11 +1,11 @@
 //! Evaluates the expectations of a scenario.
 
 use super::SimScenarioRunner;
-use crate::scenario::expectation::OperationKind;
-use crate::scenario::{Answered, ExpectationResult, Finding, evaluate};
-use crate::sim::properties::{PropertyResult, expectation};
-use crate::sim::simulation::Simulation;
-use crate::types::Instant;
+use crate::properties::{PropertyResult, expectation};
+use crate::simulation::Simulation;
+use kvraft_consensus::types::Instant;
+use kvraft_scenario::expectation::OperationKind;
+use kvraft_scenario::{Answered, ExpectationResult, Finding, evaluate};
 
 impl Simulation {
     /// Evaluates the scenario's expectations, after all other checks.

@@ -10,12 +10,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{RefusalBody, error_response, json};
-use crate::chaos::{Fault, FaultId, Healed, Injection};
-use crate::control::Action;
-use crate::observe::RouteBody;
-use crate::supervisor::daemon::Supervisor;
-use crate::supervisor::refused::Refused;
-use crate::types::NodeId;
+use crate::daemon::Supervisor;
+use crate::refused::Refused;
+use kvraft_api::control::Action;
+use kvraft_api::observe::RouteBody;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, FaultId, Healed, Injection};
 
 /// Maximum size of a request's body.
 const MAX_BODY: usize = 16 << 10;

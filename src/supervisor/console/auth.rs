@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
 
-use crate::config::create_file;
+use kvraft_engine::config::create_file;
 
 /// Number of random bytes in a token.
 const TOKEN_BYTES: usize = 16;

@@ -18,9 +18,9 @@
 //!
 //! # Requests and updates
 //!
-//! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed as
-//! they happen (`stream`). A page that does not read them is disconnected after a while, and until
-//! then it costs only a few buffered frames.
+//! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed
+//! as they happen (`stream`). A page that does not read them is disconnected after a while, and
+//! until then it costs only a few buffered frames.
 
 mod actions;
 mod auth;
@@ -42,7 +42,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde::Serialize;
 
 use super::daemon::Supervisor;
-use crate::observe::{ExtraRoutes, RouteBody};
+use kvraft_api::observe::{ExtraRoutes, RouteBody};
 
 pub use auth::{Token, TokenError};
 

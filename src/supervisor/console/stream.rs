@@ -22,11 +22,11 @@ use tokio::sync::{mpsc, watch};
 
 use super::actions::WithText;
 use super::{error_response, json, with_headers};
-use crate::chaos::Fault;
-use crate::control::{ClusterStatus, Event, unix_millis};
-use crate::observe::RouteBody;
-use crate::supervisor::chaos::EndedFault;
-use crate::supervisor::daemon::Supervisor;
+use crate::chaos::EndedFault;
+use crate::daemon::Supervisor;
+use kvraft_api::control::{ClusterStatus, Event, unix_millis};
+use kvraft_api::observe::RouteBody;
+use kvraft_engine::chaos::Fault;
 
 /// Minimum interval between two states.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,7 +4,7 @@ use std::io;
 
 use super::ports::{self, Ports};
 use super::{LaunchError, failed, name_of};
-use crate::config::{
+use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
     Transport, create_file,
 };

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use crate::config::ClusterDirectory;
+use kvraft_engine::config::ClusterDirectory;
 
 /// Size of the reserve. All small files of a supervisor and its nodes fit several times.
 const BYTES: u64 = 512 << 10;

@@ -15,13 +15,13 @@ use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{LaunchError, failed, has_nodes, name_of, port_holder, recorded_directory};
-use crate::config::{
+use crate::run::lock;
+use crate::state::{Mode, StateFile, free_port, is_taken};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, ConfigError, MAX_NODES, Transport, read_toml,
     replace_file,
 };
-use crate::supervisor::run::lock;
-use crate::supervisor::state::{Mode, StateFile, free_port, is_taken};
-use crate::types::NodeId;
 
 /// Ports of all nodes for one purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]

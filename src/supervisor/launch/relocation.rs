@@ -20,12 +20,12 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use super::{LaunchError, failed};
-use crate::config::{
+use crate::process::inode;
+use crate::run::lock;
+use crate::state::{Mode, StateFile};
+use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Transport, replace_file,
 };
-use crate::supervisor::process::inode;
-use crate::supervisor::run::lock;
-use crate::supervisor::state::{Mode, StateFile};
 
 /// File with the former paths of the directory, one per line. Nodes read it at their start.
 const FORMER_PATHS_FILE: &str = "former-places";
@@ -141,7 +141,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::types::NodeId;
+    use kvraft_consensus::types::NodeId;
 
     /// Returns a cluster whose files were written in directory `a`.
     fn written(transport: Transport) -> (tempfile::TempDir, ClusterDirectory) {
@@ -187,7 +187,7 @@ mod tests {
     fn a_copy_shares_nothing_with_its_original() {
         let (temporary, directory) = written(Transport::Unix);
         let mut original = read(&directory);
-        let process = crate::supervisor::process::Identity::of_self().unwrap();
+        let process = crate::process::Identity::of_self().unwrap();
         original.nodes.get_mut(&NodeId(1)).unwrap().process = Some(process);
         original.write(&directory.supervisor_json()).unwrap();
         let copy = ClusterDirectory::at(temporary.path().join("copy")).unwrap();

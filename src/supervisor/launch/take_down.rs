@@ -8,12 +8,12 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     LaunchError, POLL_INTERVAL, StartOptions, connect_or_start, failed, has_nodes, name_of, removal,
 };
-use crate::config::ClusterDirectory;
-use crate::control::Stopped;
-use crate::supervisor::leak_check::{self, LeakReport};
-use crate::supervisor::lifecycle::Signal;
-use crate::supervisor::process::Process;
-use crate::supervisor::run::lock;
+use crate::leak_check::{self, LeakReport};
+use crate::lifecycle::Signal;
+use crate::process::Process;
+use crate::run::lock;
+use kvraft_api::control::Stopped;
+use kvraft_engine::config::ClusterDirectory;
 
 /// Maximum wait for a supervisor to exit after it took the cluster down, or after SIGKILL.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);

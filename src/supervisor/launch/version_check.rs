@@ -6,7 +6,7 @@
 use serde::Deserialize;
 
 use super::LaunchError;
-use crate::config::ClusterDirectory;
+use kvraft_engine::config::ClusterDirectory;
 
 /// Latest version of the file format that this program can read.
 const SUPPORTED_VERSION: u64 = 1;

@@ -12,10 +12,10 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::{Sidecar, probe};
-use crate::control::{FiringAlert, SidecarState};
-use crate::supervisor::daemon::Supervisor;
-use crate::types::NodeId;
-use crate::units::parse_timestamp;
+use crate::daemon::Supervisor;
+use kvraft_api::control::{FiringAlert, SidecarState};
+use kvraft_consensus::types::NodeId;
+use kvraft_text::units::parse_timestamp;
 
 /// Polling interval. Prometheus evaluates its rules once per second.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -93,7 +93,7 @@ fn firing(response: &[u8]) -> Option<Firing> {
 
 impl Supervisor {
     /// Records in the history which alerts begin and end while Prometheus runs. Runs forever.
-    pub(in crate::supervisor) async fn poll_alerts(self: Rc<Self>) {
+    pub(crate) async fn poll_alerts(self: Rc<Self>) {
         let mut known: Option<Firing> = None;
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;

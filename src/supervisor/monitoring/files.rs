@@ -24,18 +24,18 @@ use serde::Serialize;
 
 use super::alert_windows::shortened;
 use super::{MonitoringSettings, Sidecar};
-use crate::config::{ClusterDirectory, replace_file};
-use crate::control::AlertWindows;
+use kvraft_api::control::AlertWindows;
+use kvraft_engine::config::{ClusterDirectory, replace_file};
 
 /// Rules, alerts and dashboards of the project, as shipped.
-const RULES: &str = include_str!("../../../ops/prometheus/rules.yml");
-const ALERTS: &str = include_str!("../../../ops/prometheus/alerts.yml");
+const RULES: &str = include_str!("assets/rules.yml");
+const ALERTS: &str = include_str!("assets/alerts.yml");
 const DASHBOARDS: [(&str, &str); 5] = [
-    ("overview.json", include_str!("../../../dashboards/overview.json")),
-    ("raft.json", include_str!("../../../dashboards/raft.json")),
-    ("storage.json", include_str!("../../../dashboards/storage.json")),
-    ("clients.json", include_str!("../../../dashboards/clients.json")),
-    ("chaos.json", include_str!("../../../dashboards/chaos.json")),
+    ("overview.json", include_str!("assets/overview.json")),
+    ("raft.json", include_str!("assets/raft.json")),
+    ("storage.json", include_str!("assets/storage.json")),
+    ("clients.json", include_str!("assets/clients.json")),
+    ("chaos.json", include_str!("assets/chaos.json")),
 ];
 
 /// Configuration of Prometheus. It has the same two jobs as the example in `ops/prometheus`, but

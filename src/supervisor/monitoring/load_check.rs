@@ -108,7 +108,7 @@ fn missing_targets(active: &ActiveTargets, targets: &Targets) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::supervisor::monitoring::files::{Labels, Target};
+    use crate::monitoring::files::{Labels, Target};
 
     #[test]
     fn missing_rules_and_targets_are_reported() {

@@ -21,12 +21,14 @@ use std::time::Duration;
 
 use super::files::{Labels, MonitoringPaths, Target, Targets};
 use super::{MonitoringSettings, Sidecar, SidecarRecord, alerts, load_check, probe};
-use crate::control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
-use crate::supervisor::daemon::{Inner, Phase, Supervisor};
-use crate::supervisor::lifecycle::Signal;
-use crate::supervisor::process::{self, Process};
-use crate::supervisor::spawn::{detached, last_lines_from};
-use crate::supervisor::state::{free_port, is_taken};
+use crate::daemon::{Inner, Phase, Supervisor};
+use crate::lifecycle::Signal;
+use crate::process::{self, Process};
+use crate::spawn::{detached, last_lines_from};
+use crate::state::{free_port, is_taken};
+use kvraft_api::control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
+
+const LOG_TARGET: &str = "kvraft::supervisor::ops::keep";
 
 /// Maximum wait for a program to be ready. After that, the client gets the current status.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,7 +64,7 @@ enum WatchOutcome {
 
 impl Supervisor {
     /// Carries out a request. The error contains the reason for a refusal.
-    pub(in crate::supervisor) async fn handle_monitoring_request(
+    pub(crate) async fn handle_monitoring_request(
         self: &Rc<Self>,
         request: MonitoringRequest,
     ) -> Result<MonitoringStatus, String> {
@@ -201,18 +203,18 @@ impl Supervisor {
 
     fn write_targets(&self, targets: &Targets) {
         if let Err(error) = MonitoringPaths::of(&self.directory).write_targets(targets) {
-            tracing::warn!(%error, "cannot write the Prometheus targets");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot write the Prometheus targets");
         }
     }
 
     /// Waits until all programs have stopped, and clears the targets.
-    pub(in crate::supervisor) async fn stop_monitoring(&self) {
+    pub(crate) async fn stop_monitoring(&self) {
         self.wait_for_sidecars_stopped().await;
         self.write_targets(&Targets::default());
     }
 
     /// Writes the targets after each change of the members. Runs forever.
-    pub(in crate::supervisor) async fn maintain_targets(self: Rc<Self>) {
+    pub(crate) async fn maintain_targets(self: Rc<Self>) {
         let mut updates = self.updates();
         let mut written = None;
         loop {
@@ -229,7 +231,7 @@ impl Supervisor {
     }
 
     /// Keeps `sidecar` running while it is wanted. Runs forever.
-    pub(in crate::supervisor) async fn supervise_sidecar(self: Rc<Self>, sidecar: Sidecar) {
+    pub(crate) async fn supervise_sidecar(self: Rc<Self>, sidecar: Sidecar) {
         let mut updates = self.updates();
         let mut backoff = MIN_BACKOFF;
         loop {
@@ -261,7 +263,7 @@ impl Supervisor {
             if began.elapsed() >= BACKOFF_RESET_AFTER {
                 backoff = MIN_BACKOFF;
             }
-            tracing::warn!(program = sidecar.name(), "{why}");
+            tracing::warn!(target: LOG_TARGET, program = sidecar.name(), "{why}");
             self.set_sidecar_state(sidecar, SidecarState::BackingOff, Some(why));
             self.set_process(sidecar, None, 1);
             let unwanted = self.wait_until_unwanted(sidecar, version);
@@ -437,7 +439,10 @@ impl Supervisor {
     async fn stop_sidecar(&self, process: &Process) {
         for signal in [Signal::Terminate, Signal::Kill] {
             if let Err(error) = process.send(signal) {
-                tracing::warn!(%error, pid = process.pid(), "cannot send a signal");
+                tracing::warn!(
+                    target: LOG_TARGET, %error, pid = process.pid(),
+                    "cannot send a signal"
+                );
             }
             if tokio::time::timeout(GRACE, process.ended()).await.is_ok() {
                 return;

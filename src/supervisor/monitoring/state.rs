@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::control::AlertWindows;
-use crate::supervisor::process::Identity;
+use crate::process::Identity;
+use kvraft_api::control::AlertWindows;
 
 /// Program that can run beside a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
-use crate::link::Policy;
-use crate::storage::DiskFaultPolicy;
+use kvraft_engine::chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_engine::link::Policy;
+use kvraft_engine::storage::DiskFaultPolicy;
 
 /// Remedy for a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,8 +149,8 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::{ClusterView, FaultId, Injection};
-    use crate::types::NodeId;
+    use kvraft_consensus::types::NodeId;
+    use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
     #[test]
     fn every_exercise_can_be_injected_and_is_hidden() {

@@ -28,11 +28,11 @@ use self::operator_actions::{OperatorAction, action_from_event};
 use super::nemesis::{InjectedFault, heal_all_of};
 use super::run::{Trial, TrialError, TrialOptions};
 use super::workload::Workload;
-use crate::chaos::{Fault, FaultId, Injection, NodeSelector};
-use crate::config::Address;
-use crate::control::{ControlError, Event, State, SupervisorClient};
-use crate::supervisor::launch::{self, Until};
-use crate::types::{NodeId, Random};
+use kvraft_api::control::{ControlError, Event, State, SupervisorClient};
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_engine::chaos::{Fault, FaultId, Injection, NodeSelector};
+use kvraft_engine::config::Address;
+use kvraft_supervisor::launch::{self, Until};
 
 /// Time limit for the cluster to become ready before a drill, and for a supervisor to respond.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::exercise::Remedy;
-use crate::chaos::{Fault, FaultId};
-use crate::control::Event;
-use crate::types::NodeId;
+use kvraft_api::control::Event;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::{Fault, FaultId};
 
 /// Operator's action on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,7 +59,7 @@ fn is_healed(event: &Event, id: FaultId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
+    use kvraft_engine::chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
 
     fn fault() -> Fault {
         let spec = FaultSpec::Node { nodes: vec![NodeSelector::Leader], fault: NodeFault::Kill };

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::trial::history_writer::OperationEnd;
-use crate::trial::planned_operation::PlannedOperation;
-use crate::trial::workload::{Workload, WorkloadKind};
-use crate::types::{LeaseId, Random};
-use crate::verify::history::{Call, Found, Outcome, TxnAction};
+use crate::history_writer::OperationEnd;
+use crate::planned_operation::PlannedOperation;
+use crate::workload::{Workload, WorkloadKind};
+use kvraft_checker::history::{Call, Found, Outcome, TxnAction};
+use kvraft_consensus::types::{LeaseId, Random};
 
 /// Maximum number of operations on a group.
 const MAX_GROUP_OPERATIONS: u32 = 300;

@@ -8,10 +8,10 @@
 use bytes::Bytes;
 
 use super::keys::{KeyPool, LiveLease, random_ttl};
-use crate::trial::planned_operation::PlannedOperation;
-use crate::trial::workload::WorkloadKind;
-use crate::types::Random;
-use crate::verify::history::Call;
+use crate::planned_operation::PlannedOperation;
+use crate::workload::WorkloadKind;
+use kvraft_checker::history::Call;
+use kvraft_consensus::types::Random;
 
 /// Upper limit for the keep-alives of a lease.
 const MAX_RENEWALS: u64 = 20;

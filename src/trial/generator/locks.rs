@@ -12,11 +12,11 @@
 use bytes::Bytes;
 
 use super::keys::{KeyPool, is_lease_gone, random_ttl};
-use crate::trial::history_writer::OperationEnd;
-use crate::trial::planned_operation::PlannedOperation;
-use crate::trial::workload::WorkloadKind;
-use crate::types::{LeaseId, Random};
-use crate::verify::history::{Call, Outcome};
+use crate::history_writer::OperationEnd;
+use crate::planned_operation::PlannedOperation;
+use crate::workload::WorkloadKind;
+use kvraft_checker::history::{Call, Outcome};
+use kvraft_consensus::types::{LeaseId, Random};
 
 /// Lock and lease of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,8 +17,8 @@ use self::locks::LockSession;
 use super::history_writer::OperationEnd;
 use super::planned_operation::PlannedOperation;
 use super::workload::{Workload, WorkloadKind};
-use crate::types::Random;
-use crate::verify::history::{Call, Outcome};
+use kvraft_checker::history::{Call, Outcome};
+use kvraft_consensus::types::Random;
 
 /// Source of one client's operations.
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::verify::history::{Found, TxnAction};
+use kvraft_checker::history::{Found, TxnAction};
 
 fn keys(workload: &Workload) -> KeyPool {
     KeyPool::new("t/", lease_id_range(1_700_000_000_000), workload)
@@ -31,7 +31,7 @@ fn ok(found: Found) -> OperationEnd {
 
 /// Returns the outcome of an operation that succeeds without any competition.
 fn success(planned: &PlannedOperation) -> OperationEnd {
-    let nothing = |steps: &[crate::verify::history::Step]| {
+    let nothing = |steps: &[kvraft_checker::history::Step]| {
         steps.iter().filter(|step| step.deed == TxnAction::Read).map(|_| None).collect()
     };
     ok(match &planned.call {

@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use super::keys::KeyPool;
 use super::piece;
-use crate::trial::planned_operation::PlannedOperation;
-use crate::trial::workload::WorkloadKind;
-use crate::types::Random;
-use crate::verify::history::{Call, Step, TxnAction};
+use crate::planned_operation::PlannedOperation;
+use crate::workload::WorkloadKind;
+use kvraft_checker::history::{Call, Step, TxnAction};
+use kvraft_consensus::types::Random;
 
 /// Number of steps in a transaction.
 const STEPS: std::ops::Range<u64> = 2..5;

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use crate::chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
-use crate::link::Policy;
-use crate::storage::DiskFaultPolicy;
-use crate::types::{NodeId, Random};
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_engine::chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_engine::link::Policy;
+use kvraft_engine::storage::DiskFaultPolicy;
 
 /// A kind of fault.
 #[derive(Debug)]
@@ -259,7 +259,7 @@ fn corrupt(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::chaos::{ClusterView, FaultId, Injection};
+    use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
     #[test]
     fn every_generated_fault_can_be_injected() {

@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep};
 
 use self::plan::{NemesisPlan, PlannedFault};
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
-use crate::chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
-use crate::config::Address;
-use crate::control::{ControlError, SupervisorClient};
+use kvraft_api::control::{ControlError, SupervisorClient};
+use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
+use kvraft_engine::config::Address;
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.

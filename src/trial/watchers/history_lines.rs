@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::etcd_client::{self, event_revision, is_delete};
-use crate::trial::history_handle::HistoryHandle;
-use crate::trial::history_writer::text;
-use crate::types::{NodeId, Revision};
-use crate::verify::history::{Event, Type};
+use crate::history_handle::HistoryHandle;
+use crate::history_writer::text;
+use kvraft_api::etcd_client::{self, event_revision, is_delete};
+use kvraft_checker::history::{Event, Type};
+use kvraft_consensus::types::{NodeId, Revision};
 
 /// Maximum age of a line. A line ends earlier if it gets long.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -142,12 +142,12 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::etcd_client::KeyValue;
-    use crate::trial::history_writer::{Invocation, OperationEnd};
-    use crate::trial::planned_operation::PlannedOperation;
-    use crate::trial::workload::WorkloadKind;
-    use crate::verify::history::{Call, Found, Outcome};
-    use crate::verify::judge::{Limits, Property, SubjectVerdict, check_history};
+    use crate::history_writer::{Invocation, OperationEnd};
+    use crate::planned_operation::PlannedOperation;
+    use crate::workload::WorkloadKind;
+    use kvraft_api::etcd_client::KeyValue;
+    use kvraft_checker::history::{Call, Found, Outcome};
+    use kvraft_checker::judge::{Limits, Property, SubjectVerdict, check_history};
 
     /// Records ten writes and a watch that received all but one of them. Returns the checker's
     /// verdicts.

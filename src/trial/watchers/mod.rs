@@ -37,7 +37,7 @@ use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{TrialCheck, Unmet};
-use crate::types::{NodeId, Random, Revision};
+use kvraft_consensus::types::{NodeId, Random, Revision};
 
 /// Number of watch clients per node.
 const WATCHERS_PER_NODE: u64 = 2;
@@ -102,8 +102,8 @@ impl Watchers {
         WATCHERS_PER_NODE * nodes.len() as u64
     }
 
-    /// Starts the watch clients. They use the lanes of `history_handle` from `lane` on. Must run on a
-    /// `LocalSet`.
+    /// Starts the watch clients. They use the lanes of `history_handle` from `lane` on. Must run on
+    /// a `LocalSet`.
     pub fn start(
         seed: u64,
         prefix: &str,

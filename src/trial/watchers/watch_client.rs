@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::WatchObservations;
 use super::history_lines::{WatchLineWriter, WatchTarget};
-use crate::client::prefix_end;
-use crate::etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, Watcher};
-use crate::trial::generator::KeyPool;
-use crate::trial::history_handle::HistoryHandle;
-use crate::trial::node_endpoints::NodeEndpoints;
-use crate::types::{Random, Revision};
+use crate::generator::KeyPool;
+use crate::history_handle::HistoryHandle;
+use crate::node_endpoints::NodeEndpoints;
+use kvraft_api::client::prefix_end;
+use kvraft_api::etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, Watcher};
+use kvraft_consensus::types::{Random, Revision};
 
 /// Time for which a roaming watch client watches the same range.
 const WATCH_DURATION: std::ops::Range<Duration> = Duration::from_secs(2)..Duration::from_secs(12);

@@ -1,8 +1,8 @@
 //! `kvctl chaos run`: runs a scenario on a live cluster.
 //!
-//! [`trial::scenario_runner`](crate::trial::scenario_runner) runs the steps. The clients and the verdict
-//! are those of `kvctl verify`, and [`scenario`](crate::scenario) checks the expectations. This
-//! module selects the cluster and prints the results.
+//! [`trial::scenario_runner`](kvraft_trial::scenario_runner) runs the steps. The clients and the
+//! verdict are those of `kvctl verify`, and [`scenario`](kvraft_scenario) checks the expectations.
+//! This module selects the cluster and prints the results.
 
 mod render;
 
@@ -13,28 +13,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::load;
-use crate::cli::cluster::{self, TemporaryCluster};
-use crate::cli::failure::{CommandResult, Exit, Failure};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::verify;
-use crate::cli::verify::output_files::{self, OutputFileArgs, OutputFiles};
-use crate::cli::verify::supervisor_watchdog::SupervisorWatchdog;
-use crate::cli::{Global, connection};
-use crate::config::{ClusterConfig, ClusterDirectory, Home};
-use crate::control::SupervisorClient;
-use crate::scenario::lint::check_cluster;
-use crate::scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
-use crate::supervisor::launch::{self, StartOptions, Until};
-use crate::trial::final_checks::FinalChecks;
-use crate::trial::scenario_runner::{POLL_INTERVAL, TimedMessage};
-use crate::trial::verdict::{ClusterDescription, Unmet};
-use crate::trial::{
+use crate::cluster::{self, TemporaryCluster};
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::verify;
+use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
+use crate::verify::supervisor_watchdog::SupervisorWatchdog;
+use crate::{Global, connection};
+use kvraft_api::control::SupervisorClient;
+use kvraft_checker::judge::SubjectVerdict;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
+use kvraft_scenario::lint::check_cluster;
+use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
+use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_trial::final_checks::FinalChecks;
+use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage};
+use kvraft_trial::verdict::{ClusterDescription, Unmet};
+use kvraft_trial::{
     HistoryHandle, LeaderMonitor, LiveScenarioRunner, LoadGenerator, NodeEndpoints, Statistics,
     TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, final_checks,
     report,
 };
-use crate::types::NodeId;
-use crate::verify::judge::SubjectVerdict;
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
 ///
@@ -243,8 +243,12 @@ async fn run_scenario(
         ));
     }
     let FinalChecks { worked, expectations, seen } = tokio::select! {
-        it = final_checks::run_final_checks(&supervisor, &nodes, load, &history_handle, &monitor) => it,
-        () = interrupt.signalled() => return Err(verify::interrupted_failure(global, &output_files)),
+        it = final_checks::run_final_checks(
+            &supervisor, &nodes, load, &history_handle, &monitor,
+        ) => it,
+        () = interrupt.signalled() => {
+            return Err(verify::interrupted_failure(global, &output_files));
+        }
     };
     let recording = history_handle.finish().map_err(Failure::failed)?;
     let whole = final_checks::check_history_complete(&recording);

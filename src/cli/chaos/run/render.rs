@@ -5,15 +5,15 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::ScenarioRunResult;
-use crate::cli::Global;
-use crate::cli::check::{CheckResult, render};
-use crate::cli::failure::Failure;
-use crate::cli::output::{self, Format};
-use crate::cli::units::short_duration;
-use crate::cli::verify::render::result_label as held_word;
-use crate::scenario::Finding;
-use crate::trial::scenario_runner::TimedMessage;
-use crate::trial::{TrialCheck, TrialVerdict};
+use crate::Global;
+use crate::check::{CheckResult, render};
+use crate::failure::Failure;
+use crate::output::{self, Format};
+use crate::units::short_duration;
+use crate::verify::render::result_label as held_word;
+use kvraft_scenario::Finding;
+use kvraft_trial::scenario_runner::TimedMessage;
+use kvraft_trial::{TrialCheck, TrialVerdict};
 
 #[derive(Serialize)]
 struct ScenarioRunJson<'a> {

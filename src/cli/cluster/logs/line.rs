@@ -5,8 +5,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::Level;
 
-use crate::observe::log::format_fields;
-use crate::types::NodeId;
+use kvraft_api::observe::log::format_fields;
+use kvraft_consensus::types::NodeId;
 
 /// Log line with its source, time and level.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

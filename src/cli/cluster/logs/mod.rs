@@ -16,12 +16,12 @@ use tracing::Level;
 use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
-use crate::cli::Global;
-use crate::cli::connection;
-use crate::cli::failure::{CommandResult, Failure};
-use crate::cli::output::{self, Format};
-use crate::config::ClusterDirectory;
-use crate::types::NodeId;
+use crate::Global;
+use crate::connection;
+use crate::failure::{CommandResult, Failure};
+use crate::output::{self, Format};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::ClusterDirectory;
 
 /// Interval between reads of the files with `-f`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

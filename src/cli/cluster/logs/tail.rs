@@ -7,8 +7,8 @@ use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use super::line::LogLine;
-use crate::cli::failure::Failure;
-use crate::types::NodeId;
+use crate::failure::Failure;
+use kvraft_consensus::types::NodeId;
 
 /// Maximum number of bytes to read at once, and from the end of an existing file.
 const TAIL_BYTES: u64 = 4 << 20;

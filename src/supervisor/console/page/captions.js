@@ -17,7 +17,8 @@ export function setChapter(label, chapter) {
   setHidden(label, chapter === null);
   if (chapter === null) return;
   setText(label, chapter);
-  setAttributes(label, { title: `${COURSE}::${chapter.toLowerCase()}, in cargo doc` });
+  const module = chapter.toLowerCase().replaceAll(" ", "_");
+  setAttributes(label, { title: `${COURSE}::${module}, in cargo doc` });
 }
 
 // Chapter (or `null`) and caption for each kind of event.

@@ -194,7 +194,7 @@ function commits(nodes, leader) {
   }
   if (applied) {
     const [from, to] = [leader.was.applied_index + 1, leader.is.applied_index];
-    steps.push(step("applies", "Applying",
+    steps.push(step("applies", "Apply",
       `Node ${leader.id} applies ${entries(from, to)}, and answers the waiting clients.`));
   }
   return steps;
@@ -215,7 +215,7 @@ function learns(nodes, leader) {
 
 function reads(nodes) {
   const read = nodes.filter(({ was, is }) => is.served.reads > was.served.reads);
-  return read.map(({ id }) => step("reads", "Reads",
+  return read.map(({ id }) => step("reads", "Read index",
     `Node ${id} answers a read from its own state once that is known to be current, unless the ` +
     "client accepts stale data."));
 }

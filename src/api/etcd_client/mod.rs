@@ -1,0 +1,152 @@
+//! Client of etcd's API for this project's own programs: `kvctl`, the verifiers and the benchmarks.
+//!
+//! # The problem
+//! kvraft and etcd serve the same API. Programs that watch keys, use leases and locks, or compare
+//! the two use this client for either. A cluster survives the loss of a member, but a program that
+//! uses a single member does not. It must also learn the outcome of its requests in flight.
+//!
+//! # The rule
+//! - A [`Client`] knows several endpoints and uses one of them until it fails (`pool`) or stops
+//!   answering (`endpoint_probe`).
+//! - Each call has a deadline for all its attempts. It ends with an answer or with an [`Error`],
+//!   which contains the endpoint and the server's code and text, and states whether the request may
+//!   have taken effect (`call`, `error`).
+//! - A write is never repeated if it may have been applied. The [native client](crate::client) has
+//!   sessions for that purpose; etcd's API has none.
+//! - Continuous operations (a watch, a lease that is kept alive, an observed election) find another
+//!   endpoint by themselves, continue where they were, and report the interruption (`watch`,
+//!   `keep_alive`, `election`).
+//!
+//! Calls share one connection for each endpoint and do not wait for each other, so any number of
+//! tasks can make calls at the same time. Requests and answers are etcd's own messages
+//! ([`crate::grpc::pb`]).
+//!
+//! # Caveats
+//! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`. It does not support
+//! TLS or users.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), kvraft::etcd_client::Error> {
+//! use kvraft_api::etcd_client::{Client, Options, pb};
+//!
+//! let client = Client::new(["127.0.0.1:2379"], Options::default()).unwrap();
+//! let put = pb::PutRequest { key: "a".into(), value: "1".into(), ..Default::default() };
+//! let revision = client.put(put).await?.header.unwrap_or_default().revision;
+//! # let _ = revision;
+//! # Ok(())
+//! # }
+//! ```
+
+mod call;
+mod cluster;
+mod election;
+mod endpoint_probe;
+mod error;
+mod keep_alive;
+mod kv;
+mod lease;
+mod lock;
+mod maintenance;
+mod pool;
+mod watch;
+
+use std::rc::Rc;
+use std::time::Duration;
+
+pub use election::{ElectionEvent, Leadership, Observer};
+pub use error::{Error, Kind};
+pub use keep_alive::{KeepAlive, LeaseLost};
+pub use lease::{GrantedLease, TimeToLive};
+pub use watch::{
+    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
+};
+
+pub use tonic::Code;
+
+/// etcd's messages.
+pub use crate::grpc::pb::etcdserverpb as pb;
+pub use crate::grpc::pb::mvccpb::KeyValue;
+
+use kvraft_consensus::types::Revision;
+use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
+
+/// Options of a client.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Time limit for a call with all its attempts.
+    pub timeout: Duration,
+    /// Time limit for the first attempt of a read. It doubles after each attempt that times out.
+    pub attempt_timeout: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options { timeout: Duration::from_secs(5), attempt_timeout: Duration::from_secs(1) }
+    }
+}
+
+/// Client of a cluster that serves etcd's API. See the [module](self).
+#[derive(Clone, Debug)]
+pub struct Client {
+    pool: Rc<Pool>,
+    options: Options,
+}
+
+impl Client {
+    /// Creates a client for the servers at `endpoints` (`host:port` or `http://host:port`), all of
+    /// one cluster. Connects only when the first call is made. Must be called inside a tokio
+    /// runtime.
+    ///
+    /// # Errors
+    /// Returns a text if an endpoint is invalid, or if there are none or more than 64.
+    pub fn new<I, S>(endpoints: I, options: Options) -> Result<Client, String>
+    where
+        I: IntoIterator<Item = S>,
+        S: AsRef<str>,
+    {
+        let channels =
+            endpoints.into_iter().map(|text| EndpointChannel::parse(text.as_ref()).map(Rc::new));
+        let channels = channels.collect::<Result<Vec<_>, _>>()?;
+        match channels.len() {
+            0 => Err("no endpoints were specified".to_owned()),
+            1..=MAX_ENDPOINTS => Ok(Client { pool: Rc::new(Pool::new(channels)), options }),
+            many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
+        }
+    }
+
+    /// Returns one client for each endpoint, which uses only that endpoint. All share this client's
+    /// connections.
+    pub fn each(&self) -> Vec<Client> {
+        let one = |channel: &Rc<EndpointChannel>| Client {
+            pool: Rc::new(Pool::new(vec![channel.clone()])),
+            options: self.options.clone(),
+        };
+        self.pool.endpoints.iter().map(one).collect()
+    }
+
+    /// Returns a client with the same endpoints and connections, but other time limits.
+    #[must_use]
+    pub fn with_options(&self, options: Options) -> Client {
+        Client { pool: self.pool.clone(), options }
+    }
+
+    /// Returns the endpoint for the next call, as `host:port`.
+    pub fn endpoint(&self) -> &str {
+        &self.pool.pick().name
+    }
+}
+
+/// Converts a revision of a message. Negative values become zero.
+fn revision(number: i64) -> Revision {
+    Revision(u64::try_from(number).unwrap_or(0))
+}
+
+/// Converts a revision for a message. No revision is near the maximum.
+fn signed(revision: Revision) -> i64 {
+    i64::try_from(revision.0).unwrap_or(i64::MAX)
+}
+
+/// Returns the revision in an answer's header.
+fn header_revision(header: Option<&pb::ResponseHeader>) -> Revision {
+    revision(header.map_or(0, |header| header.revision))
+}

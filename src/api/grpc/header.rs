@@ -1,0 +1,17 @@
+//! Header of nearly every response. `schema/etcd/README.md` specifies its fields for each response.
+
+use super::backend::Backend;
+use super::convert::signed;
+use super::pb::etcdserverpb::ResponseHeader;
+use kvraft_consensus::types::Revision;
+
+/// Creates a header with a revision of the store.
+pub fn header(backend: &dyn Backend, revision: Revision) -> ResponseHeader {
+    let identity = backend.identity();
+    ResponseHeader {
+        cluster_id: identity.cluster.0,
+        member_id: identity.node.0,
+        revision: signed(revision.0),
+        raft_term: backend.term().0,
+    }
+}

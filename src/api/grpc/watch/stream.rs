@@ -1,0 +1,312 @@
+//! Stream of one client: its requests, and the order of the messages that it gets.
+//!
+//! A message is created when the client is ready to take it. Until then the stream holds a few
+//! earlier messages, the answers to a few requests ([`MAX_PENDING_RESPONSES`]; it does not read
+//! more), and its [`Feed`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::mpsc::Permit;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tonic::{Code, Status, Streaming};
+
+use super::feed::{Feed, FeedOutput};
+use super::hub::{Hub, WatchRefusal};
+use super::message::{self, FRAGMENT_BYTES, NO_ID};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::Changes;
+use crate::grpc::backend::Backend;
+use crate::grpc::call::{ClientGone, Replies};
+use crate::grpc::convert::signed;
+use crate::grpc::pb::etcdserverpb as pb;
+use crate::grpc::pb::etcdserverpb::watch_create_request::FilterType;
+use crate::grpc::pb::etcdserverpb::watch_request::RequestUnion;
+use crate::grpc::status;
+use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::{Refusal, StateMachine};
+
+/// Number of waiting answers at which the stream stops reading requests.
+const MAX_PENDING_RESPONSES: usize = 16;
+
+/// Serves a stream until the client leaves.
+pub async fn serve(
+    backend: Rc<dyn Backend>,
+    mut incoming: Streaming<pb::WatchRequest>,
+    replies: Replies<pb::WatchResponse>,
+) -> Result<(), Status> {
+    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
+    let mut ticks = interval_at(Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stream = WatchStream::new(backend);
+    let mut is_open = true;
+    loop {
+        let has_more = stream.has_more();
+        let waits_for_hub = stream.progress_target.is_some();
+        tokio::select! {
+            (permit, read_permit) = ready(&replies, &stream), if has_more => {
+                let Ok(permit) = permit else { return Ok(()) };
+                let message = stream.next();
+                let should_yield = message.is_none() || read_permit.is_some();
+                if let Some(message) = message {
+                    permit.send(Ok(message));
+                }
+                if should_yield {
+                    tokio::task::yield_now().await;
+                }
+            }
+            request = incoming.message(), if is_open && stream.has_room() => {
+                match request.map_err(with_etcd_message)? {
+                    Some(request) => stream.handle_request(request)?,
+                    None => is_open = false,
+                }
+            }
+            () = stream.feed.notified(), if !has_more => {}
+            () = stream.hub.idle(), if !has_more && waits_for_hub => {}
+            _ = ticks.tick() => stream.tick(),
+        }
+    }
+}
+
+/// Waits for room for a message, and for the permit to create it.
+async fn ready<'a>(
+    replies: &'a Replies<pb::WatchResponse>,
+    stream: &WatchStream,
+) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
+    let Ok(room) = replies.reserve().await else { return (Err(ClientGone), None) };
+    (Ok(room), stream.read_permit().await)
+}
+
+type SendPermit<'a> = Permit<'a, Result<pb::WatchResponse, Status>>;
+
+/// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
+fn with_etcd_message(status: Status) -> Status {
+    match status.code() {
+        Code::Cancelled => Status::cancelled("etcdserver: watch canceled"),
+        _ => status,
+    }
+}
+
+pub struct WatchStream {
+    backend: Rc<dyn Backend>,
+    hub: Rc<Hub>,
+    feed: Feed,
+    /// Watches, by their number in the feed.
+    watches: BTreeMap<u64, Watch>,
+    /// Numbers of the watches, by the ID that the client knows.
+    numbers: BTreeMap<i64, u64>,
+    /// Next ID to try. All smaller ones from 0 on were used.
+    next_id: i64,
+    /// Finished messages: answers, and the rest of a message in fragments.
+    outbox: VecDeque<pb::WatchResponse>,
+    /// Revision that all watches must reach before a progress request is answered.
+    progress_target: Option<Revision>,
+    /// Watches whose progress notification is due.
+    due: VecDeque<u64>,
+}
+
+/// Options that the client chose for a watch.
+struct Watch {
+    id: i64,
+    prev_kv: bool,
+    fragment: bool,
+    /// `None` if the client does not want progress notifications. True if the watch has sent
+    /// nothing since the last one was due.
+    is_silent: Option<bool>,
+}
+
+impl WatchStream {
+    pub fn new(backend: Rc<dyn Backend>) -> WatchStream {
+        let hub = Rc::clone(backend.hub());
+        WatchStream {
+            feed: Feed::new(&hub),
+            hub,
+            backend,
+            watches: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            next_id: 0,
+            outbox: VecDeque::new(),
+            progress_target: None,
+            due: VecDeque::new(),
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.outbox.len() < MAX_PENDING_RESPONSES
+    }
+
+    pub fn has_more(&self) -> bool {
+        !self.outbox.is_empty()
+            || self.feed.has_more()
+            || !self.due.is_empty()
+            || self.progress().is_some()
+    }
+
+    pub fn handle_request(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => self.create(request)?,
+            Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) if !self.feed.is_empty() => {
+                self.progress_target = self.hub.peek(StateMachine::revision);
+            }
+            // Without a watch there is no progress to report. etcd does not answer either.
+            Some(RequestUnion::ProgressRequest(_)) | None => {}
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
+        let Some(range) = KeyRange::of(&request.key, &request.range_end) else {
+            return self.refuse("mvcc: watcher range is empty");
+        };
+        if request.watch_id != 0 && self.numbers.contains_key(&request.watch_id) {
+            return self.refuse("mvcc: duplicate watch ID provided on the WatchStream");
+        }
+        // etcd reports -1 for a store that was never compacted.
+        let compacted = self.hub.peek(StateMachine::last_compaction).flatten();
+        let compacted = compacted.map_or(-1, |revision| signed(revision.0));
+        if request.start_revision < 0 && request.start_revision < compacted {
+            let id = self.id(request.watch_id);
+            let created = message::empty(&*self.backend, id);
+            self.outbox.push_back(pb::WatchResponse { created: true, ..created });
+            self.outbox.push_back(self.compacted(id, compacted));
+            return Ok(());
+        }
+        let from = match request.start_revision {
+            0 => None,
+            from => Some(Revision(u64::try_from(from).unwrap_or(0))),
+        };
+        let leaves_out = |kind: FilterType| request.filters.contains(&(kind as i32));
+        let event_filter = EventFilter {
+            puts: !leaves_out(FilterType::Noput),
+            deletes: !leaves_out(FilterType::Nodelete),
+        };
+        let (number, now) = match self.feed.watch(range, event_filter, from) {
+            Ok(watching) => watching,
+            Err(WatchRefusal::TooMany) => {
+                return self.refuse(&format!("kvraft: {}", WatchRefusal::TooMany));
+            }
+            Err(WatchRefusal::Repairing) => return Err(status::no_leader()),
+            Err(WatchRefusal::NoHistory) => {
+                return Err(status::from_refusal(Refusal::UnknownVersion));
+            }
+        };
+        let id = self.id(request.watch_id);
+        let created = message::at_revision(&*self.backend, id, now);
+        self.outbox.push_back(pb::WatchResponse { created: true, ..created });
+        self.numbers.insert(id, number);
+        let pb::WatchCreateRequest { prev_kv, fragment, .. } = request;
+        let is_silent = request.progress_notify.then_some(true);
+        self.watches.insert(number, Watch { id, prev_kv, fragment, is_silent });
+        Ok(())
+    }
+
+    fn refuse(&mut self, why: &str) -> Result<(), Status> {
+        self.outbox.push_back(message::refused(&*self.backend, why));
+        Ok(())
+    }
+
+    /// Returns the ID of a new watch: the requested one, or the next free one.
+    fn id(&mut self, asked: i64) -> i64 {
+        if asked != 0 {
+            return asked;
+        }
+        while self.numbers.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        self.next_id - 1
+    }
+
+    fn cancel(&mut self, id: i64) {
+        let Some(number) = self.numbers.remove(&id) else { return };
+        self.watches.remove(&number);
+        self.feed.cancel(number);
+        self.drop_progress_request_if_empty();
+        let canceled = message::empty(&*self.backend, id);
+        self.outbox.push_back(pb::WatchResponse { canceled: true, ..canceled });
+    }
+
+    fn drop_progress_request_if_empty(&mut self) {
+        if self.feed.is_empty() {
+            self.progress_target = None;
+        }
+    }
+
+    fn compacted(&self, id: i64, at: i64) -> pb::WatchResponse {
+        let message = message::at_revision(&*self.backend, id, Revision(0));
+        pb::WatchResponse { canceled: true, compact_revision: at, ..message }
+    }
+
+    /// Waits until the feed may be read. See [`Feed::read_permit`].
+    async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
+        let is_feeds_turn =
+            self.outbox.is_empty() && self.due.is_empty() && self.progress().is_none();
+        if is_feeds_turn { self.feed.read_permit().await } else { None }
+    }
+
+    /// Returns the next message, or `None` if it is not ready.
+    pub fn next(&mut self) -> Option<pb::WatchResponse> {
+        if let Some(message) = self.outbox.pop_front() {
+            return Some(message);
+        }
+        if let Some(number) = self.due.pop_front() {
+            return self.progress_notification(number);
+        }
+        if let Some(revision) = self.progress() {
+            self.progress_target = None;
+            return Some(message::at_revision(&*self.backend, NO_ID, revision));
+        }
+        match self.feed.next() {
+            FeedOutput::Events { watch, changes } => self.events(watch, &changes),
+            FeedOutput::Compacted { watch, at } => {
+                let Watch { id, .. } = self.watches.remove(&watch)?;
+                self.numbers.remove(&id);
+                self.drop_progress_request_if_empty();
+                Some(self.compacted(id, signed(at.0)))
+            }
+            FeedOutput::Later | FeedOutput::Nothing => None,
+        }
+    }
+
+    fn events(&mut self, number: u64, changes: &Changes) -> Option<pb::WatchResponse> {
+        let watch = self.watches.get_mut(&number)?;
+        watch.is_silent = watch.is_silent.map(|_| false);
+        let events = message::events(&self.hub, changes, watch.prev_kv);
+        self.hub.count_events(events.len());
+        let message = message::empty(&*self.backend, watch.id);
+        let message = pb::WatchResponse { events, ..message };
+        if !watch.fragment {
+            return Some(message);
+        }
+        self.outbox.extend(message::fragments(message, FRAGMENT_BYTES));
+        self.outbox.pop_front()
+    }
+
+    /// Returns the revision that answers a progress request, once all watches have reached it. It
+    /// is not older than the request.
+    fn progress(&self) -> Option<Revision> {
+        let wanted = self.progress_target?;
+        self.feed.caught_up().filter(|revision| *revision >= wanted)
+    }
+
+    /// Schedules progress notifications for the watches that want them and have sent nothing since
+    /// the last call.
+    pub fn tick(&mut self) {
+        self.due.clear();
+        for (number, watch) in &mut self.watches {
+            if watch.is_silent == Some(true) {
+                self.due.push_back(*number);
+            }
+            watch.is_silent = watch.is_silent.map(|_| true);
+        }
+    }
+
+    fn progress_notification(&self, number: u64) -> Option<pb::WatchResponse> {
+        let watch = self.watches.get(&number)?;
+        // A watch that is behind will send events anyway.
+        let revision = self.feed.has_caught_up(number)?;
+        Some(message::at_revision(&*self.backend, watch.id, revision))
+    }
+}

@@ -1,0 +1,58 @@
+//! Watches inside the node, for services that wait for a change.
+
+use std::rc::Rc;
+
+use super::feed::{Feed, FeedOutput};
+use super::hub::{Hub, WatchRefusal};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::Changes;
+use kvraft_consensus::types::Revision;
+
+/// Error: the next changes are compacted. The watcher must read the current state again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("compacted up to revision {0}")]
+pub struct Compacted(pub Revision);
+
+/// Watch of one range. Dropping it ends the watch.
+pub struct Subscription {
+    feed: Feed,
+}
+
+impl Hub {
+    /// Watches `range` from a revision on, or from now on if there is none.
+    ///
+    /// # Errors
+    /// The node has too many watches, or no history to watch.
+    pub fn watch(
+        self: &Rc<Hub>,
+        range: KeyRange,
+        from: Option<Revision>,
+    ) -> Result<Subscription, WatchRefusal> {
+        let mut feed = Feed::new(self);
+        feed.watch(range, EventFilter::ALL, from)?;
+        Ok(Subscription { feed })
+    }
+}
+
+impl Subscription {
+    /// Waits for the next changes. Returns whole revisions, each change once and in order.
+    ///
+    /// # Errors
+    /// Some changes are compacted. The subscription delivers nothing after that.
+    pub async fn next(&mut self) -> Result<Changes, Compacted> {
+        loop {
+            let permit = self.feed.read_permit().await;
+            let next = self.feed.next();
+            if permit.is_some() {
+                tokio::task::yield_now().await;
+            }
+            drop(permit);
+            match next {
+                FeedOutput::Events { changes, .. } => return Ok(changes),
+                FeedOutput::Compacted { at, .. } => return Err(Compacted(at)),
+                FeedOutput::Later => tokio::task::yield_now().await,
+                FeedOutput::Nothing => self.feed.notified().await,
+            }
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! The protocols of a node, with their servers and clients.
+//!
+//! | protocol | server side | client side |
+//! |---|---|---|
+//! | native API and peers (Cap'n Proto) | [`rpc`] | [`client`] |
+//! | etcd's API (gRPC and JSON) | [`grpc`] | [`etcd_client`] |
+//! | administration | [`control`] | [`control`] |
+//! | metrics, health, logs and traces | [`observe`] | |
+
+pub mod client;
+pub mod connections;
+pub mod control;
+mod deprecated;
+pub mod etcd_client;
+pub mod grpc;
+pub mod observe;
+pub mod rpc;

@@ -1,0 +1,30 @@
+//! Checks histories against models of a store.
+//!
+//! This module does not know where a history comes from: the simulator, a real cluster or another
+//! store. Each operation has the times of its call and its return, a request and a response. The
+//! question is whether a single copy of the data that handles one operation at a time could have
+//! given all clients the same responses.
+//!
+//! 1. [`history`]: the file format, and the validation of its lines.
+//! 2. [`model`]: the interface of a model. [`register`]: the model of one key. [`multi_key`]: the
+//!    model of several keys that change together. [`values`]: the values of the keys.
+//! 3. [`linearizable`]: the search for an order that explains every response.
+//! 4. [`judge`]: the verdict on all keys.
+//! 5. [`shrink`]: the smallest contradictory part of a history. [`explanation`]: the explanation of
+//!    that part for readers.
+//!
+//! [`generate`] creates correct histories, to test the checker.
+
+pub mod explanation;
+pub mod generate;
+pub mod history;
+pub mod judge;
+pub mod linearizable;
+pub mod model;
+pub mod multi_key;
+pub mod register;
+pub mod shrink;
+pub mod values;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,275 @@
+//! Command line of kvctl.
+//!
+//! Each command has its own file. A command parses its arguments, calls the library and prints the
+//! result. The state of nodes comes from [`control`](kvraft_api::control), the outcome of requests
+//! from [`client`](kvraft_api::client). This module decides only what users and scripts see. That
+//! is a contract: the output formats in `output`, the exit codes in `failure` and the fields
+//! documented in the help of each command.
+
+mod alarm;
+mod bench;
+mod cas;
+mod chaos;
+mod check;
+mod cluster;
+mod compact;
+mod completions;
+mod connection;
+mod console;
+mod defrag;
+mod del;
+mod doctor;
+mod elect;
+mod env;
+mod etcd;
+mod export;
+mod failure;
+mod get;
+mod held_lease;
+mod import;
+mod interrupt;
+mod key_encoding;
+mod key_range;
+mod leader;
+mod lease;
+mod listing;
+mod lock;
+mod log;
+mod member;
+mod node;
+mod ops;
+mod output;
+mod put;
+mod replay;
+mod scan;
+mod sim;
+mod snapshot;
+mod subprocess;
+mod top;
+mod trace_context;
+mod txn;
+mod units;
+mod unresponsive_supervisor;
+mod verify;
+mod watch;
+
+#[cfg(test)]
+mod tests;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{Args, Parser, Subcommand};
+use tokio::task::LocalSet;
+
+use failure::{CommandResult, Failure};
+use kvraft_engine::config::ClusterName;
+use output::Format;
+
+/// Run a replicated key-value store on this machine, use it, and inject faults
+#[derive(Debug, Parser)]
+#[command(
+    name = "kvctl",
+    version,
+    max_term_width = 100,
+    subcommand_required = true,
+    arg_required_else_help = true,
+    after_help = "\
+Examples:
+  kvctl cluster up -n 5                start five nodes
+  kvctl put greeting hello
+  kvctl node kill leader               and see what happens:
+  kvctl get greeting
+  kvctl cluster status
+  kvctl cluster down                   stop the cluster and keep its data
+
+Exit codes: 0 done, 1 failed, 2 usage error, 3 no quorum or timed out, 4 an expectation was
+violated, 5 a check could not decide, 130 interrupted. A command that wraps another returns that
+command's exit code."
+)]
+pub struct Arguments {
+    #[command(flatten)]
+    pub global: GlobalArguments,
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// Options accepted by every command.
+#[derive(Clone, Debug, Args)]
+pub struct GlobalArguments {
+    /// Name of the cluster [default: KVRAFT_NAME in the environment, else `default`]
+    #[arg(long, global = true, value_name = "NAME", help_heading = "Global options")]
+    pub name: Option<ClusterName>,
+    /// Output format
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_enum,
+        default_value_t,
+        value_name = "FORM",
+        help_heading = "Global options"
+    )]
+    pub output: Format,
+}
+
+/// Global options after defaults from the environment are applied.
+#[derive(Clone, Debug)]
+pub struct Global {
+    pub name: ClusterName,
+    /// True if the command line named the cluster. Endpoints in the environment are then ignored.
+    pub is_named: bool,
+    pub output: Format,
+}
+
+impl GlobalArguments {
+    /// Fills in defaults from the environment. `name` is the value of `KVRAFT_NAME`.
+    fn resolve(self, name: Option<OsString>) -> Result<Global, Failure> {
+        let is_named = self.name.is_some();
+        let name = match (self.name, name) {
+            (Some(name), _) => name,
+            (None, Some(name)) if !name.is_empty() => name
+                .to_string_lossy()
+                .parse()
+                .map_err(|error| Failure::usage(format!("KVRAFT_NAME: {error}")))?,
+            (None, _) => ClusterName::default(),
+        };
+        Ok(Global { name, is_named, output: self.output })
+    }
+}
+
+impl Global {
+    /// Returns the `--name` option for suggested commands, or nothing for the default cluster.
+    pub fn flag(&self) -> String {
+        match self.name == ClusterName::default() {
+            true => String::new(),
+            false => format!(" --name {}", self.name),
+        }
+    }
+}
+
+/// Commands of kvctl.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Start, monitor and stop a cluster
+    #[command(subcommand)]
+    Cluster(cluster::Cluster),
+    /// Start, stop, kill and pause nodes
+    #[command(subcommand)]
+    Node(node::Node),
+    /// Inject faults such as partitions, delay and packet loss; list and end them
+    #[command(subcommand)]
+    Chaos(chaos::Chaos),
+    /// Add and remove nodes while the cluster runs
+    #[command(subcommand)]
+    Member(member::Member),
+    /// Transfer leadership
+    #[command(subcommand)]
+    Leader(leader::Leader),
+    /// Take, save, inspect and restore snapshots of the whole state
+    #[command(subcommand)]
+    Snapshot(snapshot::Snapshot),
+    Put(put::Put),
+    Get(get::Get),
+    Del(del::Del),
+    Scan(scan::Scan),
+    Cas(cas::Cas),
+    Txn(txn::Txn),
+    Compact(compact::Compact),
+    Watch(watch::Watch),
+    /// Grant, renew and revoke leases, which delete their keys when they expire
+    #[command(subcommand)]
+    Lease(lease::Lease),
+    Lock(lock::Lock),
+    Elect(elect::Elect),
+    Import(import::Import),
+    Export(export::Export),
+    Bench(bench::Bench),
+    /// Inspect and verify the log of a node, running or not
+    #[command(subcommand)]
+    Log(log::Log),
+    Sim(sim::Sim),
+    Replay(replay::Replay),
+    Check(check::Check),
+    Verify(verify::Verify),
+    /// Run Prometheus and Grafana beside the cluster, with alerts and dashboards
+    #[command(subcommand)]
+    Ops(ops::Ops),
+    Console(console::Console),
+    Top(top::Top),
+    Doctor(doctor::Doctor),
+    Defrag(defrag::Defrag),
+    /// List and clear the alarms that block writes
+    #[command(subcommand)]
+    Alarm(alarm::Alarm),
+    Env(env::Env),
+    Completions(completions::Completions),
+}
+
+/// Entry point of kvctl: parses the command line, runs the command and returns its exit code.
+pub fn main() -> ExitCode {
+    let Arguments { global, command } = Arguments::parse();
+    match run(global, command) {
+        Ok(code) => ExitCode::from(code),
+        Err(failure) => {
+            failure.print();
+            ExitCode::from(if failure.quiet { 0 } else { failure.exit as u8 })
+        }
+    }
+}
+
+fn run(global: GlobalArguments, command: Command) -> CommandResult {
+    let global = global.resolve(std::env::var_os("KVRAFT_NAME"))?;
+    let runtime = runtime()?;
+    let local = LocalSet::new();
+    let outcome = local.block_on(&runtime, trace_context::traced(dispatch(&global, command)));
+    drop(local);
+    // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
+    runtime.shutdown_background();
+    outcome.map_err(|failure| unresponsive_supervisor::explain(&global, failure))
+}
+
+fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::failed(format!("cannot start: {error}")))
+}
+
+async fn dispatch(global: &Global, command: Command) -> CommandResult {
+    match command {
+        Command::Cluster(command) => cluster::run(global, command).await,
+        Command::Node(command) => node::run(global, command).await,
+        Command::Chaos(command) => chaos::run(global, command).await,
+        Command::Member(command) => member::run(global, command).await,
+        Command::Leader(command) => leader::run(global, command).await,
+        Command::Snapshot(command) => snapshot::run(global, command).await,
+        Command::Put(command) => put::run(global, command).await,
+        Command::Get(command) => get::run(global, command).await,
+        Command::Del(command) => del::run(global, command).await,
+        Command::Scan(command) => scan::run(global, command).await,
+        Command::Cas(command) => cas::run(global, command).await,
+        Command::Txn(command) => txn::run(global, command).await,
+        Command::Compact(command) => compact::run(global, command).await,
+        Command::Watch(command) => watch::run(global, command).await,
+        Command::Lease(command) => lease::run(global, command).await,
+        Command::Lock(command) => lock::run(global, command).await,
+        Command::Elect(command) => elect::run(global, command).await,
+        Command::Import(command) => import::run(global, command).await,
+        Command::Export(command) => export::run(global, command).await,
+        Command::Bench(command) => bench::run(global, command).await,
+        Command::Log(command) => log::run(global, command),
+        Command::Sim(command) => sim::run(global, command).await,
+        Command::Replay(command) => replay::run(global, command).await,
+        Command::Check(command) => check::run(global, command).await,
+        Command::Verify(command) => verify::run(global, command).await,
+        Command::Ops(command) => ops::run(global, command).await,
+        Command::Console(command) => console::run(global, command).await,
+        Command::Top(command) => top::run(global, command).await,
+        Command::Doctor(command) => doctor::run(global, &command).await,
+        Command::Defrag(command) => defrag::run(global, command).await,
+        Command::Alarm(command) => alarm::run(global, command).await,
+        Command::Env(command) => env::run(global, command).await,
+        Command::Completions(command) => completions::run(&command),
+    }
+}

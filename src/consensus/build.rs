@@ -1,0 +1,36 @@
+//! Computes `KVRAFT_CORE`, a digest of this crate's source.
+//!
+//! Only the core that made a recording can replay it. A version number cannot identify the core,
+//! because every build of a branch has the same one.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use xxhash_rust::xxh3::xxh3_64;
+
+fn main() -> io::Result<()> {
+    let mut files = Vec::new();
+    collect_sources(Path::new("."), &mut files)?;
+    files.sort();
+    let mut digests = Vec::new();
+    for file in files {
+        // A new module needs a `mod` line in one of these files, so it triggers a run too.
+        println!("cargo:rerun-if-changed={}", file.display());
+        digests.extend(xxh3_64(file.as_os_str().as_encoded_bytes()).to_le_bytes());
+        digests.extend(xxh3_64(&fs::read(&file)?).to_le_bytes());
+    }
+    println!("cargo:rustc-env=KVRAFT_CORE={:016x}", xxh3_64(&digests));
+    Ok(())
+}
+
+fn collect_sources(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    for entry in directory.read_dir()? {
+        let path = entry?.path();
+        if path.is_dir() && !path.ends_with("examples") && !path.ends_with("target") {
+            collect_sources(&path, files)?;
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            files.push(path);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! Selection of nodes by id or by role.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use kvraft_consensus::types::NodeId;
+
+/// Single node, or all nodes that have a role when the fault begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum NodeSelector {
+    Node(NodeId),
+    Leader,
+    /// All nodes except the leader.
+    Followers,
+    /// Smallest majority of the voters: the leader, and then the lowest ids.
+    Majority,
+    /// All nodes outside of that majority.
+    Minority,
+    All,
+}
+
+const ROLES: &[(&str, NodeSelector)] = &[
+    ("leader", NodeSelector::Leader),
+    ("followers", NodeSelector::Followers),
+    ("majority", NodeSelector::Majority),
+    ("minority", NodeSelector::Minority),
+    ("all", NodeSelector::All),
+];
+
+impl fmt::Display for NodeSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match ROLES.iter().find(|(_, who)| who == self) {
+            Some((word, _)) => f.write_str(word),
+            None => match self {
+                NodeSelector::Node(id) => write!(f, "{id}"),
+                _ => unreachable!("every role has a name"),
+            },
+        }
+    }
+}
+
+impl FromStr for NodeSelector {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<NodeSelector, String> {
+        if let Some((_, who)) = ROLES.iter().find(|(word, _)| *word == text) {
+            return Ok(*who);
+        }
+        match text.parse::<u64>() {
+            Ok(0) => Err("nodes are numbered from 1".to_owned()),
+            Ok(id) => Ok(NodeSelector::Node(NodeId(id))),
+            Err(_) => {
+                let roles: Vec<_> = ROLES.iter().map(|(word, _)| *word).collect();
+                Err(format!("`{text}` is not a node: write its number, or {}", roles.join(", ")))
+            }
+        }
+    }
+}
+
+impl TryFrom<String> for NodeSelector {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<NodeSelector, String> {
+        text.parse()
+    }
+}
+
+impl From<NodeSelector> for String {
+    fn from(who: NodeSelector) -> String {
+        who.to_string()
+    }
+}

@@ -1,0 +1,308 @@
+//! The keys: an ordered map with a global revision, and from version 3 on with a history and
+//! leases.
+//!
+//! As in etcd, the revision counts only changes to keys. The empty store has revision 1. Each put
+//! takes the next revision. A delete takes one only if it deletes a key, and a compare-and-swap
+//! only if it swaps. A transaction takes one for all its changes. So a revision identifies one
+//! state of the keys, and a client that sees the same revision twice knows that nothing changed in
+//! between.
+//!
+//! ```text
+//!   keys     key ──► version ◄─────────┐
+//!                └─► past versions ◄───┴── (revision, position)   log, history
+//!   leases   id ──► time, keys
+//! ```
+
+mod deletion;
+mod inline_key;
+mod key_index;
+mod key_version;
+mod lease;
+mod old_versions;
+mod query;
+mod range;
+mod restore;
+mod revision_log;
+mod transaction;
+mod tree;
+
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use inline_key::InlineKey;
+use key_index::{KeyIndex, SetResult};
+pub use key_version::KeyVersion;
+pub use lease::{Lease, Leases};
+pub use restore::StoredChange;
+pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY};
+
+use super::hash::{self, Digest};
+use super::{Expected, KeyValue, Operation, OperationResult, Outcome, Refusal};
+use kvraft_consensus::types::{LeaseId, Revision};
+
+/// Current and past versions of all keys. A clone costs O(1) and shares everything until one side
+/// changes.
+#[derive(Clone, Debug)]
+pub struct Store {
+    keys: KeyIndex,
+    /// Revision of the last change; 1 before any.
+    revision: Revision,
+    /// Bytes of all current keys and values.
+    bytes: u64,
+    /// Sum of the hashes of all current keys.
+    digest: Digest,
+    /// Exists from version 3 on.
+    history: Option<RevisionLog>,
+    leases: Leases,
+    /// Number of deleted keys whose bookkeeping is done at once; see [`deletion`]. Not part of the
+    /// state.
+    eager_deletions: usize,
+}
+
+/// Changes of one command. The first consumes a revision, and all of them have that revision.
+#[derive(Default)]
+struct ChangeCounter {
+    count: u32,
+}
+
+impl Default for Store {
+    /// Returns the empty store, at revision 1.
+    fn default() -> Store {
+        Store {
+            keys: KeyIndex::default(),
+            revision: Revision(1),
+            bytes: 0,
+            digest: Digest::default(),
+            history: None,
+            leases: Leases::default(),
+            eager_deletions: deletion::EAGER_DELETIONS,
+        }
+    }
+}
+
+impl Store {
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Returns the number of keys.
+    pub fn count(&self) -> usize {
+        self.keys.len()
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub fn history(&self) -> Option<&RevisionLog> {
+        self.history.as_ref()
+    }
+
+    pub fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    /// Returns the digest of the current keys, without their history.
+    pub fn keys_digest(&self) -> Digest {
+        self.finished().digest
+    }
+
+    pub fn digest(&self) -> Digest {
+        if !self.is_finished() {
+            return self.finished().digest();
+        }
+        let mut digest = self.digest;
+        digest.add(self.leases.digest().value());
+        digest.add(self.history.as_ref().map_or(0, |history| history.digest().value()));
+        digest
+    }
+
+    /// Computes the digest from scratch, in time proportional to all that is stored.
+    pub fn recompute_digest(&self) -> Digest {
+        if !self.is_finished() {
+            return self.finished().recompute_digest();
+        }
+        let mut digest = self.leases.recompute_digest();
+        self.after(None).for_each(|item| digest.add(hash::of_item(item)));
+        let history = self.history.as_ref().map(|history| history.recompute_digest(&self.keys));
+        digest.add(history.map_or(0, Digest::value));
+        digest
+    }
+
+    /// Consumes a revision without a change. Only a known bug needs it.
+    pub fn consume_revision(&mut self) {
+        self.revision.0 += 1;
+    }
+
+    /// Starts to keep history. Everything before it counts as compacted.
+    pub fn keep_history(&mut self) {
+        let nothing_yet = self.revision == Revision(1);
+        let since = (!nothing_yet).then_some(self.revision);
+        self.history.get_or_insert_with(|| RevisionLog::since(since));
+    }
+
+    /// Makes compaction also drop the versions that were replaced at its revision.
+    pub fn clear_marks(&mut self) {
+        if let Some(history) = &mut self.history {
+            history.clear_marks();
+        }
+    }
+
+    /// Starts to bound the work of one entry.
+    pub fn bound_entries(&mut self) {
+        if let Some(history) = &mut self.history {
+            history.bound_entries();
+        }
+    }
+
+    /// Does a bounded part of the work that deletions and compaction left.
+    pub fn sweep(&mut self) {
+        if !self.is_finished() {
+            self.advance_deletions();
+        }
+        let Some(history) = &self.history else { return };
+        let mut budget = history.sweep_budget();
+        while let Some(history) = &mut self.history
+            && !history.sweep(&mut self.keys, &mut budget)
+        {
+            // The next changes belong to a deletion that is not finished.
+            self.finish_deletions(SWEEP_PER_ENTRY);
+        }
+    }
+
+    /// Returns the keys after `key`, or all, in order.
+    pub fn after(&self, key: Option<&[u8]>) -> impl Iterator<Item = &KeyValue> + '_ {
+        let lower = key.map_or(Bound::Unbounded, Bound::Excluded);
+        self.keys.range((lower, Bound::Unbounded)).map(|(_, live)| &live.item.kv)
+    }
+
+    /// Performs a valid operation.
+    pub fn operate(&mut self, operation: Operation) -> Outcome {
+        let effect = self.perform(operation).unwrap_or_else(OperationResult::Refused);
+        self.finish_deletions(self.eager_deletions);
+        Outcome { revision: self.revision, effect }
+    }
+
+    fn perform(&mut self, operation: Operation) -> Result<OperationResult, Refusal> {
+        let mut changes = ChangeCounter::default();
+        let none = LeaseId(0);
+        Ok(match operation {
+            Operation::Put { key, value } => {
+                OperationResult::Put { existed: self.set(&mut changes, key, value, none) }
+            }
+            Operation::Delete { key } => {
+                OperationResult::Deleted { existed: self.delete(&mut changes, &key) }
+            }
+            Operation::CompareAndSwap { key, expected, value } => {
+                let found = self.keys.get(&key).map(|item| &item.kv);
+                if found.map_or(expected == Expected::Absent, |kv| kv.matches(&expected)) {
+                    self.set(&mut changes, key, value, none);
+                    OperationResult::Swapped
+                } else {
+                    OperationResult::Unchanged { found: found.cloned() }
+                }
+            }
+            // The machine itself handles these.
+            Operation::RaiseVersion { to } => OperationResult::Raised { version: to },
+            Operation::Alarm(_) | Operation::Announce(_) | Operation::Enlist { .. } => {
+                return Err(Refusal::UnknownVersion);
+            }
+            Operation::Transaction(transaction) => {
+                OperationResult::Transaction(Arc::new(self.transact(transaction, &|| true)?))
+            }
+            Operation::Compact { revision } => {
+                let history = self.history.as_mut().ok_or(Refusal::UnknownVersion)?;
+                history.compact(revision, self.revision)?;
+                OperationResult::Compacted
+            }
+            Operation::LeaseGrant { id, ttl } => {
+                self.leases.grant(id, ttl)?;
+                OperationResult::LeaseGranted
+            }
+            Operation::LeaseRevoke { id } => {
+                OperationResult::LeaseRevoked { deleted: self.revoke(id)? }
+            }
+            Operation::LeaseCheckpoint(checkpoints) => {
+                checkpoints.into_iter().for_each(|it| self.leases.checkpoint(it));
+                OperationResult::LeasesCheckpointed
+            }
+        })
+    }
+
+    /// Ends a lease and deletes its keys, in order and at one revision. Returns their number.
+    fn revoke(&mut self, id: LeaseId) -> Result<u64, Refusal> {
+        let lease = self.leases.remove(id)?;
+        let mut changes = ChangeCounter::default();
+        self.delete_leased(&mut changes, id, &lease);
+        Ok(u64::from(changes.count))
+    }
+
+    /// Returns the revision of the next change, and its number in that revision.
+    fn next_change(&mut self, changes: &mut ChangeCounter) -> Position {
+        self.revision.0 += u64::from(changes.count == 0);
+        let at = (self.revision, changes.count);
+        changes.count += 1;
+        at
+    }
+
+    /// Sets a key. Returns true if it existed.
+    fn set(
+        &mut self,
+        changes: &mut ChangeCounter,
+        key: Bytes,
+        value: Bytes,
+        lease: LeaseId,
+    ) -> bool {
+        let (mod_revision, sub) = self.next_change(changes);
+        let set = self.keys.set(key, self.history.is_some(), |key, before| {
+            let before = before.map(|before| &before.kv);
+            let create_revision = before.map_or(mod_revision, |before| before.create_revision);
+            let version = before.map_or(0, |before| before.version) + 1;
+            KeyVersion::new(KeyValue { key, value, create_revision, mod_revision, version, lease })
+        });
+        let SetResult { before, current: now, .. } = &set;
+        self.digest.add(now.hash);
+        self.bytes += now.bytes();
+        self.retire_version(before.as_deref(), lease, &now.kv.key);
+        let existed = before.is_some();
+        if let Some(history) = &mut self.history {
+            history.note_set(set, sub);
+        }
+        existed
+    }
+
+    /// Removes a key. Returns true if it existed.
+    fn delete(&mut self, changes: &mut ChangeCounter, key: &Bytes) -> bool {
+        let Some((name, live)) = self.keys.take(key) else { return false };
+        let (revision, sub) = self.next_change(changes);
+        self.retire_version(Some(&live.item), LeaseId(0), key);
+        if let Some(history) = &mut self.history {
+            let deletion = KeyVersion::tombstone(live.item.kv.key.clone(), revision);
+            history.note_deletion(&live.item, deletion.clone(), sub);
+            self.keys.add_tombstone((name, live), deletion);
+        }
+        true
+    }
+
+    /// Accounts for a version that is no longer current, and attaches its key to `lease` instead.
+    fn retire_version(&mut self, before: Option<&KeyVersion>, lease: LeaseId, key: &Bytes) {
+        if let Some(before) = before {
+            self.digest.remove(before.hash);
+            self.bytes -= before.bytes();
+        }
+        let attached = before.map_or(LeaseId(0), |before| before.kv.lease);
+        self.leases.move_key(key, attached, lease);
+    }
+}
+
+impl KeyValue {
+    fn matches(&self, expected: &Expected) -> bool {
+        match expected {
+            Expected::Absent => false,
+            Expected::Value(value) => self.value == value,
+            Expected::ModRevision(revision) => self.mod_revision == *revision,
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Events and outputs of a replica, and the messages between replicas.
+
+use std::time::Duration;
+
+use super::{Request, Response};
+use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
+use kvraft_consensus::{Configuration, Entry, MembershipChange, SnapshotChunk};
+
+/// Event that a replica must handle.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event<M> {
+    /// Time has passed; a deadline may have expired.
+    Elapsed,
+    /// The disk has completed operations.
+    Disk,
+    /// A message has arrived. The transport names `from` as its sender.
+    Peer { from: NodeId, message: PeerMessage<M> },
+    /// Request of a client. [`Output::Reply`] answers it exactly once, within about `timeout`.
+    /// `trace` is the parent context of a traced request.
+    Client { ticket: RequestId, request: Request, timeout: Duration, trace: Option<TraceContext> },
+    /// The client has disconnected, and `ticket` needs no response.
+    Forget { ticket: RequestId },
+    /// Admin request. [`Output::OrderDone`] answers it exactly once, within about `timeout`.
+    Order { ticket: RequestId, order: AdminRequest, timeout: Duration },
+    /// Request to start an election now.
+    Campaign,
+    /// Request to stop. The replica refuses new requests, answers those in flight, and hands over
+    /// its leadership.
+    Stop,
+}
+
+/// Action that the driver of a replica must carry out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output<M> {
+    /// Message for the link to `to`. It may be lost.
+    Send { to: NodeId, message: PeerMessage<M> },
+    /// Response to a client.
+    Reply { ticket: RequestId, response: Response },
+    /// Result for an operator.
+    OrderDone { ticket: RequestId, result: AdminResult },
+    /// The members or their addresses have changed.
+    Configuration(Configuration),
+    /// `from` has sent a message that no correct member sends.
+    PeerRejected { from: NodeId, why: String },
+}
+
+/// Admin request to one replica. Replicas do not forward these, so one that only the
+/// leader can carry out must be sent to the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminRequest {
+    /// Transfer of the leadership to `to`, or to the most up-to-date follower. Leader only.
+    Transfer { to: Option<NodeId> },
+    /// Change of the members. Leader only.
+    ChangeMembership { changes: Vec<MembershipChange> },
+    /// Snapshot of the current state, which allows the log to be compacted.
+    TakeSnapshot,
+}
+
+/// Result of an [`AdminRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminResult {
+    /// The request is complete. The text describes the new state to the operator.
+    Done(String),
+    /// The request certainly had no effect. If it needs the leader, `leader` names the leader, if
+    /// known.
+    Refused { leader: Option<NodeId>, message: String },
+    /// The request was started, but its result is unknown.
+    Unknown(String),
+}
+
+/// Message between replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum PeerMessage<M> {
+    /// Message between the consensus cores.
+    Consensus(M),
+    /// Client's request that a follower forwards to the leader. It is sent once and answered once.
+    /// `term` is the term in which the receiver leads, as known to the sender. `trace` is the
+    /// sender's trace context of a traced request.
+    Relay {
+        ticket: RequestId,
+        term: Term,
+        request: Request,
+        timeout: Duration,
+        trace: Option<TraceContext>,
+    },
+    /// Response to a relay. `applied` holds the sender's term and the last index that the sender
+    /// had applied. The receiver passes on the success of a write only after it has applied that
+    /// index as well. `applied` is `None` from older programs and from nodes that repair their log.
+    RelayReply { ticket: RequestId, response: Response, applied: Option<(Term, LogIndex)> },
+    /// State hash of the sender at `index`: see [`divergence`](super::divergence).
+    StateHash { index: LogIndex, hash: u128 },
+    /// Newest version of the state machine that the sender's program supports: see
+    /// [`upgrade`](super::upgrade).
+    Supports { version: u16 },
+    /// Request for the entry at `index`, to repair the sender's damaged log. `term` is the entry's
+    /// term, if known.
+    RepairRequest { index: LogIndex, term: Option<Term> },
+    /// Response to a repair request.
+    RepairReply { index: LogIndex, verdict: RepairVerdict },
+    /// Request for part of a snapshot that covers the entry `covers`, which is damaged at the
+    /// sender and compacted elsewhere. `snapshot` and `offset` continue a transfer; without
+    /// `snapshot`, the sender wants the newest one from its beginning.
+    SnapshotRequest { covers: LogIndex, snapshot: Option<LogIndex>, offset: u64 },
+    /// Part of the snapshot whose last entry has this index and term.
+    SnapshotReply { index: LogIndex, term: Term, offset: u64, chunk: SnapshotChunk },
+}
+
+/// Answer of a replica about an entry that is damaged in a peer's log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum RepairVerdict {
+    /// The undamaged entry.
+    Entry(Entry),
+    /// The replica certainly lacks the entry: its log is undamaged there, and either ends before
+    /// the entry or has one of another term.
+    Lacks,
+    /// The entry is unreadable here as well, or a snapshot covers it. `compacted_to` is the last
+    /// index that the snapshot covers, or zero without one.
+    CannotTell { compacted_to: LogIndex },
+}

@@ -1,0 +1,496 @@
+//! Repair before voting: peers restore the damaged entries of a log (protocol-aware recovery,
+//! Alagappan et al., FAST '18).
+//!
+//! # The problem
+//! Disks decay. An entry in the middle of a node's log may become unreadable, while other nodes
+//! still have it. Both simple solutions are wrong:
+//!
+//! - Truncating the log there, as after a torn write, discards entries that the node has
+//!   acknowledged. With its vote, a node that lacks committed entries could then be elected.
+//! - Refusing to start loses the cluster if every node has some damage, although together they have
+//!   everything.
+//!
+//! # The rule
+//! The log stores the index and the term of each entry twice. So it can report the damaged entries
+//! by index, and usually by term. Until the log is repaired, the node creates no consensus core: it
+//! does not vote, acknowledges nothing, and serves no client. It asks every member for each damaged
+//! entry. Every member answers from the undamaged part of its own log, even while it repairs that
+//! log:
+//!
+//! - *Entry*: an entry with the right index and term is the same entry (Log Matching). One answer
+//!   from any member is enough.
+//! - *Lacks*: the log is undamaged there, and either ends before the entry or has one of another
+//!   term. If a majority of the voters lacks the entry, it was never committed, because otherwise a
+//!   majority would have it. The node then removes it and everything after it. This is decided only
+//!   for the first damaged entry, because the members at that point are known for certain. During a
+//!   joint change only the new members count, because they commit the last entry of the change.
+//! - *Cannot tell*: the entry is damaged there as well. The answer does not count.
+//! - *Compacted*: a snapshot covers the entry there, so it was committed. A member that still has
+//!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch)
+//!   the snapshot, which replaces the entry.
+//!
+//! An old answer is still valid. A majority holds a committed entry from then on, possibly
+//! including this node, so a majority of others can never lack it later. And the entry cannot be
+//! committed with the help of this node in the meantime, because the node takes no part.
+//!
+//! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
+//! be another leader's entry. Then a majority of the voters must have the same entry there, and
+//! must also have the same entry before it as this log. So the entry continues this log. If a
+//! different entry was here before, that one was not committed.
+//!
+//! The very first entry has no members before it. It is the configuration with which the cluster
+//! was founded, and every founder has had it in its log from the beginning. So it was committed at
+//! once, no log can have a different one, and it is never removed. A majority of the voters that it
+//! names must supply the same entry. If it is illegible here, the voters of the first legible
+//! configuration count instead.
+//!
+//! # Caveats
+//! If too many members are damaged at the same place, no decision is possible. The node reports
+//! this and waits. An operator may bring it back without its data, under a new ID.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use super::active::ActiveReplica;
+use super::repair_responder::{
+    EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
+};
+use super::snapshot_fetch::SnapshotFetch;
+use super::{
+    AdminResult, Event, Fatal, Options, Output, PeerMessage, RefusalReason, RepairStatus,
+    RepairVerdict, ReplicaStatus, Response,
+};
+use crate::storage::{DamagedEntry, Disk, LogError, LogEvent, Recovered, SegmentLog};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
+use kvraft_consensus::{Configuration, Consensus, Entry, SnapshotMetadata};
+
+/// Interval between two rounds of requests to all members.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Maximum number of damaged entries requested at once.
+const REQUEST_BATCH: usize = 32;
+
+/// Replica with a damaged log, which takes no part in the cluster.
+pub struct RepairingReplica<C: Consensus, D: Disk> {
+    id: NodeId,
+    options: Options,
+    pub(super) log: SegmentLog<D>,
+    /// Mark of the snapshot at which the log begins, with the configuration active there.
+    pub(super) snapshot: SnapshotMetadata,
+    pub(super) configurations: Vec<(LogIndex, Configuration)>,
+    pub(super) log_start: (LogIndex, Term),
+    pub(super) term_runs: Vec<(LogIndex, Term)>,
+    /// Terms of the entries that were repaired.
+    pub(super) repaired: BTreeMap<LogIndex, Term>,
+    /// Answers of the members about each requested entry.
+    pub(super) replies: BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
+    next_request: Instant,
+    reads: VecDeque<EntryRequest>,
+    snapshot_reads: SnapshotReads,
+    pub(super) fetch: SnapshotFetch,
+    pub(super) outputs: Vec<Output<C::Message>>,
+    failure: Option<Fatal>,
+    core: PhantomData<C>,
+}
+
+/// Action that is possible for the first damaged entry.
+enum RepairAction {
+    Repair(Entry),
+    Truncate,
+    Wait,
+}
+
+impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
+    /// Starts to repair `log`.
+    ///
+    /// # Errors
+    /// Fails if no members are known, because then there is no peer to ask.
+    pub fn begin(
+        now: Instant,
+        options: Options,
+        log: SegmentLog<D>,
+        recovered: Recovered,
+    ) -> Result<Self, LogError> {
+        let Recovered { snapshot, configurations, log_start, term_runs, .. } = recovered;
+        let snapshot_reads = SnapshotReads::new(options.consensus.snapshot_chunk_bytes);
+        let mut repairing = RepairingReplica {
+            id: options.consensus.id,
+            options,
+            log,
+            snapshot,
+            configurations,
+            log_start,
+            term_runs,
+            repaired: BTreeMap::new(),
+            replies: BTreeMap::new(),
+            next_request: now,
+            reads: VecDeque::new(),
+            snapshot_reads,
+            fetch: SnapshotFetch::default(),
+            outputs: Vec::new(),
+            failure: None,
+            core: PhantomData,
+        };
+        if repairing.newest_configuration().voters.is_empty() {
+            // `heal` reports the missing entries and changes nothing.
+            return match repairing.log.heal() {
+                Err(error) => Err(error),
+                Ok((log, recovered)) => {
+                    RepairingReplica::begin(now, repairing.options, log, recovered)
+                }
+            };
+        }
+        let configuration = repairing.newest_configuration().clone();
+        repairing.outputs.push(Output::Configuration(configuration));
+        Ok(repairing)
+    }
+
+    pub(super) fn newest_configuration(&self) -> &Configuration {
+        self.configurations.last().map_or(&self.snapshot.configuration, |(_, c)| c)
+    }
+
+    /// Returns the configuration active right before `index`.
+    fn configuration_before(&self, index: LogIndex) -> &Configuration {
+        let before = self.configurations.partition_point(|(at, _)| *at < index);
+        self.configurations[..before].last().map_or(&self.snapshot.configuration, |(_, c)| c)
+    }
+
+    /// Returns all nodes that were members at any time covered by the log, except this one.
+    pub(super) fn peers(&self) -> BTreeSet<NodeId> {
+        let all = self.configurations.iter().flat_map(|(_, c)| c.members());
+        let mut peers: BTreeSet<_> = all.chain(self.snapshot.configuration.members()).collect();
+        peers.remove(&self.id);
+        peers
+    }
+
+    /// Returns the term of an entry that is undamaged or repaired.
+    fn term_at(&self, index: LogIndex) -> Option<Term> {
+        if index == self.log_start.0 {
+            return Some(self.log_start.1);
+        }
+        let known = self.repaired.get(&index).copied();
+        known.or_else(|| {
+            let runs = self.term_runs.partition_point(|(at, _)| *at <= index);
+            Some(self.term_runs[..runs].last()?.1)
+        })
+    }
+
+    /// True if no entry is damaged.
+    pub fn is_whole(&self) -> bool {
+        self.log.damaged().is_empty()
+    }
+
+    /// Finishes the repair. The returned replica takes part in the cluster.
+    ///
+    /// # Errors
+    /// Fails if the repaired log cannot be written.
+    pub fn take_part(self, now: Instant) -> Result<ActiveReplica<C, D>, Fatal> {
+        let (log, recovered) = self.log.heal()?;
+        Ok(ActiveReplica::start(now, self.options, log, recovered)?)
+    }
+
+    pub fn handle(&mut self, now: Instant, event: Event<C::Message>) {
+        match event {
+            Event::Elapsed if self.next_request <= now => self.send_requests(now),
+            Event::Elapsed | Event::Disk => self.poll_log(now),
+            Event::Peer { from, message } => self.on_peer_message(from, message),
+            Event::Client { ticket, .. } => {
+                let response = self.refusal();
+                self.outputs.push(Output::Reply { ticket, response });
+            }
+            Event::Order { ticket, .. } => {
+                let message = self.describe();
+                let result = AdminResult::Refused { leader: None, message };
+                self.outputs.push(Output::OrderDone { ticket, result });
+            }
+            Event::Forget { .. } | Event::Campaign | Event::Stop => {}
+        }
+    }
+
+    pub fn finish_turn(&mut self, now: Instant) -> Result<Vec<Output<C::Message>>, Fatal> {
+        if self.next_request <= now {
+            self.send_requests(now);
+        }
+        match self.failure.take() {
+            Some(fatal) => Err(fatal),
+            None => Ok(std::mem::take(&mut self.outputs)),
+        }
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        [Some(self.next_request), self.log.next_deadline()].into_iter().flatten().min()
+    }
+
+    pub fn status(&self) -> ReplicaStatus {
+        let mut status = ReplicaStatus::nothing();
+        let log = self.log.status();
+        status.consensus.id = self.id;
+        status.consensus.configuration = self.newest_configuration().clone();
+        status.consensus.first_index = log.first_index;
+        status.consensus.last_index = log.last_index;
+        status.consensus.snapshot_index = self.snapshot.index;
+        status.snapshot_index = self.snapshot.index;
+        status.machine_supports = self.options.machine.supports;
+        status.log = log;
+        let damaged = self.log.damaged();
+        status.repair = damaged.first().map(|first| RepairStatus {
+            missing: damaged.len(),
+            first: first.index,
+            waits_for: self.describe(),
+        });
+        status
+    }
+
+    fn refusal(&self) -> Response {
+        Response::Refused { why: RefusalReason::Repairing, message: self.describe() }
+    }
+
+    /// Describes the state of the repair for operators.
+    fn describe(&self) -> String {
+        let damaged = self.log.damaged();
+        let Some(first) = damaged.first() else {
+            return format!("node {} has just repaired its log: try again", self.id);
+        };
+        let (count, index, file, offset) = (damaged.len(), first.index, &first.file, first.offset);
+        let what = format!(
+            "node {} is repairing its log before it takes part again: {count} entries are \
+             damaged, the first at index {index} ({file}, offset {offset})",
+            self.id
+        );
+        match self.fetch.progress() {
+            Some((peer, of, bytes)) => format!(
+                "{what}; its peers have compacted that part of their logs, so it is fetching the \
+                 snapshot of {of} from node {peer}: {bytes} bytes so far"
+            ),
+            None => format!("{what}; it is asking the other members for them: are they up?"),
+        }
+    }
+
+    fn send_requests(&mut self, now: Instant) {
+        self.next_request = now + REQUEST_INTERVAL;
+        let mut requests = Vec::new();
+        for DamagedEntry { index, term, .. } in self.log.damaged().into_iter().take(REQUEST_BATCH) {
+            requests.push((index, term));
+            if term.is_none() {
+                requests.push((index.previous(), self.term_at(index.previous())));
+            }
+        }
+        self.fetch_snapshot_if_compacted();
+        for to in self.peers() {
+            for (index, term) in &requests {
+                let message = PeerMessage::RepairRequest { index: *index, term: *term };
+                self.outputs.push(Output::Send { to, message });
+            }
+        }
+    }
+
+    fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
+        match message {
+            PeerMessage::RepairRequest { index, term } => self.on_repair_request(from, index, term),
+            PeerMessage::RepairReply { index, verdict } => {
+                self.on_repair_reply(from, index, verdict)
+            }
+            PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
+                let asked = (covers, snapshot, offset);
+                self.snapshot_reads.asked(&mut self.log, from, asked);
+            }
+            PeerMessage::SnapshotReply { index, term, offset, chunk } => {
+                self.on_chunk(from, (index, term), offset, chunk);
+            }
+            PeerMessage::Relay { ticket, request, .. } => {
+                // This node may have accepted the write before it restarted.
+                let response = match request.is_write() {
+                    true => Response::Unknown(format!(
+                        "the write was forwarded to the leader, node {}, which has restarted since",
+                        self.id
+                    )),
+                    false => self.refusal(),
+                };
+                let message = PeerMessage::RelayReply { ticket, response, applied: None };
+                self.outputs.push(Output::Send { to: from, message });
+            }
+            // These messages do not concern a replica that repairs its log.
+            PeerMessage::Consensus(_)
+            | PeerMessage::RelayReply { .. }
+            | PeerMessage::StateHash { .. }
+            | PeerMessage::Supports { .. } => {}
+        }
+    }
+
+    /// Answers a peer that repairs its own log.
+    fn on_repair_request(&mut self, by: NodeId, index: LogIndex, term: Option<Term>) {
+        let asked = EntryRequest { by, index, term };
+        let log = self.log.status();
+        let range = (log.first_index, log.last_index);
+        let damaged = self.log.damaged().iter().any(|damaged| damaged.index == index);
+        let verdict = match verdict_from_range(asked, range, self.snapshot.index) {
+            None if damaged => Some(RepairVerdict::CannotTell { compacted_to: LogIndex(0) }),
+            verdict => verdict,
+        };
+        match verdict {
+            Some(verdict) => {
+                let message = PeerMessage::RepairReply { index, verdict };
+                self.outputs.push(Output::Send { to: by, message });
+            }
+            None if self.reads.len() < MAX_READS => {
+                self.reads.push_back(asked);
+                self.log.read(index, index, 0);
+            }
+            None => {}
+        }
+    }
+
+    fn poll_log(&mut self, now: Instant) {
+        let events = match self.log.poll(now) {
+            Ok(events) => events,
+            Err(error) => {
+                self.failure.get_or_insert(error.into());
+                return;
+            }
+        };
+        for event in events {
+            let found = match event {
+                LogEvent::Read { entries, .. } => entries.into_iter().next(),
+                LogEvent::ReadFailed { .. } => None,
+                LogEvent::SnapshotBytes { to, index, offset, chunk } => {
+                    let (lent, part) = ((to, index, offset), chunk.as_ref());
+                    self.snapshot_reads.read(&self.log, lent, part, &mut self.outputs);
+                    continue;
+                }
+                LogEvent::SnapshotWritten { index, bytes } => {
+                    self.on_chunk_written(index, bytes);
+                    continue;
+                }
+                LogEvent::SnapshotReceived { snapshot } => {
+                    self.adopt(snapshot);
+                    continue;
+                }
+                LogEvent::SnapshotRejected { .. } => {
+                    self.fetch.over();
+                    continue;
+                }
+                _ => continue,
+            };
+            if let Some(asked) = self.reads.pop_front() {
+                let (to, index) = (asked.by, asked.index);
+                let message =
+                    PeerMessage::RepairReply { index, verdict: verdict_from_entry(asked, found) };
+                self.outputs.push(Output::Send { to, message });
+            }
+        }
+    }
+
+    /// Handles a peer's answer about an entry.
+    fn on_repair_reply(&mut self, from: NodeId, index: LogIndex, verdict: RepairVerdict) {
+        if !self.peers().contains(&from) {
+            return;
+        }
+        if let RepairVerdict::Entry(entry) = &verdict
+            && entry.index != index
+        {
+            let why = format!("the peer sent entry {} instead of entry {index}", entry.index);
+            self.outputs.push(Output::PeerRejected { from, why });
+            return;
+        }
+        let asked = self.log.damaged().into_iter().take(REQUEST_BATCH + 1).collect::<Vec<_>>();
+        let wanted = asked.iter().any(|d| d.index == index || d.index.previous() == index);
+        if !wanted {
+            return;
+        }
+        self.replies.entry(index).or_default().insert(from, verdict);
+        self.repair_known_terms(from, index);
+        self.decide();
+    }
+
+    /// Repairs an entry whose term is known, for which one answer is enough.
+    fn repair_known_terms(&mut self, from: NodeId, index: LogIndex) {
+        let damaged = self.log.damaged();
+        let Some(term) = damaged.iter().find(|d| d.index == index).and_then(|d| d.term) else {
+            return;
+        };
+        let verdict = self.replies.get(&index).and_then(|replies| replies.get(&from));
+        if let Some(RepairVerdict::Entry(entry)) = verdict
+            && entry.term == term
+        {
+            let entry = entry.clone();
+            self.repair_entry(entry);
+        }
+    }
+
+    fn repair_entry(&mut self, entry: Entry) {
+        let (index, term) = (entry.index, entry.term);
+        match self.log.repair(entry) {
+            Ok(()) => {
+                self.repaired.insert(index, term);
+                self.replies.remove(&index);
+            }
+            Err(why) => {
+                // The next round of requests includes this entry again.
+                self.replies.remove(&index);
+                self.outputs.push(Output::PeerRejected { from: self.id, why });
+            }
+        }
+    }
+
+    /// Repairs or removes the first damaged entry, and continues with the next one until a decision
+    /// is impossible.
+    fn decide(&mut self) {
+        while let Some(first) = self.log.damaged().first() {
+            let index = first.index;
+            match self.decision(first) {
+                RepairAction::Repair(entry) => self.repair_entry(entry),
+                RepairAction::Truncate => {
+                    if let Err(why) = self.log.cut_from(index) {
+                        self.outputs.push(Output::PeerRejected { from: self.id, why });
+                        return;
+                    }
+                    self.replies.clear();
+                    self.configurations.retain(|(at, _)| *at < index);
+                }
+                RepairAction::Wait => return,
+            }
+        }
+    }
+
+    fn decision(&self, first: &DamagedEntry) -> RepairAction {
+        let index = first.index;
+        let Some(replies) = self.replies.get(&index) else { return RepairAction::Wait };
+        let before = &self.configuration_before(index).voters;
+        let is_founding = before.is_empty();
+        let founders = self.configurations.first().map(|(_, founding)| &founding.voters);
+        let voters = founders.filter(|_| is_founding).unwrap_or(before);
+        let majority = voters.len() / 2 + 1;
+        let of_voters = || replies.iter().filter(|(peer, _)| voters.contains(peer));
+        let lacking = of_voters().filter(|(_, v)| **v == RepairVerdict::Lacks).count();
+        if lacking >= majority && !is_founding {
+            return RepairAction::Truncate;
+        }
+        if first.term.is_some() {
+            return RepairAction::Wait;
+        }
+        // The term is unknown, so a majority must have the same entry after the same predecessor.
+        let before = index.previous();
+        let continues = |peer: &NodeId| {
+            let replies = self.replies.get(&before).and_then(|replies| replies.get(peer));
+            let compacted = matches!(replies, Some(RepairVerdict::CannotTell { compacted_to })
+                if *compacted_to >= before && before > LogIndex(0));
+            before == LogIndex(0)
+                || compacted
+                || matches!(replies, Some(RepairVerdict::Entry(entry))
+                if Some(entry.term) == self.term_at(before))
+        };
+        let mut same: BTreeMap<Term, (usize, &Entry)> = BTreeMap::new();
+        for (peer, verdict) in of_voters() {
+            if let RepairVerdict::Entry(entry) = verdict
+                && continues(peer)
+            {
+                same.entry(entry.term).or_insert((0, entry)).0 += 1;
+            }
+        }
+        match same.into_values().find(|(count, _)| *count >= majority) {
+            Some((_, entry)) => RepairAction::Repair(entry.clone()),
+            None => RepairAction::Wait,
+        }
+    }
+}

@@ -1,0 +1,452 @@
+//! Request handling. The core of any replica serves reads. Writes go to the core if this replica
+//! leads, and otherwise to the leader.
+
+use std::time::Duration;
+
+use super::active::MAX_SAMPLES;
+use super::member_requests::is_member;
+use super::pending::{Origin, PendingRequest, Stage};
+use super::{
+    ActiveReplica, Consistency, MemberRequest, MemberResult, Output, PeerMessage, RefusalReason,
+    Request, Response,
+};
+use crate::kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
+use crate::kv::{Command, Operation, OperationResult, Outcome, Query};
+use crate::storage::Disk;
+use kvraft_consensus::types::{Instant, LeaseId, LogIndex, NodeId, RequestId, Term, TraceContext};
+use kvraft_consensus::{Consensus, Input, Proposal, Refusal};
+
+/// Retry delay returned with "busy".
+const RETRY_AFTER_MILLIS: u32 = 25;
+
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
+    /// Handles a request of a local client.
+    pub(super) fn on_client_request(
+        &mut self,
+        now: Instant,
+        ticket: RequestId,
+        request: Request,
+        timeout: Duration,
+        trace: Option<TraceContext>,
+    ) {
+        let origin = Origin::Client { ticket };
+        let revokes = match self.admit(&request, None) {
+            Ok(revokes) => revokes,
+            Err(response) => {
+                self.answer(origin, response);
+                return;
+            }
+        };
+        if let Request::Read { query, consistency: Consistency::Stale } = &request {
+            let response = self.query(query);
+            self.answer(origin, response);
+            return;
+        }
+        self.accept(now, origin, (request, timeout, trace), revokes);
+    }
+
+    fn accept(
+        &mut self,
+        now: Instant,
+        origin: Origin,
+        (request, timeout, trace): (Request, Duration, Option<TraceContext>),
+        revokes: Option<LeaseId>,
+    ) {
+        let (deadline, stage) = (now + timeout, Stage::Waiting);
+        let pending =
+            PendingRequest { origin, request, arrived: now, deadline, stage, revokes, trace };
+        let ticket = self.pending.insert(pending);
+        self.dispatch(now, ticket);
+    }
+
+    /// Handles a request relayed by another node. Only the leader accepts it, and no node relays it
+    /// a second time.
+    ///
+    /// A refusal must be true, and a write must be accepted only once, although the network may
+    /// duplicate it:
+    /// 1. S2 relays a write to S1, which leads term 4. The network duplicates the message.
+    /// 2. S1 appends the first copy to its log and restarts. It forgets which relays it has seen.
+    /// 3. The second copy arrives. S1 must neither answer "nothing was written" nor accept the
+    ///    write again, because the first copy is committed later.
+    ///
+    /// So the relay names the term, and a node that has not led that term since its last start
+    /// answers "unknown".
+    pub(super) fn on_relay(
+        &mut self,
+        now: Instant,
+        (from, caller_id): (NodeId, RequestId),
+        term: Term,
+        (request, timeout, trace): (Request, Duration, Option<TraceContext>),
+    ) {
+        if !self.relay_filters.entry(from).or_default().is_new(caller_id) {
+            return;
+        }
+        let origin = Origin::Peer { node: from, ticket: caller_id };
+        // This node may have accepted the write before it restarted.
+        if request.is_write() && self.first_led.is_none_or(|first| term < first) {
+            let why = format!(
+                "the write was forwarded to the leader, node {}, which has restarted since",
+                self.id
+            );
+            self.answer(origin, Response::Unknown(why));
+            return;
+        }
+        let admitted =
+            self.admit(&request, Some(from)).and_then(|revokes| match self.core.leader() {
+                Some(id) if id == self.id => Ok(revokes),
+                other => Err(no_leader(other)),
+            });
+        match admitted {
+            Ok(revokes) => self.accept(now, origin, (request, timeout, trace), revokes),
+            Err(response) => self.answer(origin, response),
+        }
+    }
+
+    /// Checks a request of a local client, or one relayed by `from`. Returns the lease that it
+    /// revokes, if any. Invalid requests are never proposed.
+    fn admit(
+        &mut self,
+        request: &Request,
+        from: Option<NodeId>,
+    ) -> Result<Option<LeaseId>, Response> {
+        let refused = |why, message: String| Err(Response::Refused { why, message });
+        if self.stopping {
+            return refused(
+                RefusalReason::Stopping,
+                "this node is stopping; try another node".into(),
+            );
+        }
+        if self.pending.count() >= self.max_requests {
+            let message = format!("this node has {} requests in flight", self.pending.count());
+            return refused(
+                RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS },
+                message,
+            );
+        }
+        let checked = match request {
+            Request::Write { command } => Command::decode_shared(command)
+                .map_err(|error| error.to_string())
+                .and_then(|command| {
+                    command.validate().map_err(|error| error.to_string()).map(|()| command)
+                })
+                .and_then(|command| self.may_write(command, from).map(Some)),
+            Request::Read { query, .. } => Query::decode(query)
+                .map_err(|error| error.to_string())
+                .and_then(|query| query.validate().map_err(|error| error.to_string()))
+                .map(|()| None),
+            Request::Lease { .. } => Ok(None),
+            Request::Member(_) if self.machine.version() < CLUSTER_INFO_VERSION => {
+                Err("a member's program is too old for membership changes by clients".into())
+            }
+            Request::Member(change)
+                if change.has_urls() && self.machine.version() < MEMBER_URLS_VERSION =>
+            {
+                Err("a member's program is too old for URLs with host names".into())
+            }
+            Request::Member(_) => Ok(None),
+        };
+        let mut revokes = None;
+        match checked {
+            Err(message) => return refused(RefusalReason::Invalid, message),
+            Ok(Some(operation)) => {
+                self.check_quota(&operation)?;
+                if let Operation::LeaseRevoke { id } = operation {
+                    revokes = Some(id);
+                }
+            }
+            Ok(None) => {}
+        }
+        match request {
+            Request::Write { .. } if let Some(index) = self.divergence.disagreed_at() => {
+                refused(RefusalReason::Disagreement, disagreement(index))
+            }
+            Request::Write { command }
+                if command.len() as u64 + self.log_reserve > self.log.room() =>
+            {
+                Err(self.no_room())
+            }
+            _ => Ok(revokes),
+        }
+    }
+
+    /// Returns the operation of a command if a local client, or the node `from`, may write it.
+    fn may_write(&self, command: Command, from: Option<NodeId>) -> Result<Operation, String> {
+        let why = match &command.operation {
+            Operation::RaiseVersion { .. } => "only the cluster itself may raise its version",
+            Operation::LeaseCheckpoint(_) => "only the cluster itself may checkpoint leases",
+            Operation::Enlist { .. } => "only the cluster itself may mark a future voter",
+            Operation::Announce(announcement) => {
+                let node = announcement.node;
+                if from == Some(node) && is_member(&self.configuration, node) {
+                    return Ok(command.operation);
+                }
+                "only a member itself may publish its attributes"
+            }
+            _ => return Ok(command.operation),
+        };
+        Err(why.into())
+    }
+
+    /// Adds an operation of the cluster itself to this turn's batch and returns its request ID.
+    /// Returns `None` if this replica is stopping, the replicas' states differ, or the log has no
+    /// room. The operation gets no response; its result appears in the state machine.
+    pub(super) fn propose_internal(&mut self, operation: Operation) -> Option<RequestId> {
+        let command = Command { session: None, operation }.encode();
+        let fits = command.len() as u64 + self.log_reserve <= self.log.room();
+        if self.stopping || self.divergence.disagreed_at().is_some() || !fits {
+            return None;
+        }
+        let ticket = self.pending.next_id();
+        self.proposals.push(Proposal { ticket, command });
+        Some(ticket)
+    }
+
+    /// Returns the refusal of a write that the log has no room for. The disk is full, or the log is
+    /// being extended.
+    fn no_room(&self) -> Response {
+        if self.log.status().full {
+            let message = format!(
+                "the disk of node {} is full: the node refuses writes until there is space again",
+                self.id
+            );
+            return Response::Refused { why: RefusalReason::NoSpace, message };
+        }
+        let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+        let message = format!("the log of node {} is being extended", self.id);
+        Response::Refused { why, message }
+    }
+
+    /// Passes a waiting request to the core or to the leader, if a leader is known.
+    pub(super) fn dispatch(&mut self, now: Instant, ticket: RequestId) {
+        let Some(pending) = self.pending.get(ticket) else { return };
+        let relayed = matches!(pending.origin, Origin::Peer { .. });
+        match (self.core.leader(), &pending.request) {
+            // The core asks the leader, local or remote, which index this replica must have
+            // applied.
+            (Some(_), Request::Read { .. }) => {
+                self.pending.advance(ticket, Stage::Confirming);
+                self.step(now, Input::Read { ticket });
+            }
+            (Some(id), Request::Lease { .. }) if id == self.id => {
+                self.pending.advance(ticket, Stage::Confirming);
+                self.step(now, Input::Read { ticket });
+            }
+            (Some(id), Request::Write { command }) if id == self.id => {
+                if let Some((index, term)) = self.pending.unapplied.find(command) {
+                    self.counters.retries_waiting += 1;
+                    self.pending.advance(ticket, Stage::Proposed { index, term });
+                    return;
+                }
+                let (command, revokes) = (command.clone(), pending.revokes);
+                if let Some(lease) = revokes {
+                    self.on_client_revoke(now, ticket, lease);
+                }
+                self.pending.advance(ticket, Stage::Proposing);
+                self.proposals.push(Proposal { ticket, command });
+            }
+            (Some(id), Request::Member(change)) if id == self.id => {
+                let change = change.clone();
+                self.on_member_request(now, ticket, &change);
+            }
+            (Some(to), request) if !relayed => {
+                let (request, timeout) = (request.clone(), pending.deadline.since(now));
+                let trace = pending.trace.map(|trace| trace.part_of(self.id, ticket));
+                self.counters.relayed += 1;
+                let term = self.core.checkpoint().term;
+                self.pending.advance(ticket, Stage::Relayed { to, term });
+                let message = PeerMessage::Relay { ticket, term, request, timeout, trace };
+                self.outputs.push(Output::Send { to, message });
+            }
+            (leader, _) if relayed => self.finish(ticket, no_leader(leader)),
+            (_, _) => self.pending.advance(ticket, Stage::Waiting),
+        }
+    }
+
+    /// Reacts to a new leader, or to a new term of the same leader.
+    ///
+    /// Waiting requests are dispatched. Requests relayed to the old leader may never get a
+    /// response. A node that lost the leadership and regained it may have restarted in between. So
+    /// relayed reads are sent again. Relayed writes are not: if the same node leads again, it may
+    /// still answer them; otherwise their result is unknown.
+    pub(super) fn handle_leader_change(&mut self, now: Instant) {
+        let leader = self.core.leader().map(|id| (id, self.core.checkpoint().term));
+        if leader == self.known_leader {
+            return;
+        }
+        self.known_leader = leader;
+        let Some((leader, term)) = leader else { return };
+        for (ticket, to) in self.pending.relayed_elsewhere(leader, term) {
+            let write = matches!(self.pending.get(ticket), Some(p) if p.request.is_write());
+            if !write {
+                self.pending.advance(ticket, Stage::Waiting);
+            } else if to != leader {
+                let why =
+                    "the write was forwarded to a leader that was replaced before it answered";
+                self.finish(ticket, Response::Unknown(why.into()));
+            }
+        }
+        for ticket in self.pending.waiting() {
+            self.dispatch(now, ticket);
+        }
+    }
+
+    /// Handles the leader's response to a relayed request.
+    pub(super) fn relay_answered(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        ticket: RequestId,
+        response: Response,
+    ) {
+        let Some(pending) = self.pending.get(ticket) else { return };
+        if !matches!(pending.stage, Stage::Relayed { to, .. } if to == from) {
+            return;
+        }
+        use RefusalReason::{NoLeader, Repairing, Stopping};
+        match response {
+            // That node certainly did not accept the request, so it may go to the next known
+            // leader.
+            Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. }
+                if self.core.leader() != Some(from) =>
+            {
+                self.pending.advance(ticket, Stage::Waiting);
+                self.dispatch(now, ticket);
+            }
+            response => self.finish(ticket, response),
+        }
+    }
+
+    /// Handles the core's refusal of a request.
+    pub(super) fn core_refused(&mut self, now: Instant, ticket: RequestId, why: Refusal) {
+        self.counters.proposals_refused += 1;
+        if self.lease_refused(now, ticket) {
+            return;
+        }
+        if self.membership.enlisting.remove(&ticket).is_some() {
+            self.finish(ticket, promotion_unknown());
+            return;
+        }
+        match why {
+            Refusal::NotLeader { leader } => {
+                let of_client = self
+                    .pending
+                    .get(ticket)
+                    .is_some_and(|p| !matches!(p.origin, Origin::Peer { .. }));
+                if of_client {
+                    // The request has not been sent anywhere, so it waits for the next leader.
+                    self.pending.advance(ticket, Stage::Waiting);
+                    self.known_leader = None;
+                } else {
+                    self.finish(ticket, no_leader(leader));
+                }
+            }
+            Refusal::ChangeUnderWay
+            | Refusal::NotCaughtUp { .. }
+            | Refusal::Invalid(_)
+            | Refusal::TransferFailed { .. } => {}
+            Refusal::Busy => {
+                let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
+                let message = "the leader has too many requests in flight".into();
+                self.finish(ticket, Response::Refused { why, message });
+            }
+        }
+    }
+
+    /// Allows a read to be answered once `at` is applied.
+    pub(super) fn read_confirmed(&mut self, now: Instant, ticket: RequestId, at: LogIndex) {
+        if self.expiry_confirmed(ticket, at) {
+            return;
+        }
+        self.pending.advance(ticket, Stage::Applying { at });
+        if self.machine.applied_index() >= at {
+            self.answer_read(now, ticket);
+        }
+    }
+
+    /// Answers a read from the current state of the state machine.
+    pub(super) fn answer_read(&mut self, now: Instant, ticket: RequestId) {
+        match self.pending.get(ticket).map(|pending| &pending.request) {
+            Some(Request::Read { query, .. }) => {
+                let response = self.query(query);
+                self.finish(ticket, response);
+            }
+            Some(Request::Lease { .. }) => self.answer_lease_request(now, ticket),
+            // The requested address was in effect before the request arrived.
+            Some(Request::Member(MemberRequest::Update { node, .. })) => {
+                let done = MemberResult::Done { node: *node };
+                self.finish(ticket, Response::Member(done));
+            }
+            Some(Request::Write { .. } | Request::Member(_)) | None => {}
+        }
+    }
+
+    fn query(&self, query: &[u8]) -> Response {
+        match Query::decode(query) {
+            Ok(query) => Response::Answer(self.machine.query(&query).encode()),
+            Err(error) => {
+                Response::Refused { why: RefusalReason::Invalid, message: error.to_string() }
+            }
+        }
+    }
+
+    /// Answers the requests that were proposed at `index`, after the entry there has been applied.
+    pub(super) fn entry_applied(
+        &mut self,
+        now: Instant,
+        index: LogIndex,
+        term: Term,
+        outcome: Option<Outcome>,
+    ) {
+        self.pending.unapplied.applied(index);
+        for (proposed_in, ticket) in self.pending.proposed_at(index) {
+            let enlisted = self.membership.enlisting.remove(&ticket);
+            match &outcome {
+                Some(outcome) if proposed_in == term => {
+                    if let Some(pending) = self.pending.get(ticket)
+                        && self.samples.commits.len() < MAX_SAMPLES
+                    {
+                        self.samples.commits.push(now.since(pending.arrived));
+                    }
+                    self.finish(
+                        ticket,
+                        match (enlisted, &outcome.effect) {
+                            (None, _) => Response::Written(outcome.encode()),
+                            (Some(_), OperationResult::Refused(_)) => promotion_unknown(),
+                            (Some(node), _) => Response::Member(MemberResult::Done { node }),
+                        },
+                    );
+                }
+                _ if enlisted.is_some() => self.finish(ticket, promotion_unknown()),
+                // Another leader's entry is committed at this index, so this command never will be.
+                _ => self.finish(ticket, no_leader(self.known_leader.map(|(id, _)| id))),
+            }
+        }
+    }
+
+    pub(super) fn finish(&mut self, ticket: RequestId, response: Response) {
+        if let Some(pending) = self.pending.remove(ticket) {
+            self.answer(pending.origin, response);
+        }
+    }
+}
+
+/// Returns the response for a member that was added but may remain a learner.
+fn promotion_unknown() -> Response {
+    let why = "the member was added, but it may not become a voter: check the member list";
+    Response::Unknown(why.into())
+}
+
+fn disagreement(index: LogIndex) -> String {
+    format!(
+        "at index {index} the replicas' states differed and no majority agreed: writes are \
+         refused until an operator has compared them"
+    )
+}
+
+pub(super) fn no_leader(leader: Option<NodeId>) -> Response {
+    let message = match leader {
+        Some(id) => format!("the leader is node {id}, not this node; nothing was written"),
+        None => "no leader accepted the request; nothing was written".to_owned(),
+    };
+    Response::Refused { why: RefusalReason::NoLeader { leader }, message }
+}

@@ -1,0 +1,239 @@
+//! Transfer of a snapshot to a replica that [repairs](super::repair) its log.
+//!
+//! If every peer has compacted an entry that is damaged here, no log contains that entry. Its
+//! effect is in the peers' snapshots. The entry was certainly committed, because snapshots cover
+//! only committed entries.
+//!
+//! ```text
+//!   here                          a peer
+//!    │ SnapshotRequest, newest, 0    │
+//!    ├──────────────────────────────►│
+//!    │ SnapshotReply 93/4, 0, bytes  │   written, and durable, before the next is asked for
+//!    │◄──────────────────────────────┤
+//!    │ SnapshotRequest, 93, 1 MiB    │
+//!    ├──────────────────────────────►│
+//! ```
+//!
+//! Any message may be lost, duplicated or late. The replica ignores parts that do not continue the
+//! received data, and repeats its requests. If a peer stops answering, the replica starts again
+//! with another one. Two members' snapshots of the same entry have the same content, but not the
+//! same bytes.
+
+use super::repair::RepairingReplica;
+use super::{Output, PeerMessage, RepairVerdict};
+use crate::storage::Disk;
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Consensus, SnapshotChunk, SnapshotMetadata};
+
+/// State of the transfer.
+#[derive(Debug, Default)]
+pub struct SnapshotFetch {
+    download: Option<Download>,
+    /// Counter that selects the peer to ask.
+    peer_cursor: usize,
+}
+
+#[derive(Debug)]
+struct Download {
+    from: NodeId,
+    index: LogIndex,
+    term: Term,
+    /// Number of bytes received.
+    bytes: u64,
+    /// All parts were received, and the log is verifying them.
+    is_complete: bool,
+    /// Number of repeated requests since the last part arrived.
+    retries: u32,
+}
+
+/// Number of unanswered requests after which another peer is asked. It is high because a change of
+/// peer discards the received data.
+const MAX_RETRIES: u32 = 10;
+
+impl SnapshotFetch {
+    /// Returns the next request for a snapshot that covers the entry `covers`. It goes to the
+    /// current peer, or to one of the peers in `candidates`.
+    pub fn ask<M>(
+        &mut self,
+        covers: LogIndex,
+        candidates: &[NodeId],
+    ) -> Option<(NodeId, PeerMessage<M>)> {
+        match &mut self.download {
+            Some(download) if download.is_complete => None,
+            Some(download) if download.index >= covers && download.retries < MAX_RETRIES => {
+                download.retries += 1;
+                self.next_request(covers)
+            }
+            _ => {
+                self.download = None;
+                self.peer_cursor += 1;
+                let to = *candidates.get(self.peer_cursor % candidates.len().max(1))?;
+                let request = PeerMessage::SnapshotRequest { covers, snapshot: None, offset: 0 };
+                Some((to, request))
+            }
+        }
+    }
+
+    /// Returns the request for the next part of the current transfer.
+    fn next_request<M>(&self, covers: LogIndex) -> Option<(NodeId, PeerMessage<M>)> {
+        let download = self.download.as_ref().filter(|download| !download.is_complete)?;
+        let (snapshot, offset) = (Some(download.index), download.bytes);
+        Some((download.from, PeerMessage::SnapshotRequest { covers, snapshot, offset }))
+    }
+
+    /// Records a part that a peer has sent. Returns true if the part must be written.
+    pub fn takes(
+        &mut self,
+        from: NodeId,
+        (index, term): (LogIndex, Term),
+        offset: u64,
+        chunk: &SnapshotChunk,
+    ) -> bool {
+        let is_same = |it: &Download| (it.from, it.index, it.term) == (from, index, term);
+        if offset == 0 && !self.download.as_ref().is_some_and(is_same) {
+            self.download =
+                Some(Download { from, index, term, bytes: 0, is_complete: false, retries: 0 });
+        }
+        let follows = |it: &&mut Download| is_same(it) && it.bytes == offset && !it.is_complete;
+        let Some(download) = self.download.as_mut().filter(follows) else { return false };
+        if chunk.data.is_empty() {
+            return false;
+        }
+        download.bytes += chunk.data.len() as u64;
+        download.is_complete = chunk.done;
+        download.retries = 0;
+        true
+    }
+
+    /// Returns the request for the next part, after `bytes` of the snapshot have become durable.
+    pub fn written<M>(
+        &mut self,
+        covers: LogIndex,
+        index: LogIndex,
+        bytes: u64,
+    ) -> Option<(NodeId, PeerMessage<M>)> {
+        let download = self.download.as_mut().filter(|download| download.index == index)?;
+        download.bytes = bytes;
+        self.next_request(covers)
+    }
+
+    /// Ends the transfer of a snapshot that is complete or was rejected.
+    pub fn over(&mut self) {
+        self.download = None;
+    }
+
+    /// Returns the sender, the snapshot's index and the number of bytes received, for operators.
+    pub fn progress(&self) -> Option<(NodeId, LogIndex, u64)> {
+        self.download.as_ref().map(|it| (it.from, it.index, it.bytes))
+    }
+}
+
+/// Snapshot transfer during a repair.
+impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
+    /// True if a peer has reported that a snapshot covers `index`.
+    fn is_compacted(&self, index: LogIndex) -> bool {
+        self.replies.get(&index).into_iter().flatten().any(|(_, verdict)| {
+            matches!(verdict, RepairVerdict::CannotTell { compacted_to } if *compacted_to >= index)
+        })
+    }
+
+    /// Requests a snapshot if the first damaged entry has been compacted elsewhere.
+    pub(super) fn fetch_snapshot_if_compacted(&mut self) {
+        let Some(first) = self.log.damaged().first().map(|damaged| damaged.index) else { return };
+        if !self.is_compacted(first) {
+            return;
+        }
+        // Other peers may have a snapshot as well, possibly a newer one.
+        let candidates: Vec<NodeId> = self.peers().into_iter().collect();
+        if let Some((to, message)) = self.fetch.ask(first, &candidates) {
+            self.outputs.push(Output::Send { to, message });
+        }
+    }
+
+    /// Handles a part of a snapshot.
+    pub(super) fn on_chunk(
+        &mut self,
+        from: NodeId,
+        of: (LogIndex, Term),
+        offset: u64,
+        chunk: SnapshotChunk,
+    ) {
+        let first = self.log.damaged().first().map(|damaged| damaged.index);
+        let is_wanted = first.is_some_and(|first| of.0 >= first) && self.peers().contains(&from);
+        if is_wanted && self.fetch.takes(from, of, offset, &chunk) {
+            self.log.receive_snapshot(of.0, of.1, offset, chunk);
+        }
+    }
+
+    /// Requests the next part after `bytes` of the snapshot have become durable.
+    pub(super) fn on_chunk_written(&mut self, index: LogIndex, bytes: u64) {
+        let Some(first) = self.log.damaged().first().map(|damaged| damaged.index) else { return };
+        if let Some((to, message)) = self.fetch.written(first, index, bytes) {
+            self.outputs.push(Output::Send { to, message });
+        }
+    }
+
+    /// Uses a received snapshot in place of the entries that it covers. If the snapshot is
+    /// unusable, a newer one may work, or another member may return.
+    pub(super) fn adopt(&mut self, mark: SnapshotMetadata) {
+        self.fetch.over();
+        if self.log.adopt_snapshot(&mark).is_ok() {
+            (self.log_start, self.term_runs) = self.log.terms();
+            let kept = mark.index.next()..=self.log.status().last_index;
+            self.configurations.retain(|(at, _)| kept.contains(at));
+            self.repaired.retain(|index, _| kept.contains(index));
+            self.replies.clear();
+            self.snapshot = mark;
+            self.outputs.push(Output::Configuration(self.newest_configuration().clone()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const PEERS: [NodeId; 2] = [NodeId(1), NodeId(2)];
+    const OF: (LogIndex, Term) = (LogIndex(9), Term(3));
+
+    fn chunk(done: bool) -> SnapshotChunk {
+        SnapshotChunk { data: Bytes::from_static(b"part"), done }
+    }
+
+    /// Returns the recipient of the next request, and the requested offset.
+    fn asks(fetch: &mut SnapshotFetch) -> Option<(NodeId, u64)> {
+        match fetch.ask::<()>(LogIndex(5), &PEERS) {
+            Some((to, PeerMessage::SnapshotRequest { offset, .. })) => Some((to, offset)),
+            _ => None,
+        }
+    }
+
+    #[test]
+    fn duplicate_chunks_are_ignored_and_requests_stop_after_the_last_chunk() {
+        let mut fetch = SnapshotFetch::default();
+        let (from, _) = asks(&mut fetch).expect("a peer is asked");
+        assert!(!fetch.takes(from, OF, 4, &chunk(false)), "it has not begun");
+        assert!(fetch.takes(from, OF, 0, &chunk(false)));
+        assert!(!fetch.takes(from, OF, 0, &chunk(false)), "duplicate");
+        assert!(!fetch.takes(NodeId(7), OF, 4, &chunk(false)), "from another peer");
+        assert_eq!(asks(&mut fetch), Some((from, 4)));
+        assert!(fetch.takes(from, OF, 4, &chunk(true)));
+        assert_eq!(asks(&mut fetch), None, "the log verifies it");
+        fetch.over();
+        assert!(asks(&mut fetch).is_some());
+    }
+
+    #[test]
+    fn a_silent_peer_is_replaced_after_several_retries() {
+        let mut fetch = SnapshotFetch::default();
+        let (from, _) = asks(&mut fetch).expect("a peer is asked");
+        assert!(fetch.takes(from, OF, 0, &chunk(false)));
+        for _ in 0..MAX_RETRIES {
+            assert_eq!(asks(&mut fetch), Some((from, 4)));
+        }
+        let (other, offset) = asks(&mut fetch).expect("another");
+        assert!(other != from && offset == 0);
+    }
+}

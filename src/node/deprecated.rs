@@ -1,0 +1,111 @@
+//! Former names and signatures, for programs written against the released library.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::admin_requests::InFlightAdminRequests;
+use crate::client_metrics::ClientMetrics;
+use crate::client_server::{ClientServer, HelloSource};
+use crate::faults::Faults;
+use crate::in_flight::ConnectionShare;
+use crate::in_flight::InFlightRequests;
+use crate::in_flight::ResponseFuture;
+use crate::peers::Peers;
+use crate::sender::PeerLink;
+use crate::sender::PeerSender;
+use kvraft_consensus::GroupCommit;
+use kvraft_consensus::types::ClusterId;
+use kvraft_consensus::types::Instant;
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::Address;
+use kvraft_engine::replica::AdminRequest;
+use kvraft_engine::replica::AdminResult;
+use kvraft_engine::replica::ReplicaStatus;
+use kvraft_engine::replica::Request;
+use kvraft_engine::replica::Response;
+
+#[doc(hidden)]
+impl InFlightRequests {
+    #[deprecated(note = "renamed to `submit`")]
+    pub fn ask(
+        self: &Rc<InFlightRequests>,
+        share: &Rc<ConnectionShare>,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<ResponseFuture, Response> {
+        self.submit(share, request, timeout)
+    }
+}
+
+#[doc(hidden)]
+impl Faults {
+    #[deprecated(note = "renamed to `active_count`")]
+    pub fn in_force(&self) -> usize {
+        self.active_count()
+    }
+
+    #[deprecated(note = "renamed to `run`")]
+    pub async fn keep(self: Rc<Self>) {
+        self.run().await
+    }
+}
+
+#[doc(hidden)]
+impl InFlightAdminRequests {
+    #[deprecated(note = "renamed to `submit`")]
+    pub async fn ask(&self, order: AdminRequest, timeout: Duration) -> AdminResult {
+        self.submit(order, timeout).await
+    }
+}
+
+#[doc(hidden)]
+impl Peers {
+    #[deprecated(note = "renamed to `with_delay`")]
+    pub fn with_way(self, way: Duration) -> Peers {
+        self.with_delay(way)
+    }
+}
+
+#[doc(hidden)]
+impl PeerLink {
+    #[deprecated(note = "renamed to `reconnect_now`")]
+    pub fn is_there(&self) {
+        self.reconnect_now()
+    }
+}
+
+#[doc(hidden)]
+impl ClientServer {
+    #[deprecated(note = "use `for_connection`")]
+    pub fn capability(
+        in_flight: Rc<InFlightRequests>,
+        greeting: HelloSource,
+        metrics: Rc<ClientMetrics>,
+    ) -> capnp::capability::Client {
+        Self::for_connection(in_flight, None, greeting, metrics)
+    }
+}
+
+/// A [`PeerSender`] for a peer with one address.
+pub struct Sender {
+    pub link: Rc<PeerLink>,
+    pub cluster: ClusterId,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub address: Address,
+}
+
+impl Sender {
+    #[deprecated(note = "use `PeerSender`")]
+    pub async fn run(self) {
+        let Sender { link, cluster, from, to, address } = self;
+        PeerSender { link, cluster, from, to, urls: address.into() }.run().await;
+    }
+}
+
+#[deprecated(note = "use `NodeView::readiness`, which knows the leader's commit index")]
+pub fn readiness(status: &ReplicaStatus) -> Result<(), String> {
+    let own =
+        GroupCommit { index: status.consensus.commit_index, is_of_this_term: true, heard: None };
+    crate::status::check_readiness(status, Some(own), Instant::default(), Duration::ZERO)
+}

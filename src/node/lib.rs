@@ -1,0 +1,82 @@
+//! The asynchronous shell around a [`Replica`](kvraft_engine::replica::Replica): sockets, clock,
+//! threads.
+//!
+//! # The problem
+//!
+//! All decisions are made by the deterministic layers below. This layer gives them the time, the
+//! data from the sockets and the results of the disk, and carries out their outputs. It must be
+//! fast, and no outside input may harm the node.
+//!
+//! # One thread
+//!
+//! ```text
+//!   peers ◄──────── sender (per peer) ◄── send queue ◄──┐
+//!   peers ───► peer server ───┐                         │
+//!   clients ─► client server ─┼─► inbox ─► event loop ──┼──► in flight ─► client server ─► clients
+//!   operators ► control server ─(admin, status) ─┘ ▲     │
+//!   Prometheus ► http ─ ─ ─ ─ ─ ─ ─(metrics)─ ─ ─ ┘     └──► the log ──► disk's thread
+//!                                                                          └─(wake)─► event loop
+//! ```
+//!
+//! Cap'n Proto requires a single thread, and consensus has a single state. So both run on the same
+//! thread and exchange plain values instead of using locks. Only the disk has a thread of its own,
+//! because a sync blocks. Large answers are built on separate threads, from copies of the state.
+//! [`event_loop`] explains how work is batched. [`send_queue`] and [`in_flight`] describe the
+//! limits for waiting data, and [`peer_server`] and [`client_server`] the input that is refused on
+//! arrival.
+//!
+//! # How a node exits
+//!
+//! - *On request* (SIGTERM, SIGINT, `shutdown`): the node refuses new requests, answers those in
+//!   flight, and makes its log durable. Exit code 0.
+//! - *After a disk failure or a broken invariant*: the node stops at once and writes the reason to
+//!   `node.log`. Exit code 1. Continuing could break a guarantee, and the other nodes continue
+//!   without it.
+//! - *With an unusable log*: exit code 78, and a supervisor does not restart the node.
+
+pub mod admin_metrics;
+pub mod admin_requests;
+pub mod client_metrics;
+pub mod client_server;
+pub mod clock;
+pub mod control_server;
+#[doc(hidden)]
+pub mod deprecated;
+mod error;
+pub mod etcd_metrics;
+pub mod event_loop;
+pub mod faults;
+pub mod grpc_backend;
+pub mod in_flight;
+pub mod inbox;
+mod init;
+#[cfg(feature = "museum")]
+mod known_bug;
+pub mod link_metrics;
+mod lock;
+mod log_file;
+pub mod metrics;
+pub mod peer_connector;
+pub mod peer_server;
+pub mod peers;
+pub mod read_batcher;
+pub mod recorder;
+#[cfg(feature = "otel")]
+pub mod request_tracing;
+mod run;
+pub mod send_queue;
+pub mod sender;
+pub mod shutdown;
+pub mod snapshot_file;
+pub mod state_change_log;
+pub mod status;
+pub mod watch_metrics;
+
+pub use error::{EXIT_CONFIGURATION, NodeError};
+pub use init::{init, join};
+pub use lock::{DirectoryLock, LockError};
+pub use log_file::LogFile;
+pub use run::run;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,166 @@
+//! Deterministic simulator: runs whole clusters in virtual time, from one seed.
+//!
+//! # The problem
+//! The worst bugs in a consensus system need three things at once: a crash between two writes,
+//! while a message is late, during an election. A test on a real cluster meets that combination
+//! once a year, and then nobody can tell what happened.
+//!
+//! # The rule
+//! Everything that decides a run is a value: time, randomness, the fate of each message, the data
+//! that a disk loses. A run is therefore a function of its seed. It runs as fast as the machine can
+//! compute, and it can be repeated, traced and shrunk. The simulator runs the *same* code as a
+//! node: [`Replica`](kvraft_engine::replica::Replica) with its core, log and state machine, and the
+//! links' own policies. Only the disk is [in memory](kvraft_engine::storage::MemoryDisk).
+//!
+//! ```text
+//!   seed ───► swarm ───► Schedule ───► run ───┬──► properties, after every step
+//!                            ▲                ├──► trace, if requested
+//!                          shrink             └──► Report: coverage, digest, what broke
+//! ```
+//!
+//! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
+//! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
+//! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
+//! end), [`trace_logs`] (logs in the trace), [`saved`] (runs in files). The [`scenario_runner`]
+//! runs [scenarios](kvraft_scenario) written by users.
+//!
+//! # Caveats
+//! The simulator finds only what it can produce. It does not cover races between threads (the
+//! simulated code has only one), the real disk and sockets (they have tests of their own), and
+//! faults that are missing from [`schedule::SimFaultKind`].
+
+pub mod admin;
+pub mod bug_search;
+pub mod clients;
+pub mod combinations;
+pub mod coverage;
+mod deprecated;
+pub mod fault_patterns;
+pub mod faults;
+pub mod format;
+pub mod liveness;
+pub mod node;
+pub mod node_step;
+pub mod properties;
+mod response;
+pub mod saved;
+pub mod scenario_runner;
+pub mod schedule;
+pub mod shrink;
+pub mod simulation;
+pub mod swarm;
+pub mod trace;
+pub mod trace_logs;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use kvraft_consensus::types::Instant;
+use kvraft_scenario::Finding;
+
+pub use coverage::{Coverage, CoverageEvent};
+pub use properties::{PropertyViolation, Rule};
+pub use schedule::{RunSettings, Schedule};
+pub use shrink::shrink;
+pub use swarm::{Bias, SimulationOptions, schedule as draw};
+
+use properties::soundness;
+use scenario_runner::SimScenarioRunner;
+use simulation::Simulation;
+
+/// Result of a run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub seed: u64,
+    pub nodes: u64,
+    /// Violated property and time of the violation, if there was one.
+    pub broken: Option<(PropertyViolation, Instant)>,
+    pub coverage: Coverage,
+    /// Number of events processed.
+    pub steps: u64,
+    /// Virtual time that passed.
+    pub lived: Duration,
+    /// Number of acknowledged writes.
+    pub acknowledged: u64,
+    /// Number of key histories that the checker could not decide within its budget.
+    pub undecided: u64,
+    /// Hash of the run's events. Two runs are the same if their digests are equal.
+    pub digest: u64,
+    /// Results of the scenario's expectations.
+    pub findings: Vec<Finding>,
+    /// Lines of the event trace, if it was requested.
+    pub story: Vec<String>,
+}
+
+/// Runs the schedule drawn from `seed`.
+pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
+    run_schedule(draw(seed, plan), false)
+}
+
+/// Runs `schedule`. Records an event trace if `tracing` is true.
+pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
+    let (seed, nodes) = (schedule.seed, schedule.nodes);
+    let mut report = Report {
+        seed,
+        nodes,
+        broken: None,
+        coverage: Coverage::default(),
+        steps: 0,
+        lived: Duration::ZERO,
+        acknowledged: 0,
+        undecided: 0,
+        digest: 0,
+        findings: Vec::new(),
+        story: Vec::new(),
+    };
+    let fault_phase = schedule.duration;
+    let mut simulation = match begin(schedule, tracing) {
+        Ok(simulation) => simulation,
+        Err(broken) => {
+            report.broken = Some((broken, Instant::default()));
+            return report;
+        }
+    };
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        match simulation.stage {
+            Some(_) => simulation.run_scenario()?,
+            None => drop(simulation.run(Instant(fault_phase), |_| false)?),
+        }
+        simulation.heal()?;
+        simulation.clients.judge()?;
+        simulation.judge_scenario()
+    }));
+    let outcome = result.unwrap_or_else(|panic| Err(panicked(&*panic)));
+    simulation.finish();
+    if let Err(broken) = &outcome {
+        simulation.trace_logs();
+        simulation
+            .story
+            .record(simulation.now, || format!("✗ {}: {}", broken.rule.name, broken.how));
+    }
+    report.broken = outcome.err().map(|broken| (broken, simulation.now));
+    report.coverage = simulation.coverage.clone();
+    report.steps = simulation.steps;
+    report.lived = simulation.now.0;
+    report.acknowledged = simulation.clients.acknowledged;
+    report.undecided = simulation.clients.undecided;
+    report.digest = simulation.digest;
+    report.findings =
+        simulation.stage.take().map(SimScenarioRunner::into_findings).unwrap_or_default();
+    report.story = simulation.story.into_lines();
+    report
+}
+
+fn begin(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolation> {
+    catch_unwind(AssertUnwindSafe(|| Simulation::new(schedule, tracing)))
+        .unwrap_or_else(|panic| Err(panicked(&*panic)))
+}
+
+/// Reports a panic as a violation: a node found one of its own invariants broken.
+fn panicked(panic: &(dyn std::any::Any + Send)) -> PropertyViolation {
+    let message = panic.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+    let how =
+        format!("a node stops on a broken invariant: {}", message.unwrap_or("no reason given"));
+    PropertyViolation { rule: &soundness::RULE, how }
+}

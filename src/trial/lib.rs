@@ -1,0 +1,85 @@
+//! Trials: clients work on a real cluster while random faults occur, and record what they observe.
+//!
+//! # The problem
+//!
+//! The guarantees of a store can only be tested while something breaks, and only by its clients:
+//! what counts is the responses that they receive. Many clients therefore work at once. Each
+//! records its request *before* sending it, and the response *after* receiving it. A *nemesis*
+//! (Jepsen's term) injects one fault after another. At the end, a [checker](kvraft_checker) that
+//! knows nothing of the trial looks for a contradiction.
+//!
+//! # What can go wrong
+//!
+//! A trial that relies on guesses proves nothing, in either direction:
+//!
+//! - *A failed write may have happened.* The client assigns one of three outcomes to every
+//!   operation: successful, certainly without effect, or unknown ([`client`], [`etcd`]).
+//! - *Nothing may be recorded late.* If a request is recorded after it was sent, or a response
+//!   before it arrived, the operation seems shorter than it was, which creates false
+//!   contradictions. A single recorder stamps and writes all lines in one thread
+//!   ([`history_writer`]).
+//! - *An unknown write remains possible forever*, and each one doubles the number of cases for the
+//!   checker. Keys are therefore used for some hundred operations and then left alone
+//!   ([`generator`]).
+//! - *A clock that runs fast ends leases too early*, and no store can detect that. A lease that is
+//!   alive during a clock fault therefore has no guaranteed lifetime ([`lease_tracker`]).
+//! - *A watch client cannot know what it did not receive.* It therefore reports how far it has come
+//!   only when the store has confirmed it. In the end, all watch clients must reach the last
+//!   revision ([`watchers`]).
+//! - *Faults outlive the process that injected them*, if that process is killed. Each fault
+//!   therefore carries its own end ([`nemesis`]).
+//! - *A cluster that answers no request is never wrong.* After the last fault, it must therefore be
+//!   ready in time, every key must be readable through every node, and the replicas must be equal
+//!   ([`final_checks`]).
+//!
+//! # Structure
+//!
+//! A [`HistoryHandle`] is the clock and the recorder of a trial. A [`LoadGenerator`] runs a
+//! [`Workload`] and records it there, a [`Nemesis`] injects faults, and a [`LeaderMonitor`] records
+//! the leaders and the disruptions of the nodes. Each is started and stopped separately, so that a
+//! scenario can combine the same clients with other faults. A [`Trial`] combines them all. If a
+//! [scenario](kvraft_scenario) determines the faults, a [`LiveScenarioRunner`] replaces the
+//! nemesis. The result is a [`TrialRecording`], with a [`TrialResult`] on it.
+//!
+//! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
+//! effects depend on the cluster and differ from run to run.
+
+pub mod admin_action;
+pub mod client;
+mod deprecated;
+pub mod disruptions;
+pub mod drill;
+pub mod etcd;
+pub mod final_checks;
+pub mod generator;
+pub mod history_handle;
+pub mod history_writer;
+pub mod leader_monitor;
+pub mod lease_tracker;
+pub mod load_generator;
+pub mod lock_service;
+pub mod nemesis;
+pub mod node_endpoints;
+pub mod planned_operation;
+pub mod properties;
+pub mod report;
+pub mod run;
+pub mod scenario_runner;
+pub mod statistics;
+pub mod verdict;
+pub mod watchers;
+pub mod workload;
+
+#[cfg(test)]
+mod tests;
+
+pub use history_handle::HistoryHandle;
+pub use leader_monitor::{LeaderMonitor, Leadership};
+pub use load_generator::LoadGenerator;
+pub use nemesis::{InjectedFault, Nemesis};
+pub use node_endpoints::NodeEndpoints;
+pub use run::{Trial, TrialError, TrialOptions};
+pub use scenario_runner::LiveScenarioRunner;
+pub use statistics::Statistics;
+pub use verdict::{TrialCheck, TrialRecording, TrialResult, TrialVerdict};
+pub use workload::{Workload, WorkloadKind, WorkloadReads};

@@ -1,0 +1,28 @@
+//! Runs kvctl's commands as a user does, most of them against real clusters.
+
+#[path = "../kvctl_home/mod.rs"]
+mod kvctl_home;
+#[path = "../prometheus_api/mod.rs"]
+mod prometheus_api;
+#[path = "../terminal/mod.rs"]
+mod terminal;
+
+mod basics;
+mod chaos;
+mod check;
+mod dashboards;
+mod drill;
+mod limits;
+mod log;
+mod logs;
+mod metrics;
+mod operations;
+mod ops;
+mod real_machines;
+mod replay;
+mod scenario;
+mod scenario_lint;
+mod sim;
+mod top;
+mod verify;
+mod verify_workloads;
