@@ -42,7 +42,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["rpc", "grpc"],
             &["control"],
             &["client", "etcd_client"],
-            &["deprecated"],
+            &["key_value", "deprecated"],
         ],
     ),
 ];

@@ -13,5 +13,8 @@ pub mod control;
 mod deprecated;
 pub mod etcd_client;
 pub mod grpc;
+mod key_value;
 pub mod observe;
 pub mod rpc;
+
+pub use key_value::KeyValueClient;

@@ -1,9 +1,13 @@
 //! Checks histories against models of a store.
 //!
-//! This module does not know where a history comes from: the simulator, a real cluster or another
+//! This crate does not know where a history comes from: the simulator, a real cluster or another
 //! store. Each operation has the times of its call and its return, a request and a response. The
 //! question is whether a single copy of the data that handles one operation at a time could have
 //! given all clients the same responses.
+//!
+//! ```
+#![doc = include_str!("examples/stale_read.rs")]
+//! ```
 //!
 //! 1. [`history`]: the file format, and the validation of its lines.
 //! 2. [`model`]: the interface of a model. [`register`]: the model of one key. [`multi_key`]: the
@@ -25,6 +29,11 @@ pub mod multi_key;
 pub mod register;
 pub mod shrink;
 pub mod values;
+mod verdict;
+
+pub use history::{BadLine, History};
+pub use judge::{Limits, Property, UnknownReason, Violation};
+pub use verdict::{DEFAULT_MAX_STEPS, HistoryVerdict};
 
 #[cfg(test)]
 mod tests;

@@ -33,6 +33,12 @@
 //! applied, and a cache of limited size before them. It reads older entries from disk
 //! ([`Effect::ReadLog`]), for a follower that is far behind, or for its own state machine after a
 //! restart.
+//!
+//! # Example
+//!
+//! ```
+#![doc = include_str!("examples/three_nodes.rs")]
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -1,16 +1,7 @@
 //! Real clusters for tests: real processes, sockets and disks, in a temporary directory.
 //!
 //! ```no_run
-//! use kvraft::testing::Cluster;
-//!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let cluster = Cluster::start(3)?;
-//! cluster.put("greeting", "hello")?;
-//! cluster.kill_leader()?;
-//! assert_eq!(cluster.get("greeting")?.unwrap(), "hello");
-//! cluster.down()?;
-//! # Ok(())
-//! # }
+#![doc = include_str!("../examples/test_cluster.rs")]
 //! ```
 //!
 //! # What can go wrong
@@ -24,12 +15,13 @@
 //!
 //! All functions are synchronous, so that a plain `#[test]` can call them. The cluster has its own
 //! runtime. [`Cluster::block_on`] runs other futures on that runtime, such as those of the native
-//! [`Client`], which cannot leave its thread. Do not use it inside another runtime.
+//! [`Client`], which cannot leave its thread. Inside another runtime, use [`AsyncCluster`].
 //!
 //! The programs `kvnode` and `kvsupd` must have been built. They are taken from `$KVRAFT_BIN_DIR`,
 //! otherwise from the directory of the test's own executable (or the one above), otherwise from
 //! `PATH`.
 
+mod async_cluster;
 mod faults;
 mod members;
 
@@ -44,16 +36,24 @@ use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
-use kvraft_api::client::{Client, ClientError, Options};
-use kvraft_api::control::{Action, ClusterStatus, ControlError, Event, SupervisorClient};
-use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{
-    Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Home, Transport,
+pub use async_cluster::AsyncCluster;
+pub use kvraft_api::control::{
+    Action, ClusterStatus, ControlError, Event, HealResult, InjectionResult, LeaderTransfer,
+    NodeState, SnapshotResult, State, SupervisorClient,
 };
-use kvraft_engine::replica::Consistency;
-use kvraft_supervisor::launch::{
-    self, LaunchError, RequestedSettings, ShutdownReport, StartOptions, Until,
+pub use kvraft_consensus::types::NodeId;
+pub use kvraft_engine::chaos::{
+    Fault, FaultId, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
 };
+pub use kvraft_engine::config::{
+    Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
+};
+pub use kvraft_engine::link::Policy;
+pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
+
+use kvraft_api::client::{Client, ClientError, Consistency, Options};
+use kvraft_engine::config::Home;
+use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::leak_check;
 use kvraft_supervisor::lifecycle::Signal;
 use kvraft_supervisor::process::{Identity, Process};
@@ -287,6 +287,12 @@ impl Cluster {
     /// Returns each node's address for clients.
     pub fn endpoints(&self) -> Result<Vec<Address>, TestError> {
         Ok(self.status()?.nodes.into_iter().map(|node| node.client).collect())
+    }
+
+    /// Returns each node's URL for clients of etcd's API, as `http://127.0.0.1:PORT`.
+    pub fn etcd_endpoints(&self) -> Result<Vec<String>, TestError> {
+        let addresses = self.status()?.nodes.into_iter().filter_map(|node| node.grpc);
+        Ok(addresses.map(|address| format!("http://{address}")).collect())
     }
 
     /// Returns a native client of all nodes, for use within [`block_on`](Self::block_on).

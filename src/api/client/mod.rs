@@ -24,19 +24,7 @@
 //! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`, because Cap'n Proto's
 //! connections do. It can be cloned, and many tasks on that thread can use it at the same time.
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), kvraft::client::ClientError> {
-//! use kvraft_api::client::{Client, Options};
-//! use kvraft_engine::replica::Consistency;
-//!
-//! let endpoints = ["unix:/run/kvraft/1.sock".parse().unwrap()];
-//! let client = Client::connect(&endpoints, Options::default()).await?;
-//! client.put("greeting", "hello").await?;
-//! let read = client.get("greeting", Consistency::Linearizable).await?;
-//! assert_eq!(read.item.unwrap().value, "hello");
-//! # Ok(())
-//! # }
-//! ```
+//! The front page of the crate `kvraft` has an example.
 
 mod call;
 mod error;
@@ -54,7 +42,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
+pub use bytes::Bytes;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -62,15 +50,16 @@ use tokio::time::{Instant, timeout_at};
 pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
 pub use prefix::prefix_end;
 
-use crate::rpc::client_messages::Hello;
+pub use crate::rpc::client_messages::Hello;
 use call::{Attempts, Reply};
-use kvraft_consensus::types::{NodeId, Revision};
-use kvraft_engine::config::Address;
-use kvraft_engine::kv::{
-    Answer, Command, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest,
-    Refusal, SessionId, SessionStamp,
+pub use kvraft_consensus::types::{NodeId, Revision};
+pub use kvraft_engine::config::Address;
+pub use kvraft_engine::kv::{
+    Answer, Expected, KeyValue, Operation, OperationResult, Outcome, Query, RangeRequest, Refusal,
 };
-use kvraft_engine::replica::{Consistency, Request, Response};
+use kvraft_engine::kv::{Command, SessionId, SessionStamp};
+pub use kvraft_engine::replica::Consistency;
+use kvraft_engine::replica::{Request, Response};
 use pool::{EndpointChoice, Pool};
 use session::Session;
 

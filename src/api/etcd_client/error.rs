@@ -11,7 +11,7 @@ use std::error::Error as _;
 use std::fmt;
 use std::time::Duration;
 
-use tonic::{Code, ConnectError, Status, TimeoutExpired};
+use tonic::{Code, Status, TimeoutExpired};
 
 /// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,17 @@ pub struct Error {
     pub text: String,
     /// Time spent on all attempts.
     pub waited: Duration,
+}
+
+/// Reason why [`Client::connect`](super::Client::connect) failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConnectError {
+    /// An endpoint is malformed, or there are none or too many.
+    #[error("{0}")]
+    InvalidEndpoints(String),
+    /// No endpoint answered in time.
+    #[error(transparent)]
+    Unavailable(#[from] Error),
 }
 
 /// Conclusion for the caller.
@@ -128,7 +139,7 @@ pub(super) fn classify(status: &Status) -> AttemptFailure {
 }
 
 fn never_connected(status: &Status) -> bool {
-    causes(status).any(|cause| cause.is::<ConnectError>())
+    causes(status).any(|cause| cause.is::<tonic::ConnectError>())
 }
 
 /// True if the library's own timeout ended the call. It then uses the code CANCELLED.

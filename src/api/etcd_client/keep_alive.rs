@@ -49,6 +49,8 @@ pub enum LeaseLost {
     NotRenewed(String),
 }
 
+impl std::error::Error for LeaseLost {}
+
 impl fmt::Display for LeaseLost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

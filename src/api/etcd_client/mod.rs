@@ -1,4 +1,4 @@
-//! Client of etcd's API for this project's own programs: `kvctl`, the verifiers and the benchmarks.
+//! Client of etcd's API, for kvraft and for etcd: keys, watches, leases, locks and elections.
 //!
 //! # The problem
 //! kvraft and etcd serve the same API. Programs that watch keys, use leases and locks, or compare
@@ -25,17 +25,7 @@
 //! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`. It does not support
 //! TLS or users.
 //!
-//! ```no_run
-//! # async fn example() -> Result<(), kvraft::etcd_client::Error> {
-//! use kvraft_api::etcd_client::{Client, Options, pb};
-//!
-//! let client = Client::new(["127.0.0.1:2379"], Options::default()).unwrap();
-//! let put = pb::PutRequest { key: "a".into(), value: "1".into(), ..Default::default() };
-//! let revision = client.put(put).await?.header.unwrap_or_default().revision;
-//! # let _ = revision;
-//! # Ok(())
-//! # }
-//! ```
+//! The front page of the crate `kvraft` has an example.
 
 mod call;
 mod cluster;
@@ -54,7 +44,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub use election::{ElectionEvent, Leadership, Observer};
-pub use error::{Error, Kind};
+pub use error::{ConnectError, Error, Kind};
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
 pub use watch::{
@@ -67,7 +57,9 @@ pub use tonic::Code;
 pub use crate::grpc::pb::etcdserverpb as pb;
 pub use crate::grpc::pb::mvccpb::KeyValue;
 
-use kvraft_consensus::types::Revision;
+pub use bytes::Bytes;
+pub use kvraft_consensus::types::{LeaseId, Revision};
+pub use kvraft_engine::replica::Consistency;
 use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 /// Options of a client.
@@ -93,6 +85,17 @@ pub struct Client {
 }
 
 impl Client {
+    /// Connects to a cluster and waits until one of `endpoints` (`host:port` or `http://host:port`)
+    /// answers. Like all other calls, it must run inside a `LocalSet`.
+    pub async fn connect(
+        endpoints: &[impl AsRef<str>],
+        options: Options,
+    ) -> Result<Client, ConnectError> {
+        let client = Client::new(endpoints, options).map_err(ConnectError::InvalidEndpoints)?;
+        client.status().await?;
+        Ok(client)
+    }
+
     /// Creates a client for the servers at `endpoints` (`host:port` or `http://host:port`), all of
     /// one cluster. Connects only when the first call is made. Must be called inside a tokio
     /// runtime.
@@ -137,7 +140,7 @@ impl Client {
 }
 
 /// Converts a revision of a message. Negative values become zero.
-fn revision(number: i64) -> Revision {
+pub(crate) fn revision(number: i64) -> Revision {
     Revision(u64::try_from(number).unwrap_or(0))
 }
 

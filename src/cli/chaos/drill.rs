@@ -216,7 +216,7 @@ async fn wait_for_repair(
 /// Measures the effects on clients. Takes a while, so it must not run on an event loop.
 fn measure_impact(record: &TrialRecording, history: &str) -> (ClientImpact, String) {
     /// Maximum search steps for each key, as in `kvctl check`.
-    const MAX_STEPS: u64 = 10_000_000;
+    const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
     let judgement = record.judge(Limits { steps: MAX_STEPS, go_on: &mut |_| true });
     let statistics = Statistics::of(record);
     let writes = || statistics.operations.iter().filter(|count| count.f != "read");

@@ -79,7 +79,7 @@ pub struct Check {
     pub timeout: Duration,
     /// Maximum search steps for each key or group of keys checked together; each step takes about
     /// 64 bytes of memory
-    #[arg(long, default_value_t = 10_000_000, value_name = "N",
+    #[arg(long, default_value_t = kvraft_checker::DEFAULT_MAX_STEPS, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     pub max_steps: u64,
     /// File for the verdict as JUnit XML, with a test case for each property and violated key

@@ -134,7 +134,7 @@ pub enum ReadConsistencyArg {
 /// Time allowed for the cluster to become ready before the trial.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum search steps for each key, as in `kvctl check`.
-const MAX_STEPS: u64 = 10_000_000;
+const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
 
 impl Verify {
     fn workload(&self) -> Result<Workload, Failure> {

@@ -41,7 +41,7 @@ export const EVENTS = {
     `Node ${event.node} is back, with its term, its vote and its log from disk; the leader sends ` +
     "it the missing entries."],
   "node-crash-looping": [null, (event) =>
-    `Node ${event.node} crashes after every start. The supervisor waits longer each time.`],
+    `Node ${event.node} crashes after every start. The supervisor no longer restarts it.`],
   "fault-ended": ["Replication", () =>
     "A fault has ended. Logs that diverged now converge on the leader’s log."],
   "member-joining": ["Membership", (event) =>
