@@ -43,7 +43,13 @@ impl Promises {
     /// Updates a node's promise before a write. A new leader may remove entries, which revokes the
     /// promise for them.
     pub fn asked(&mut self, id: NodeId, model: &LogModel, persist: &Persist<HardState>) {
-        let Some(from) = persist.truncate_from else { return };
+        // A snapshot whose last entry conflicts with the log removes entries too (figure 13).
+        let conflict = persist.snapshot.as_ref().filter(|snapshot| {
+            let held = model.held.term(snapshot.index);
+            persist.discard_log && held.is_some_and(|term| term != snapshot.term)
+        });
+        let from = conflict.map(|snapshot| snapshot.index).or(persist.truncate_from);
+        let Some(from) = from else { return };
         if self.0.get(&id).is_some_and(|promise| promise.0 >= from) {
             let left = from.previous();
             match model.held.chain(left) {
