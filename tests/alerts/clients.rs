@@ -1,20 +1,42 @@
 //! Alerts about pending requests and too many connections.
 
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use kvraft::client::{Client, Options};
+use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
 use crate::kvctl_home::{Home, decode_output};
 use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
 fn pending_requests_fire_an_alert() {
-    let it = MonitoredCluster::of(3);
-    // Slow disks make requests queue at a stable leader. Without a leader, clients would be refused
-    // at once, and their retries would overload the machine.
-    let load = it.load_with_timeout(4000, "10s");
-    it.wait_for_writes();
-    it.ok("chaos disk slow all 1s");
-    it.wait_for_alerts(&["ManyRequestsPending"]);
-    drop(load);
+    // A single node cannot lose its leadership, which would end the requests.
+    let it = MonitoredCluster::of(1);
+    let status = it.home.json(&["cluster", "status"]);
+    let endpoints = [status["nodes"][0]["client"].as_str().unwrap().parse().unwrap()];
+    let timeout = Duration::from_secs(60);
+    let options = Options { timeout, attempt_timeout: timeout, connect_timeout: timeout, max_in_flight: 200 };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let it = LocalSet::new().block_on(&runtime, async {
+        let mut clients = Vec::new();
+        for _ in 0..7 {
+            let client = Client::connect(&endpoints, options.clone()).await.unwrap();
+            client.put("opens", "the session").await.unwrap();
+            clients.push(client);
+        }
+        // One sync outlasts the alert's window. Shorter ones empty the queue now and then, which
+        // restarts the window.
+        it.ok("chaos disk slow 1 15s");
+        for client in clients.iter().cycle().take(clients.len() * options.max_in_flight).cloned() {
+            spawn_local(async move { while client.put("key", "value").await.is_ok() {} });
+        }
+        let waiting = spawn_blocking(|| {
+            it.wait_for_alerts(&["ManyRequestsPending"]);
+            it
+        });
+        waiting.await.unwrap()
+    });
     it.ok("chaos heal");
     it.wait_until_clear();
 }

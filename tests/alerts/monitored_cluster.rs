@@ -51,25 +51,11 @@ impl MonitoredCluster {
 
     /// Starts clients that put keys.
     pub fn load(&self, clients: u32) -> Load {
-        self.load_with_timeout(clients, "1s")
-    }
-
-    /// Starts clients that put keys, with the given request timeout.
-    pub fn load_with_timeout(&self, clients: u32, timeout: &str) -> Load {
         let clients = clients.to_string();
         let bench = ["bench", "--clients", &clients, "--duration", "10m"];
-        let arguments = [&bench[..], &["--timeout", timeout]].concat();
+        let arguments = [&bench[..], &["--timeout", "1s"]].concat();
         let mut command = self.home.command(&arguments);
         Load(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
-    }
-
-    /// Waits until clients have begun to write.
-    pub fn wait_for_writes(&self) {
-        wait_until("nobody writes", || {
-            let status = self.home.json(&["cluster", "status"]);
-            let mut nodes = status["nodes"].as_array().unwrap().iter();
-            nodes.any(|node| node["report"]["served"]["writes"].as_u64() > Some(0))
-        });
     }
 
     /// Waits until all of these alerts fire.

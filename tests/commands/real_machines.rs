@@ -186,7 +186,7 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     let _listener = TcpListener::bind(("127.0.0.1", first + 1)).unwrap();
     let stderr = home.fails(1, &["cluster", "up"]);
     assert!(
-        stderr.contains(&format!("port {next} is chosen for etcd's API of node 1")),
+        stderr.contains(&format!("port {next} was chosen for etcd's API of node 1")),
         "{stderr}"
     );
     assert!(stderr.contains(&format!("process {}", std::process::id())), "{stderr}");

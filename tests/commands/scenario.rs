@@ -110,7 +110,10 @@ fn lease(rate: &str) -> String {
 fn clock_drift_beyond_the_lease_bound_is_caught() {
     let (directory, path) = write(&lease("0.1"));
     let history = directory.path().join("history.jsonl").display().to_string();
-    let (code, out, err) = kvctl(&["chaos", "run", &path, "--up", "--history", &history]);
+    // A run shows the fault only if a client reads at the old leader at the right moment.
+    let run = |seed| kvctl(&["chaos", "run", &path, "--up", "--history", &history, "--seed", seed]);
+    let mut runs = ["0", "1", "2", "3", "4", "5"].into_iter().map(run);
+    let (code, out, err) = runs.find(|(code, ..)| *code != 0).expect("a run with a stale read");
     assert_eq!(code, 4, "{out} {err}");
     assert!(out.contains("linearizability of `scenario/"), "{out}");
     let read = out.lines().find(|line| line.contains("(at node 1) read")).unwrap_or_default();
