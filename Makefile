@@ -16,28 +16,28 @@ install: ## Build in release mode (FEATURES=otel); install the programs under PR
 up: ## Start five nodes (N=5) with sample data, and show what to try next
 	@bash ops/up.sh
 
-ops: ## Prometheus beside them, with alerts and dashboards (ARGS="--windows short")
+ops: ## Start Prometheus with alerts and dashboards (ARGS="--windows short")
 	@bash ops/ops.sh $(ARGS)
 
-down: ## Stop them; their data stays
+down: ## Stop the cluster and keep its data
 	@bash ops/down.sh
 
-test: ## Everything that must pass: format, lints, docs, all tests
+test: ## Run everything that must pass: format, lints, docs and tests
 	@bash ops/test.sh
 
-dashboards: ## Hold the dashboards against the types that Grafana publishes
+dashboards: ## Check the dashboards against Grafana's published types
 	@bash ops/dashboards.sh
 
-soak: ## Simulated lives by the ten thousand, every bug of the museum, the spec, fuzzing (SEEDS=20000 FROM=0)
+soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=20000 FROM=0)
 	@bash ops/soak.sh
 
-museum: ## Bugs of the museum in living nodes: kvctl verify must catch each within ten minutes (BUGS="…")
+museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/museum.sh
 
 upgrade: ## Upgrade a running cluster of a released version, node by node, under load (RELEASE=030d7f8)
 	@bash ops/upgrade.sh
 
-fuzz: ## Strangers' bytes for every decoder and for the core (SECONDS_EACH=60, TARGETS="raft_step …")
+fuzz: ## Fuzz every decoder and the core (SECONDS_EACH=60, TARGETS="raft_step …")
 	@bash ops/fuzz.sh
 
 watch-tests: ## Run the tests again on every change
@@ -46,17 +46,17 @@ watch-tests: ## Run the tests again on every change
 clients: ## Run other languages' etcd clients, from their registries, against a cluster
 	@bash ops/clients.sh
 
-otel: ## The path of a request, told to a collector of OpenTelemetry: its lints and tests
+otel: ## Lint and test the export of traces to OpenTelemetry
 	@bash ops/otel.sh
 
 bench: ## Measure against etcd, side by side (ARGS="--members 3 --seconds 5"; ARGS=--help lists all)
-	@bash ops/bench.sh $(ARGS)
+	@bash ops/bench.sh against_etcd $(ARGS)
 
-bench-housekeeping: ## What snapshots and followers that come back cost (ARGS=--help lists all)
-	@KVRAFT_COMMIT= cargo bench --locked --bench housekeeping -- $(ARGS)
+bench-housekeeping: ## Measure snapshots, catch-up and monitoring (ARGS=--help lists all)
+	@bash ops/bench.sh housekeeping $(ARGS)
 
 docs: ## Build the documentation and say where it is
 	@bash ops/docs.sh
 
-help: ## This list
-	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help: ## Show this list
+	@awk -F ': ## ' '/^[a-z-]+: ## / { printf "  make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

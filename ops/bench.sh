@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# make bench: kvraft against etcd, side by side on this machine; arguments go to the benchmark.
+# make bench, make bench-housekeeping: builds and runs the benchmark that the first argument names.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
-need_build_tools
-need_etcd
-KVRAFT_COMMIT=$(commit)
-export KVRAFT_COMMIT
-exec cargo bench --locked --bench against_etcd -- "$@"
+benchmark=$1
+shift
+[ "$benchmark" != against_etcd ] || need_etcd
+build_release --package kvraft --package kvraft-bench --bin "$benchmark"
+exec "$bin/$benchmark" "$@"

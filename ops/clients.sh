@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# make clients: other languages' client libraries, from their registries, run their examples against a
-# cluster of three. See tests/clients/README.md.
+# make clients: runs the examples of other languages' etcd clients against three nodes. See
+# tests/clients/README.md.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -12,7 +12,7 @@ place=${CARGO_TARGET_DIR:-$root/target}/clients
 examples=$root/tests/clients
 mkdir -p "$place/node"
 
-# Installed again only if what is wanted has changed.
+# Reinstall only if the requirements have changed.
 wanted=$(cat "$examples/python/requirements.txt" "$examples/node/package-lock.json" | cksum)
 if [ "$(cat "$place/installed" 2>/dev/null)" != "$wanted" ]; then
     say "installing the clients into $place"
@@ -25,8 +25,8 @@ if [ "$(cat "$place/installed" 2>/dev/null)" != "$wanted" ]; then
 fi
 
 say "building"
-# With a test beside them, dependencies are built as for the tests, and not once more.
-cargo build --locked --bins --test layering
+# Building a test too selects the features of `make test`, whose artifacts are then reused.
+cargo build --locked --workspace --test layering
 KVRAFT_HOME=$(mktemp -d)
 export KVRAFT_HOME
 trap 'rm -rf "$KVRAFT_HOME"' EXIT

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# Sourced by the scripts beside it: finding and installing what a build needs.
+# Shared by the scripts in this directory: finds and installs what a build needs.
 #
-# The rule: on a Debian where only Rust exists, every target of the Makefile works. What is missing
-# comes from Debian's packages; where that is not possible, one line says what to install.
+# Every make target must work on a Debian system that has only Rust. Missing tools come from Debian's
+# packages; where that is impossible, the error says what to install.
 
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -70,8 +70,7 @@ unpack() {
     for package in "$place"/*.deb; do dpkg-deb -x "$package" "$place"; done
 }
 
-# need_etcd: a real one, and its etcdctl, named by ETCD and ETCDCTL: tests and benchmarks ask it what
-# they ask ours.
+# need_etcd: exports ETCD and ETCDCTL, the reference for tests and benchmarks.
 need_etcd() {
     local place=${CARGO_TARGET_DIR:-$root/target}/etcd
     PATH="$PATH:$place/usr/bin"
@@ -81,8 +80,7 @@ need_etcd() {
     export ETCD ETCDCTL PATH
 }
 
-# need_prometheus: a real one, and its promtool, named by PROMETHEUS and PROMTOOL: tests let it read
-# what we show.
+# need_prometheus: exports PROMETHEUS and PROMTOOL, which check metrics and rules in tests.
 need_prometheus() {
     local place=${CARGO_TARGET_DIR:-$root/target}/prometheus
     PATH="$PATH:$place/usr/bin"
@@ -99,7 +97,7 @@ need_chromium() {
     export CHROMIUM
 }
 
-# need_node: node and npm, for what is written for them.
+# need_node: node and npm, for the JavaScript checks.
 need_node() {
     local missing=()
     have node || missing+=(nodejs)
@@ -115,7 +113,7 @@ need_component() {
     rustup component add "$2"
 }
 
-# The commit goes into release builds only: tests would be compiled anew for each.
+# Only release builds contain the commit; otherwise each commit would recompile the tests.
 commit() {
     local id
     id=$(git rev-parse --short=12 HEAD 2>/dev/null) || {
@@ -129,11 +127,17 @@ commit() {
 # Where build_release leaves the programs.
 bin=
 
-# build_release: all three programs; afterwards $bin holds them.
+# build_release [CARGO_OPTION...]: builds the three programs; afterwards $bin holds them.
+# shellcheck disable=SC2120
 build_release() {
     need_build_tools
-    say "building (release)"
-    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bins ${FEATURES:+--features "$FEATURES"}
+    if [ -x "${CARGO_TARGET_DIR:-target}/release/kvnode" ]; then
+        say "building (release)"
+    else
+        say "building (release): the first build takes about BUILDMIN minutes on two cores"
+    fi
+    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
+        ${FEATURES:+--features "$FEATURES"} "$@"
     bin=${CARGO_TARGET_DIR:-target}/release
     bin=$(cd "$bin" && pwd)
 }

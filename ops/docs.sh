@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# make docs: the documentation, which reads as a course in Raft, built and pointed at.
+# make docs: builds the documentation of all crates and prints its address.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
-cargo doc --locked --no-deps --lib
+cargo doc --locked --no-deps --workspace --lib
 target=${CARGO_TARGET_DIR:-target}
 echo "open file://$(cd "$target/doc/kvraft" && pwd)/index.html"

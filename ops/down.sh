@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make down: stops the cluster; its data stays. Builds nothing: what started it can stop it.
+# make down: stops the cluster and keeps its data. It uses an existing kvctl and builds nothing.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Part of make soak: every decoder of bytes from outside, and the core's one door, under libFuzzer.
-# SECONDS_EACH=60 for each target; TARGETS="raft_step kv_values" for some of them; MERGE=1 adds what
-# was found to the corpus that is kept (fuzz/corpus), as few files as cover the same code.
+# make fuzz: runs every decoder of external input, and the core's `step`, under libFuzzer.
+# SECONDS_EACH=60 limits each target; TARGETS="raft_step kv_values" selects some; MERGE=1 adds a
+# minimal set of the new inputs to fuzz/corpus.
 #
-# cargo-fuzz wants a nightly toolchain for its sanitizers. Our code is safe Rust, and what it can do
-# wrong is panic, which needs none: so libFuzzer's coverage alone, which any toolchain has.
+# cargo-fuzz needs a nightly toolchain for its sanitizers. These targets are safe Rust and fail by
+# panicking, so libFuzzer's coverage is enough, and every toolchain has that.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 

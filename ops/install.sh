@@ -7,7 +7,7 @@ prefix=${PREFIX:-$HOME/.local}
 build_release
 mkdir -p "$prefix/bin"
 for program in kvctl kvnode kvsupd; do
-    # Beside it and renamed: a program that is running cannot be written over.
+    # A running program cannot be overwritten, but it can be replaced by a rename.
     install -m 755 "$bin/$program" "$prefix/bin/.$program.new"
     mv "$prefix/bin/.$program.new" "$prefix/bin/$program"
 done

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# make museum: bugs of the museum in living nodes, and `kvctl verify` (or a scenario) that must catch
-# each within ten minutes. A checker that has never caught anything proves nothing. The programs are
-# built with `--features museum`, into a directory of their own; a node takes the bug that KVRAFT_BUG
-# names. BUGS="no-sessions …" chooses.
+# make museum: enables known bugs in real nodes. `kvctl verify` or a scenario must catch each within
+# ten minutes, which shows that the checks can fail. The programs are built with `--features museum`
+# in their own directory, and KVRAFT_BUG names the bug. BUGS="no-sessions …" selects some.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -52,7 +51,7 @@ for bug in ${BUGS:-unconfirmed-reads no-sessions ack-before-disk forgotten-term 
     ack-before-disk) way="trials power-cut" ;;
     forgotten-term) way="scenario voters-lose-power" ;;
     no-pre-vote) way="scenario half-dead-leader" ;;
-    *) die "no way is known to catch $bug on a living cluster" ;;
+    *) die "no way is known to catch $bug on a live cluster" ;;
     esac
     say "$bug: $way"
     export KVRAFT_BUG=$bug

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# make ops: Prometheus beside the cluster that `make up` starts. Debian's package is unpacked beside
-# our own build if there is none: installing it would start one on its usual port.
+# make ops: starts Prometheus for the cluster of `make up`. If Prometheus is missing, Debian's
+# package is unpacked into the build directory; installing it would start a service.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# make otel: what the feature `otel` adds: a request's path, told to a collector of OpenTelemetry.
+# make otel: lints and tests the feature `otel`, which exports request traces.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
 need_component clippy clippy
-cargo clippy --locked --features otel --lib --bins --test request_path -- -D warnings
-cargo test --locked --features otel --test request_path
+cargo clippy --locked --workspace --features otel --lib --bins --test request_path -- -D warnings
+cargo test --locked --workspace --features otel --test request_path

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# make soak: what takes longer than anybody waits for before a change lands. Simulated lives by the
-# ten thousand; every bug of the museum, which must be caught; every scenario; the spec's full
-# explorations (about twenty minutes); and every fuzz target for a minute. SEEDS=20000 FROM=0
-# SCENARIO_SEEDS=100 are the defaults; a seed that fails prints the command that lives it again.
+# make soak: the checks that take too long for every change: simulations, every known bug, every
+# scenario, the full model checking (about twenty minutes) and a minute of each fuzz target. The
+# defaults are SEEDS=20000 FROM=0 SCENARIO_SEEDS=100. A failing seed prints its replay command.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -13,7 +12,7 @@ cargo build --locked --release --bin kvctl
 kvctl=${CARGO_TARGET_DIR:-target}/release/kvctl
 say "${SEEDS:-20000} seeds from ${FROM:-0} on"
 "$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 3..7
-say "every bug of the museum"
+say "every known bug"
 "$kvctl" sim --bugs --from "${FROM:-0}"
 say "every scenario, ${SCENARIO_SEEDS:-100} seeds each"
 for scenario in ops/scenarios/*.toml; do

@@ -15,24 +15,24 @@ need_component clippy clippy
 say "format"
 cargo fmt --all -- --check
 say "lints"
-cargo clippy --locked --all-targets -- -D warnings
+cargo clippy --locked --workspace --all-targets -- -D warnings
 say "docs"
-# With the examples (of which there are none), dependencies are looked at as for the lints, and not
-# once more.
-RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --lib --bins --examples
+# --examples selects the same features as the lints, so no dependency is checked twice.
+RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --lib --bins --examples
 say "tests"
 if cargo nextest --version >/dev/null 2>&1; then
-    # Two threads a core: see the profile.
-    cargo nextest run --locked --no-fail-fast --profile all --test-threads $(($(nproc) * 2))
+    # Two threads per core: see the profile.
+    cargo nextest run --locked --workspace --no-fail-fast \
+        --profile all --test-threads $(($(nproc) * 2))
 else
-    cargo test --locked --no-fail-fast --lib --bins --tests
+    cargo test --locked --workspace --no-fail-fast --lib --bins --tests
 fi
 say "tests in the documentation"
-cargo test --locked --doc
+cargo test --locked --workspace --doc
 say "dashboards"
 bash ops/dashboards.sh
 say "other languages' clients"
 bash ops/clients.sh
-# Last, for it leaves programs with that feature behind.
-say "the path of a request, for OpenTelemetry"
+# This step is last because it leaves programs with the feature `otel` behind.
+say "OpenTelemetry"
 bash ops/otel.sh

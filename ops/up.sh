@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make up: five nodes with the sample data in them. Run again, it changes nothing that is up.
+# make up: starts five nodes and loads the sample data. It leaves a running cluster unchanged.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -11,7 +11,7 @@ kvctl() { "$bin/kvctl" "$@" --name "$name"; }
 say "starting $nodes nodes"
 kvctl cluster up -n "$nodes" >/dev/null
 
-# The last record of the sample data is there only if all of them once were.
+# The last record exists only if an earlier import was complete.
 last=debian/bookworm/zydis-tools
 if kvctl get "$last" >/dev/null 2>&1; then
     say "the sample data is loaded already"
@@ -20,7 +20,7 @@ else
     gzip -dc tests/data/packages.jsonl.gz | kvctl import -
 fi
 
-# The supervisor asks its nodes four times a second how they are.
+# The supervisor polls its nodes four times a second.
 sleep 0.5
 echo
 kvctl cluster status

@@ -183,7 +183,7 @@ fn arguments_after_two_dashes_are_passed_through() {
 }
 
 /// Compares the complete help with one file, so that a review shows every change to it. To accept a
-/// change, run `UPDATE_GOLDENFILES=1 cargo test --lib cli::tests::help`.
+/// change, run `UPDATE_GOLDENFILES=1 cargo test -p kvraft-cli tests::help`.
 #[test]
 fn help_matches_the_golden_file() {
     let mut text = Arguments::command().term_width(100).render_long_help().to_string();

@@ -37,8 +37,8 @@ pub struct ProgramNotFound {
 }
 
 /// Returns the path of `kvnode` or `kvsupd`. Searches KVRAFT_BIN_DIR if that is set. Otherwise
-/// searches the directory of the running program (and its parent, if the program is a test in
-/// `target/…/deps`), then PATH.
+/// searches the directory of the running program (and its parent, if the program is a test or an
+/// example that cargo built), then PATH.
 pub fn program(name: &str) -> Result<PathBuf, ProgramNotFound> {
     let mut looked = Vec::new();
     match env::var_os("KVRAFT_BIN_DIR").filter(|value| !value.is_empty()) {
@@ -47,9 +47,9 @@ pub fn program(name: &str) -> Result<PathBuf, ProgramNotFound> {
             let beside = env::current_exe().ok().and_then(|exe| exe.parent().map(Path::to_owned));
             if let Some(beside) = beside {
                 let above = beside.parent().map(Path::to_owned);
-                let in_deps = beside.ends_with("deps");
+                let is_nested = beside.ends_with("deps") || beside.ends_with("examples");
                 looked.push(beside);
-                looked.extend(above.filter(|_| in_deps));
+                looked.extend(above.filter(|_| is_nested));
             }
             looked.extend(env::var_os("PATH").iter().flat_map(env::split_paths));
         }
