@@ -3,7 +3,7 @@
 #
 # It has a single method, whose return provides flow control and is never evidence for consensus. A
 # reply is a separate message, sent on the replier's connection, so one fault policy per directed
-# link covers all traffic (design section 7).
+# link covers all traffic.
 
 using Log = import "log.capnp";
 using Client = import "client.capnp";

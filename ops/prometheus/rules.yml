@@ -1,4 +1,4 @@
-# Per-cluster recording rules for kvraft, shared by alerts and dashboards.
+# Per-cluster recording rules for kvraft. The alerts need them; the dashboards do not.
 #
 # Node series have the labels job, instance, cluster and node. Supervisor series have job, instance
 # and cluster. A node may restart on another port, so no rule keeps `instance`.
