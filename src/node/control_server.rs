@@ -9,9 +9,8 @@ use super::admin_requests::InFlightAdminRequests;
 use super::faults::Faults;
 use super::shutdown::Shutdown;
 use super::snapshot_file::SnapshotFile;
-use kvraft_api::control::{NodeStatus, admin_timeout, read_changes, write_outcome};
+use kvraft_api::control::{NodeStatus, admin_timeout, payload, read_changes, write_outcome};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::FaultTable;
 use kvraft_engine::replica::{AdminRequest, AdminResult};
 use kvraft_schema::control_capnp::node as schema;
 
@@ -120,9 +119,9 @@ impl schema::Server for ControlServer {
         params: schema::SetFaultsParams,
         mut results: schema::SetFaultsResults,
     ) -> Result<(), capnp::Error> {
-        match FaultTable::from_json(params.get()?.get_table()?.to_str()?) {
+        match payload::fault_table::read(params.get()?) {
             Ok(table) => self.faults.set(table),
-            Err(why) => results.get().set_refused(&why),
+            Err(error) => results.get().set_refused(error.to_string()),
         }
         Ok(())
     }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::daemon::Supervisor;
 use super::leader::GoalError;
-use kvraft_api::control::{MAX_GRACE, MonitoringRequest, VerdictReport};
+use kvraft_api::control::{MAX_GRACE, payload};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultId, Injection};
+use kvraft_engine::chaos::{Fault, FaultId};
 use kvraft_schema::control_capnp::supervisor;
 
 /// Maximum number of events in one response.
@@ -32,11 +32,6 @@ fn timeout(millis: u32) -> Duration {
 /// Converts a node id. Zero means that there is none.
 fn optional_node(id: u64) -> Option<NodeId> {
     Some(NodeId(id)).filter(|id| id.0 != 0)
-}
-
-/// Serialises one of our own types. This cannot fail, because they have no maps with unusual keys.
-fn json(value: &impl serde::Serialize) -> String {
-    serde_json::to_string(value).unwrap_or_default()
 }
 
 /// Interface for one connection.
@@ -193,7 +188,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::InjectResults,
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
-        let injection = serde_json::from_str::<Injection>(params.get_injection()?.to_str()?);
+        let injection = payload::injection::read(params);
         let (daemon, yes) = (self.0.clone(), params.get_yes());
         let begun = match injection {
             // Runs in its own task, so that it continues even if the client disconnects.
@@ -207,7 +202,7 @@ impl supervisor::Server for SupervisorService {
         let mut results = results.get();
         match begun {
             Ok(begun) => {
-                results.set_fault(json(&begun.fault).as_str());
+                payload::injected_fault::write(&begun.fault, results.reborrow());
                 results.set_warning(&begun.warning);
                 let mut unheard = results.init_unheard(begun.unconfirmed.len() as u32);
                 (0..).zip(&begun.unconfirmed).for_each(|(at, id)| unheard.set(at, id.0));
@@ -232,7 +227,7 @@ impl supervisor::Server for SupervisorService {
         let mut results = results.get();
         match healed {
             Ok((healed, still)) => {
-                results.set_healed(json(&healed).as_str());
+                payload::healed::write(&healed, results.reborrow());
                 let mut unheard = results.init_unheard(still.len() as u32);
                 (0..).zip(&still).for_each(|(at, id)| unheard.set(at, id.0));
             }
@@ -246,8 +241,7 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::JudgedParams,
         mut results: supervisor::JudgedResults,
     ) -> Result<(), capnp::Error> {
-        let text = params.get()?.get_verdict()?.to_str()?;
-        let judged = serde_json::from_str::<VerdictReport>(text).map_err(|error| error.to_string());
+        let judged = payload::verdict::read(params.get()?).map_err(|error| error.to_string());
         if let Err(why) = judged.and_then(|judged| self.0.record_verdict(&judged)) {
             results.get().set_refused(format!("invalid verdict: {why}").as_str());
         }
@@ -259,14 +253,12 @@ impl supervisor::Server for SupervisorService {
         params: supervisor::OpsParams,
         mut results: supervisor::OpsResults,
     ) -> Result<(), capnp::Error> {
-        let request =
-            serde_json::from_str::<MonitoringRequest>(params.get()?.get_order()?.to_str()?);
-        let done = match request {
+        let done = match payload::monitoring_request::read(params.get()?) {
             Ok(request) => self.0.handle_monitoring_request(request).await,
             Err(error) => Err(format!("invalid monitoring request: {error}")),
         };
         match done {
-            Ok(status) => results.get().set_status(json(&status).as_str()),
+            Ok(status) => payload::monitoring_status::write(&status, results.get()),
             Err(why) => results.get().set_refused(&why),
         }
         Ok(())
@@ -278,7 +270,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::FaultsResults,
     ) -> Result<(), capnp::Error> {
         let faults: Vec<_> = self.0.faults().iter().map(Fault::shown).collect();
-        results.get().set_faults(json(&faults).as_str());
+        payload::active_faults::write(&faults, results.get());
         Ok(())
     }
 
@@ -288,7 +280,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::ThroughputResults,
     ) -> Result<(), capnp::Error> {
         let samples = self.0.throughput.borrow().after(params.get()?.get_after_millis());
-        results.get().set_moments(json(&samples).as_str());
+        payload::throughput::write(&samples, results.get());
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::admin::wire_millis;
 use super::convert::{ControlError, ControlRefusal};
+use super::payload;
 use super::types::{
     Action, ClusterStatus, Event, LeaderTransfer, NodeStatus, SnapshotResult, Stopped,
 };
@@ -169,7 +170,7 @@ impl NodeClient {
     /// Replaces the node's faults by `table`, the text of `faults.json`.
     pub async fn set_faults(&self, table: &str, deadline: Duration) -> Result<(), ControlError> {
         let mut request = self.channel.client.set_faults_request();
-        request.get().set_table(table);
+        payload::write_fault_table_text(table, request.get());
         let response = self.channel.call(deadline, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("setFaults"))?.get_refused())
     }

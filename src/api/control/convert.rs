@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use capnp::text;
 
-use super::faults::json;
+use super::monitoring::{AlertWindows, SidecarState};
+use super::payload;
 use super::traffic;
 use super::types::*;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -92,7 +93,7 @@ pub(super) fn optional_node(id: u64) -> Option<NodeId> {
     Some(NodeId(id)).filter(|id| id.0 != 0)
 }
 
-fn nonzero<T: Default + PartialEq>(value: T) -> Option<T> {
+pub(super) fn nonzero<T: Default + PartialEq>(value: T) -> Option<T> {
     Some(value).filter(|value| *value != T::default())
 }
 
@@ -381,22 +382,21 @@ impl Event {
         to.set_node(self.node.map_or(0, |id| id.0));
         to.set_kind(self.kind.as_str());
         to.set_detail(self.detail.as_str());
-        if let Some(fault) = &self.fault
-            && let Ok(fault) = serde_json::to_string(fault)
-        {
-            to.set_fault(fault.as_str());
+        if let Some(fault) = &self.fault {
+            payload::event_fault::write(fault, to);
         }
     }
 
     /// Reads the event from a Cap'n Proto message.
     pub fn read(from: schema::event::Reader<'_>) -> Result<Event, ControlError> {
+        let has_fault = from.has_typed_fault() || from.has_fault();
         Ok(Event {
             sequence: from.get_sequence(),
             time_millis: from.get_time_millis(),
             node: optional_node(from.get_node()),
             kind: text("kind", from.get_kind())?,
             detail: text("detail", from.get_detail())?,
-            fault: from.has_fault().then(|| json("fault", from.get_fault())).transpose()?,
+            fault: has_fault.then(|| payload::event_fault::read(from)).transpose()?.map(Box::new),
         })
     }
 }
@@ -420,6 +420,10 @@ macro_rules! same_variants {
 
 same_variants!(Action, schema::supervisor::Action, { Start, Stop, Kill, Pause, Resume, Restart });
 same_variants!(MembershipIntent, schema::node_state::Standing, { Member, Joining, Leaving });
+same_variants!(AlertWindows, schema::AlertWindows, { Usual, Short });
+same_variants!(SidecarState, schema::sidecar_status::State, {
+    Starting, Running, BackingOff, Stopping,
+});
 same_variants!(State, schema::node_state::State, {
     Starting, Running, Unresponsive, Paused, Stopping, Stopped, BackingOff, CrashLooping,
 });

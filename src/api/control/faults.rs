@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{ACTION_TIMEOUT, SHORT_TIMEOUT, SupervisorClient, guarded, refused};
 use super::convert::ControlError;
+use super::payload;
 use crate::control::{Action, State};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::{Fault, FaultId, Healed, Injection};
@@ -29,17 +30,6 @@ pub struct HealResult {
     pub resumed: Vec<NodeId>,
 }
 
-type JsonField<'a> = capnp::Result<capnp::text::Reader<'a>>;
-
-pub(super) fn json<T: serde::de::DeserializeOwned>(
-    what: &'static str,
-    text: JsonField,
-) -> Result<T, ControlError> {
-    let malformed = ControlError::malformed(what);
-    let text = text.map_err(&malformed)?.to_str().map_err(|error| malformed(error.into()))?;
-    serde_json::from_str(text).map_err(|error| malformed(capnp::Error::failed(error.to_string())))
-}
-
 fn nodes(
     list: capnp::Result<capnp::primitive_list::Reader<'_, u64>>,
 ) -> Result<Vec<NodeId>, ControlError> {
@@ -55,7 +45,7 @@ impl SupervisorClient {
         yes: bool,
     ) -> Result<InjectionResult, ControlError> {
         let mut request = self.supervisor().inject_request();
-        request.get().set_injection(serde_json::to_string(injection).unwrap_or_default().as_str());
+        payload::injection::write(injection, request.get());
         request.get().set_yes(yes);
         let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
         let malformed = ControlError::malformed("inject");
@@ -63,7 +53,7 @@ impl SupervisorClient {
         guarded(answer.get_refused(), answer.get_guarded())?;
         let warning = answer.get_warning().map_err(&malformed)?.to_string().unwrap_or_default();
         Ok(InjectionResult {
-            fault: json("fault", answer.get_fault())?,
+            fault: payload::injected_fault::read(answer)?,
             warning: Some(warning).filter(|warning| !warning.is_empty()),
             unheard: nodes(answer.get_unheard())?,
         })
@@ -79,8 +69,8 @@ impl SupervisorClient {
         let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("heal"))?;
         refused(answer.get_refused())?;
-        let (healed, unheard) = (answer.get_healed(), nodes(answer.get_unheard())?);
-        Ok(HealResult { healed: json("healed", healed)?, unheard, resumed: Vec::new() })
+        let (healed, unheard) = (payload::healed::read(answer)?, nodes(answer.get_unheard())?);
+        Ok(HealResult { healed, unheard, resumed: Vec::new() })
     }
 
     /// Ends all faults and resumes the nodes that an operator paused, so that no node stays
@@ -99,6 +89,6 @@ impl SupervisorClient {
         let request = self.supervisor().faults_request();
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("faults"))?;
-        json("faults", answer.get_faults())
+        Ok(payload::active_faults::read(answer)?)
     }
 }

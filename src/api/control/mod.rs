@@ -20,6 +20,8 @@ mod client;
 mod convert;
 mod faults;
 mod monitoring;
+#[doc(hidden)]
+pub mod payload;
 mod throughput;
 mod traffic;
 mod types;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{SupervisorClient, refused};
 use super::convert::ControlError;
-use super::faults::json;
+use super::payload;
 use kvraft_consensus::types::NodeId;
 
 /// Timeout for stopping a program, starting another one and loading its configuration.
@@ -111,10 +111,10 @@ impl SupervisorClient {
     /// then, or the status names a problem.
     pub async fn ops(&self, order: &MonitoringRequest) -> Result<MonitoringStatus, ControlError> {
         let mut request = self.supervisor().ops_request();
-        request.get().set_order(serde_json::to_string(order).unwrap_or_default().as_str());
+        payload::monitoring_request::write(order, request.get());
         let response = self.call(TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("ops"))?;
         refused(answer.get_refused())?;
-        json("ops", answer.get_status())
+        Ok(payload::monitoring_status::read(answer)?)
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{SHORT_TIMEOUT, SupervisorClient};
 use super::convert::ControlError;
-use super::faults::json;
+use super::payload;
 
 /// Sample of the cluster's throughput. Rates are per second, and `None` if no node reported.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -27,6 +27,6 @@ impl SupervisorClient {
         request.get().set_after_millis(after_millis);
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let answer = response.get().map_err(ControlError::malformed("throughput"))?;
-        json("throughput", answer.get_moments())
+        Ok(payload::throughput::read(answer)?)
     }
 }

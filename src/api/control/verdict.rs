@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::client::{SHORT_TIMEOUT, SupervisorClient, refused};
 use super::convert::ControlError;
+use super::payload;
 
 /// Result of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +25,7 @@ impl SupervisorClient {
     /// Reports the result of a trial of the supervisor's cluster.
     pub async fn judged(&self, report: &VerdictReport) -> Result<(), ControlError> {
         let mut request = self.supervisor().judged_request();
-        request.get().set_verdict(serde_json::to_string(report).unwrap_or_default().as_str());
+        payload::verdict::write(report, request.get());
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         refused(response.get().map_err(ControlError::malformed("judged"))?.get_refused())
     }
