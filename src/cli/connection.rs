@@ -7,7 +7,7 @@ use super::Global;
 use super::failure::{Exit, Failure};
 use super::units;
 use kvraft_api::client::{Client, ClientError, Options};
-use kvraft_api::control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_api::control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{Address, ClusterDirectory, Home, NodeConfig};
 use kvraft_engine::kv::Refusal;
@@ -343,14 +343,8 @@ fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStat
     if !missing.is_empty() {
         let list: Vec<String> =
             missing.iter().map(|n| format!("node {} is {}", n.node, n.state)).collect();
-        let (all, need) = (status.nodes.len(), status.nodes.len() / 2 + 1);
-        let rule = match all - missing.len() {
-            // The contacted node may itself be among the missing ones.
-            running if running >= need => {
-                format!("{running} of {all} are running, which is enough")
-            }
-            _ => format!("{need} of {all} nodes must be running"),
-        };
+        let states: Vec<_> = status.nodes.iter().map(|n| (n.node, n.state)).collect();
+        let rule = quorum_rule(&states, best_view(status).map_or(&[], |view| &view.voters));
         failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
     }
     failure.hints.extend(missing.into_iter().filter_map(|node| recovery_command(global, node)));
@@ -358,6 +352,28 @@ fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStat
         failure.hints.push(format!("check the nodes: kvctl{flag} cluster status"));
     }
     failure
+}
+
+/// Returns the report of the leader or, without one, that of the most advanced node.
+pub fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
+    let reports = || status.nodes.iter().filter_map(|node| node.report.as_ref());
+    let leader = reports().find(|report| Some(report.node) == status.leader);
+    leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
+}
+
+/// Compares the running voters with a majority. If no voters are known, all nodes count.
+fn quorum_rule(nodes: &[(NodeId, State)], voters: &[NodeId]) -> String {
+    let votes = |id: &NodeId| voters.is_empty() || voters.contains(id);
+    let all = if voters.is_empty() { nodes.len() } else { voters.len() };
+    let need = all / 2 + 1;
+    let running = nodes.iter().filter(|(id, state)| votes(id) && *state == State::Running).count();
+    // Enough may be running if the contacted node is itself among the missing ones.
+    match (running >= need, nodes.iter().all(|(id, _)| votes(id))) {
+        (true, true) => format!("{running} of {all} are running, which is enough"),
+        (true, false) => format!("{running} of {all} voters are running, which is enough"),
+        (false, true) => format!("{need} of {all} nodes must be running"),
+        (false, false) => format!("{need} of {all} voters must be running"),
+    }
 }
 
 /// Explains a failure when the only node contacted is not running. The rest of the cluster may be
@@ -392,6 +408,19 @@ fn recovery_command(global: &Global, node: &kvraft_api::control::NodeState) -> O
 mod tests {
     use super::*;
     use crate::output::Format;
+
+    #[test]
+    fn learners_do_not_count_toward_the_quorum() {
+        let rule = |running: &[u64], voters: &[NodeId]| {
+            let state = |id| if running.contains(&id) { State::Running } else { State::Stopped };
+            quorum_rule(&[1, 2, 3, 4, 5].map(|id| (NodeId(id), state(id))), voters)
+        };
+        let all = [1, 2, 3, 4, 5].map(NodeId);
+        assert_eq!(rule(&[1, 4, 5], &all[..3]), "2 of 3 voters must be running");
+        assert_eq!(rule(&[1, 2], &all[..3]), "2 of 3 voters are running, which is enough");
+        assert_eq!(rule(&[1, 4, 5], &all), "3 of 5 are running, which is enough");
+        assert_eq!(rule(&[], &[]), "3 of 5 nodes must be running");
+    }
 
     #[test]
     fn endpoints_come_from_the_flag_then_the_name_then_the_environment() {

@@ -191,7 +191,8 @@ async fn remove(global: &Global, command: Remove) -> CommandResult {
 /// Warns if the change leaves the cluster with an even number of voters.
 async fn warn_if_even(supervisor: &SupervisorClient) {
     let status = supervisor.status().await.ok();
-    let voters = status.as_ref().and_then(best_view).map_or(0, |view| view.voters.len());
+    let voters =
+        status.as_ref().and_then(connection::best_view).map_or(0, |view| view.voters.len());
     if voters > 0 {
         cluster::warn_if_even(voters as u32);
     }
@@ -286,7 +287,7 @@ struct MemberRow {
 
 async fn list(global: &Global) -> CommandResult {
     let status = cluster::status(global).await?;
-    let view = best_view(&status);
+    let view = connection::best_view(&status);
     let members = rows(&status, view);
     let in_progress = view.is_some_and(|view| !view.outgoing.is_empty());
     match global.output {
@@ -312,13 +313,6 @@ async fn list(global: &Global) -> CommandResult {
         }
     }
     Ok(0)
-}
-
-/// Returns the report of the leader or, without one, that of the most advanced node.
-fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
-    let reports = || status.nodes.iter().filter_map(|node| node.report.as_ref());
-    let leader = reports().find(|report| Some(report.node) == status.leader);
-    leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
 }
 
 fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
