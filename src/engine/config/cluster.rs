@@ -235,7 +235,10 @@ impl ClusterConfig {
         for key in self.node.keys() {
             let known = key.parse().is_ok_and(|id: u64| (1..=u64::from(self.nodes)).contains(&id));
             if !known {
-                return Err(format!("[node.{key}]: nodes are numbered 1 to {}", self.nodes));
+                return Err(format!(
+                    "[node.{key}]: only the initial members, numbered 1 to {}, can have overrides",
+                    self.nodes
+                ));
             }
         }
         self.timings.slow.validate()?;
@@ -375,7 +378,7 @@ impl ClusterConfig {
              # Time between SIGTERM and SIGKILL.\n\
              stop_grace_millis = {}\n\
              \n\
-             # Overrides for a single node, for example:\n\
+             # Overrides for one of the initial nodes, for example:\n\
              # [node.1]\n\
              # election_timeout_max_millis = 200\n",
             self.name,

@@ -153,10 +153,10 @@ impl NodeConfig {
         let rest = toml::to_string(self)?;
         Ok(format!(
             "{}# Settings of this node. The supervisor generates this file from\n\
-             # cluster.toml: edit that file instead (overrides for this node go under\n\
-             # [node.{}]). Membership is in the log.\n{rest}",
+             # cluster.toml: edit that file instead. Overrides for an initial member go under\n\
+             # [node.N]; members added later use the common settings.\n\
+             # Membership is in the log.\n{rest}",
             version::comment(),
-            self.node
         ))
     }
 }

@@ -105,3 +105,15 @@ fn a_file_without_membership_fields_is_read() {
     fs::write(directory.supervisor_json(), json.to_string()).unwrap();
     assert_eq!(StateFile::read(&directory).unwrap(), Some(state));
 }
+
+#[test]
+fn an_added_member_is_not_advised_to_use_overrides_that_are_refused() {
+    let (_temporary, directory, mut config) = cluster(Transport::Tcp);
+    let mut state = StateFile::new(&config, &directory).unwrap();
+    let added = state.reserve(&directory, NodeId(0)).unwrap();
+    let text = state.node_config(&config, &directory, added).unwrap().to_commented_toml().unwrap();
+    assert!(!text.contains("[node.4]") && text.contains("members added later"), "{text}");
+    config.node.insert(added.to_string(), Default::default());
+    let why = config.validate().unwrap_err();
+    assert!(why.starts_with("[node.4]: only the initial members"), "{why}");
+}
