@@ -27,6 +27,7 @@ use tracing_subscriber::layer::SubscriberExt;
 
 pub use formatter::LineFormatter;
 pub use json_to_text::{format_fields, to_text};
+pub(crate) use rate_limit::TokenBucket;
 pub use rate_limit::{BURST, REFILL};
 
 use kvraft_consensus::types::{LogIndex, NodeId, Term};

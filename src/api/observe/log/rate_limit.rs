@@ -19,11 +19,38 @@ pub struct RateLimit {
     buckets: Mutex<HashMap<Identifier, TokenBucket>>,
 }
 
+/// Allows `burst` lines at once and one more per `refill`, and counts the lines that it suppresses.
 #[derive(Debug)]
-struct TokenBucket {
-    /// Time at which the bucket will be full again.
-    full_at: Instant,
-    held_back: u64,
+pub struct TokenBucket {
+    burst: u32,
+    refill: Duration,
+    last_allowed: Option<Instant>,
+    /// Time from `last_allowed` until the bucket is full again. An `Instant` would overflow with a
+    /// very long `refill`.
+    full_in: Duration,
+    suppressed: u64,
+}
+
+impl TokenBucket {
+    /// Creates a full bucket. `burst` must be at least 1.
+    pub const fn new(burst: u32, refill: Duration) -> TokenBucket {
+        TokenBucket { burst, refill, last_allowed: None, full_in: Duration::ZERO, suppressed: 0 }
+    }
+
+    /// Takes a token. Returns the number of lines suppressed since the last one, or `None` if this
+    /// line must be suppressed too.
+    pub fn acquire(&mut self, now: Instant) -> Option<u64> {
+        let last = self.last_allowed.unwrap_or(now);
+        let full_in = self.full_in.saturating_sub(now.saturating_duration_since(last));
+        if full_in > self.refill * (self.burst - 1) {
+            self.suppressed += 1;
+            return None;
+        }
+        // Threads read the clock before they take the lock, so `now` may precede `last`.
+        self.last_allowed = Some(now.max(last));
+        self.full_in = full_in + self.refill;
+        Some(std::mem::take(&mut self.suppressed))
+    }
 }
 
 impl RateLimit {
@@ -31,14 +58,7 @@ impl RateLimit {
     /// if this line must be dropped too.
     pub fn acquire(&self, site: Identifier, now: Instant) -> Option<u64> {
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        let site = buckets.entry(site).or_insert(TokenBucket { full_at: now, held_back: 0 });
-        let full_at = site.full_at.max(now) + REFILL;
-        if full_at > now + REFILL * BURST {
-            site.held_back += 1;
-            return None;
-        }
-        site.full_at = full_at;
-        Some(std::mem::take(&mut site.held_back))
+        buckets.entry(site).or_insert(TokenBucket::new(BURST, REFILL)).acquire(now)
     }
 }
 
