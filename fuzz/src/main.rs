@@ -4,6 +4,8 @@
 
 #[path = "../../tests/spec/disk.rs"]
 mod disk;
+#[path = "../../tests/raft/log.rs"]
+mod log;
 #[path = "../../tests/fuzz/targets/mod.rs"]
 mod targets;
 

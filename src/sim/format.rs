@@ -1,11 +1,10 @@
 //! Text descriptions of messages, entries and requests.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use std::collections::BTreeSet;
-
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{NodeId, Term};
 use kvraft_consensus::{Configuration, Entry, Payload, Persist};
 use kvraft_engine::kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
@@ -14,18 +13,135 @@ use kvraft_engine::kv::{
 use kvraft_engine::link::Class;
 use kvraft_engine::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
 
+/// Printer of Raft's messages and entries.
+#[derive(Clone, Copy, Debug)]
+pub struct RaftPrinter {
+    command: fn(&[u8]) -> String,
+    /// True if `AppendEntries` and its reply show the commit index and the heartbeat round.
+    shows_progress: bool,
+}
+
+impl RaftPrinter {
+    /// For traces of the key-value store: decodes commands and keeps lines short.
+    pub const STORE: RaftPrinter = RaftPrinter { command, shows_progress: false };
+
+    /// For traces of the core alone: shows commands as text, commit indexes and heartbeat rounds.
+    pub const CORE: RaftPrinter = RaftPrinter {
+        command: |bytes| String::from_utf8_lossy(bytes).into_owned(),
+        shows_progress: true,
+    };
+
+    /// Formats an entry as `index/term content`.
+    pub fn entry(&self, entry: &Entry) -> String {
+        format!("{}/{} {}", entry.index, entry.term, self.payload(&entry.payload))
+    }
+
+    fn payload(&self, payload: &Payload) -> String {
+        match payload {
+            Payload::Noop => "no-op".to_owned(),
+            Payload::Command(bytes) => (self.command)(bytes),
+            Payload::Configuration(c) => configuration(c),
+        }
+    }
+
+    /// Describes a Raft message.
+    pub fn message(&self, message: &Message) -> String {
+        match message {
+            Message::PreVote { next_term, last_log_index, last_log_term } => {
+                format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
+            }
+            Message::PreVoteReply { term, next_term, granted } => {
+                let said = if *granted { "granted" } else { "denied" };
+                format!("pre-vote for term {next_term} {said} in term {term}")
+            }
+            Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
+                let transfer = if *transfer { ", on request" } else { "" };
+                format!("RequestVote term {term}, last {last_log_index}/{last_log_term}{transfer}")
+            }
+            Message::RequestVoteReply { term, granted } => {
+                format!("vote {} in term {term}", if *granted { "granted" } else { "denied" })
+            }
+            Message::AppendEntries {
+                term,
+                prev_log_index,
+                prev_log_term,
+                entries,
+                leader_commit,
+                round,
+            } => {
+                let entries: Vec<_> = entries.iter().map(|entry| self.entry(entry)).collect();
+                let after = format!("after {prev_log_index}/{prev_log_term}");
+                let mut line =
+                    format!("AppendEntries term {term}, {after} [{}]", entries.join(", "));
+                if self.shows_progress {
+                    line += &format!(", commit {leader_commit}");
+                }
+                line + &self.round(*round)
+            }
+            Message::AppendEntriesReply { term, round, result } => {
+                self.append_reply(*term, *round, result)
+            }
+            Message::InstallSnapshot {
+                term,
+                snapshot_index,
+                snapshot_term,
+                offset,
+                data,
+                done,
+            } => {
+                let end = if *done { ", the end" } else { "" };
+                let bytes = format!("bytes {offset} to {}{end}", offset + data.len() as u64);
+                format!("InstallSnapshot {snapshot_index}/{snapshot_term} term {term}, {bytes}")
+            }
+            Message::InstallSnapshotReply { term, snapshot_index, result } => match result {
+                SnapshotResult::Received { bytes } => {
+                    format!("has {bytes} bytes of snapshot {snapshot_index} in term {term}")
+                }
+                SnapshotResult::Installed => format!("has all of {snapshot_index} in term {term}"),
+            },
+            Message::TimeoutNow { term } => format!("TimeoutNow term {term}"),
+            Message::ReadIndex { term, context } => {
+                format!("ReadIndex question {} in term {term}", context.counter)
+            }
+            Message::ReadIndexReply { term, context, at } => {
+                format!("ReadIndex question {}: {at} in term {term}", context.counter)
+            }
+        }
+    }
+
+    fn append_reply(&self, term: Term, round: u64, result: &AppendResult) -> String {
+        let round = self.round(round);
+        match result {
+            AppendResult::Stale => format!("stale: it is term {term}"),
+            AppendResult::Matched(index) => format!("matched {index} in term {term}{round}"),
+            AppendResult::Conflict { rejected, term: theirs, index } => {
+                let found = match theirs {
+                    Term(0) => format!("log ends before {index}"),
+                    _ => format!("term {theirs} there since {index}"),
+                };
+                format!("conflict at {rejected} in term {term}: {found}{round}")
+            }
+        }
+    }
+
+    fn round(&self, round: u64) -> String {
+        if self.shows_progress && round > 0 { format!(", round {round}") } else { String::new() }
+    }
+}
+
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
-    format!("{}/{} {}", entry.index, entry.term, payload(&entry.payload))
+    RaftPrinter::STORE.entry(entry)
 }
 
 /// Describes the content of an entry.
 pub fn payload(payload: &Payload) -> String {
-    match payload {
-        Payload::Noop => "no-op".to_owned(),
-        Payload::Command(bytes) => command(bytes),
-        Payload::Configuration(c) => configuration(c),
-    }
+    RaftPrinter::STORE.payload(payload)
+}
+
+/// Describes a Raft message.
+pub fn consensus(message: &Message) -> String {
+    RaftPrinter::STORE.message(message)
 }
 
 /// Formats a key or a value. Dots at the end are padding and left out.
@@ -232,62 +348,6 @@ pub fn response(response: &Response) -> String {
         },
         Response::Refused { message, .. } => format!("refused: {message}"),
         Response::Unknown(why) => format!("unknown: {why}"),
-    }
-}
-
-/// Describes a Raft message.
-pub fn consensus(message: &Message) -> String {
-    match message {
-        Message::PreVote { next_term, last_log_index, last_log_term } => {
-            format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
-        }
-        Message::PreVoteReply { term, next_term, granted } => {
-            let said = if *granted { "granted" } else { "denied" };
-            format!("pre-vote for term {next_term} {said} in term {term}")
-        }
-        Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
-            let transfer = if *transfer { ", on request" } else { "" };
-            format!("RequestVote term {term}, last {last_log_index}/{last_log_term}{transfer}")
-        }
-        Message::RequestVoteReply { term, granted } => {
-            format!("vote {} in term {term}", if *granted { "granted" } else { "denied" })
-        }
-        Message::AppendEntries { term, prev_log_index, prev_log_term, entries, .. } => {
-            let entries: Vec<_> = entries.iter().map(entry).collect();
-            let after = format!("after {prev_log_index}/{prev_log_term}");
-            format!("AppendEntries term {term}, {after} [{}]", entries.join(", "))
-        }
-        Message::AppendEntriesReply { term, result, .. } => match result {
-            AppendResult::Stale => format!("stale: it is term {term}"),
-            AppendResult::Matched(index) => format!("matched {index} in term {term}"),
-            AppendResult::Conflict { rejected, term: theirs, index } if theirs.0 > 0 => {
-                format!("conflict at {rejected} in term {term}: term {theirs} there since {index}")
-            }
-            AppendResult::Conflict { rejected, index, .. } => {
-                format!("conflict at {rejected} in term {term}: log ends before {index}")
-            }
-        },
-        Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done } => {
-            let end = if *done { ", the end" } else { "" };
-            format!(
-                "InstallSnapshot {snapshot_index}/{snapshot_term} term {term}, bytes {offset} to \
-                 {}{end}",
-                offset + data.len() as u64
-            )
-        }
-        Message::InstallSnapshotReply { term, snapshot_index, result } => match result {
-            SnapshotResult::Received { bytes } => {
-                format!("has {bytes} bytes of snapshot {snapshot_index} in term {term}")
-            }
-            SnapshotResult::Installed => format!("has all of {snapshot_index} in term {term}"),
-        },
-        Message::TimeoutNow { term } => format!("TimeoutNow term {term}"),
-        Message::ReadIndex { term, context } => {
-            format!("ReadIndex question {} in term {term}", context.counter)
-        }
-        Message::ReadIndexReply { term, context, at } => {
-            format!("ReadIndex question {}: {at} in term {term}", context.counter)
-        }
     }
 }
 

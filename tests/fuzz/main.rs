@@ -17,6 +17,8 @@
 
 #[path = "../spec/disk.rs"]
 mod disk;
+#[path = "../raft/log.rs"]
+mod log;
 mod regressions;
 mod targets;
 

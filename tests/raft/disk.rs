@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use kvraft::consensus::raft::{HardState, Raft};
-use kvraft::consensus::{Entry, Payload, Persist, PersistedState, SnapshotChunk, SnapshotMetadata};
-use kvraft::types::{LogIndex, Term, WriteId};
+use kvraft::consensus::{Persist, PersistedState, SnapshotChunk, SnapshotMetadata};
+use kvraft::types::{LogIndex, WriteId};
+
+use crate::log::Log;
 
 #[derive(Clone, Default)]
 pub struct Disk {
@@ -15,14 +17,6 @@ pub struct Disk {
     pub snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
     /// Index and data of the snapshot that is being received.
     pub received: Option<(LogIndex, Vec<u8>)>,
-}
-
-/// Log entries after `start`.
-#[derive(Clone, Default)]
-pub struct Log {
-    pub start: (LogIndex, Term),
-    pub snapshot: SnapshotMetadata,
-    pub entries: Vec<Entry>,
 }
 
 /// Result of receiving a chunk of a snapshot.
@@ -37,52 +31,18 @@ pub fn content(index: LogIndex) -> Vec<u8> {
     format!("the state as of entry {index}").into_bytes()
 }
 
-impl Log {
-    pub fn last_index(&self) -> LogIndex {
-        self.entries.last().map_or(self.start.0, |entry| entry.index)
+fn checked_write(log: &mut Log, write: &Persist<HardState>) {
+    if let Some(snapshot) = &write.snapshot {
+        assert!(snapshot.index > log.snapshot.index, "snapshots never go back");
     }
-
-    fn position(&self, index: LogIndex) -> usize {
-        (index.0 - self.start.0.0 - 1) as usize
-    }
-
-    pub fn get(&self, index: LogIndex) -> Option<&Entry> {
-        (index > self.start.0).then(|| self.entries.get(self.position(index)))?
-    }
-
-    /// Returns the entries `from..=to`; none if the first is discarded.
-    pub fn read(&self, from: LogIndex, to: LogIndex) -> Vec<Entry> {
-        if from <= self.start.0 {
-            return Vec::new();
-        }
-        self.entries.iter().filter(|e| e.index >= from && e.index <= to).cloned().collect()
-    }
-
-    pub fn write(&mut self, write: &Persist<HardState>) {
-        if let Some(snapshot) = &write.snapshot {
-            assert!(snapshot.index > self.snapshot.index, "snapshots never go back");
-            if write.discard_log {
-                self.entries.clear();
-                self.start = (snapshot.index, snapshot.term);
-            }
-            self.snapshot = snapshot.clone();
-        }
-        if let Some(from) = write.truncate_from {
-            let position = self.position(from);
-            self.entries.truncate(position);
-        }
-        for entry in &write.entries {
-            assert_eq!(entry.index, self.last_index().next(), "an entry adjoins the log");
-            self.entries.push(entry.clone());
-        }
-    }
+    log.write(write);
 }
 
 impl Disk {
     /// Completes the oldest write and returns its number.
     pub fn finish_one(&mut self) -> Option<WriteId> {
         let write = self.writing.pop_front()?;
-        self.log.write(&write);
+        checked_write(&mut self.log, &write);
         if let Some(snapshot) = &write.snapshot {
             assert!(self.snapshots.contains_key(&snapshot.index), "a mark without its snapshot");
         }
@@ -95,16 +55,8 @@ impl Disk {
     /// Returns the log as it will be after all pending writes.
     pub fn effective_log(&self) -> Log {
         let mut log = self.log.clone();
-        self.writing.iter().for_each(|write| log.write(write));
+        self.writing.iter().for_each(|write| checked_write(&mut log, write));
         log
-    }
-
-    /// Discards the entries up to `to`, which a durable snapshot must cover.
-    pub fn compact(&mut self, to: LogIndex) {
-        assert!(to <= self.log.snapshot.index, "compacted past the durable snapshot");
-        let Some(term) = self.log.get(to).map(|entry| entry.term) else { return };
-        self.log.entries.retain(|entry| entry.index > to);
-        self.log.start = (to, term);
     }
 
     pub fn read_snapshot(
@@ -156,23 +108,6 @@ impl Disk {
     }
 
     pub fn saved(&self) -> PersistedState<Raft> {
-        let mut term_runs: Vec<(LogIndex, Term)> = Vec::new();
-        let mut configurations = Vec::new();
-        for entry in &self.log.entries {
-            if term_runs.last().is_none_or(|run| run.1 != entry.term) {
-                term_runs.push((entry.index, entry.term));
-            }
-            if let Payload::Configuration(configuration) = &entry.payload {
-                configurations.push((entry.index, configuration.clone()));
-            }
-        }
-        PersistedState {
-            hard_state: self.hard_state.clone(),
-            snapshot: self.log.snapshot.clone(),
-            log_start: self.log.start,
-            configurations,
-            term_runs,
-            last_index: self.log.last_index(),
-        }
+        self.log.saved(self.hard_state.clone())
     }
 }

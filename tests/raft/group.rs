@@ -16,10 +16,11 @@ use kvraft::consensus::{
     Persist, Proposal, Role, SnapshotMetadata,
 };
 use kvraft::known_bugs::EnabledBug;
+use kvraft::sim::format::RaftPrinter;
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-use crate::disk::{Disk, Log, Received};
-use crate::words;
+use crate::disk::{Disk, Received};
+use crate::log::Log;
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -157,12 +158,7 @@ impl Group {
             return Ok(());
         }
         // Configuration at `index` according to this node's log. It must be the same on all nodes.
-        let before = log.entries.iter().filter(|e| e.index <= index);
-        let newest = before.rev().find_map(|entry| match &entry.payload {
-            Payload::Configuration(configuration) => Some(configuration.clone()),
-            _ => None,
-        });
-        let configuration = newest.unwrap_or_else(|| log.snapshot.configuration.clone());
+        let configuration = log.members_at(index);
         let mark = SnapshotMetadata { index, term, configuration };
         let known = self.snapshots.entry(index).or_insert_with(|| mark.clone());
         assert_eq!(*known, mark, "all take the same snapshot");
@@ -338,7 +334,8 @@ impl Group {
                 }
             }
             Effect::Apply { entries, .. } => {
-                let words: Vec<_> = entries.iter().map(words::entry).collect();
+                let words: Vec<_> =
+                    entries.iter().map(|entry| RaftPrinter::CORE.entry(entry)).collect();
                 let index = entries.last().map(|entry| entry.index).ok_or("applies nothing")?;
                 for entry in entries {
                     if let Payload::Configuration(configuration) = &entry.payload {
@@ -386,7 +383,7 @@ impl Group {
                 self.trace_line(format!("{id} installs the snapshot of {index}"));
             }
             Effect::Compact { to } => {
-                node.disk.compact(to);
+                node.disk.log.compact(to);
                 self.trace_line(format!("{id} forgets entries up to {to}"));
             }
             Effect::PeerRejected { from, why } => {
@@ -408,7 +405,9 @@ impl Group {
         let lines: Vec<String> = self
             .messages
             .iter()
-            .map(|(from, to, message)| format!("{from} → {to}: {}", words::message(message)))
+            .map(|(from, to, message)| {
+                format!("{from} → {to}: {}", RaftPrinter::CORE.message(message))
+            })
             .collect();
         for line in lines {
             self.trace_line(line);

@@ -7,8 +7,8 @@
 mod disk;
 mod forge;
 mod group;
+mod log;
 mod random_runs;
-mod words;
 
 use std::error::Error;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -17,6 +17,7 @@ use goldenscript::{Command, Context, Runner};
 use group::{Group, Setup};
 use kvraft::consensus::MembershipChange;
 use kvraft::known_bugs::{Bug, EnabledBug};
+use kvraft::record::panic_message;
 use kvraft::types::{NodeId, RequestId};
 
 /// Runs a script's commands on one group.
@@ -110,9 +111,7 @@ impl Script {
         let Err(panic) = outcome else {
             return Err(format!("nothing broke: {outcome:?}").into());
         };
-        let text = panic.downcast_ref::<String>().cloned();
-        let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string()));
-        let text = text.unwrap_or_default();
+        let text = panic_message(&*panic).unwrap_or_default();
         let first = text.lines().next().unwrap_or_default();
         // Removes the details that `assert_eq` adds.
         let property = first.split_once("failed: ").map_or(first, |(_, property)| property);

@@ -44,14 +44,14 @@ mod explore;
 mod full;
 mod history;
 mod interner;
+#[path = "../raft/log.rs"]
+mod log;
 mod mutants;
 mod node;
 mod properties;
 mod runs;
 mod small;
 mod trace;
-#[path = "../raft/words.rs"]
-mod words;
 mod world;
 
 use bounds::Bounds;

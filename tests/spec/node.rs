@@ -20,9 +20,11 @@ use kvraft::consensus::{
     SnapshotMetadata,
 };
 use kvraft::known_bugs::EnabledBug;
+use kvraft::record::panic_message;
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-use crate::disk::{Disk, Log, Snapshot};
+use crate::disk::{Disk, Snapshot};
+use crate::log::Log;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
@@ -205,9 +207,7 @@ pub fn apply_event(
     match result {
         Ok(()) => outcome.node.canonicalize(),
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).to_owned()));
-            outcome.broken = Some(text.unwrap_or_else(|| "it panics".into()));
+            outcome.broken = Some(panic_message(&*panic).unwrap_or("it panics").to_owned());
             outcome.node = node.clone();
         }
     }
@@ -252,7 +252,7 @@ impl Step<'_> {
                 held.clear();
                 *restarts += u64::from(self.setup.counts_restarts);
                 machine.clear();
-                if let Some(snapshot) = disk.snapshot(disk.log.mark.index) {
+                if let Some(snapshot) = disk.snapshot(disk.log.snapshot.index) {
                     machine.clone_from(&snapshot.machine);
                 }
                 *raft = recover(raft.status().id, self.setup, disk, *restarts);
@@ -359,7 +359,7 @@ impl Step<'_> {
                 };
                 node.machine = snapshot.machine.clone();
             }
-            Effect::Compact { to } => node.disk.compact(to),
+            Effect::Compact { to } => node.disk.log.compact(to),
             Effect::PeerRejected { from, why } => {
                 *broken =
                     Some(format!("it refuses what node {from}, a correct member, says: {why}"));

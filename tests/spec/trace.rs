@@ -1,10 +1,10 @@
 //! Formatting of traces.
 
 use kvraft::consensus::MembershipChange;
+use kvraft::sim::format::RaftPrinter;
 
 use crate::explore::Counterexample;
 use crate::node::NodeFacts;
-use crate::words;
 use crate::world::{Action, StateSpace, World};
 
 /// Formats a trace, one step per line, with the property that was violated.
@@ -30,7 +30,7 @@ fn describe(space: &StateSpace, world: &World, action: Action) -> String {
     let node = |index: usize| format!("node {}", index + 1);
     let message = |at: usize| {
         let (from, to, message) = &**space.messages.get(world.messages[at]);
-        format!("{from} → {to}: {}", words::message(message))
+        format!("{from} → {to}: {}", RaftPrinter::CORE.message(message))
     };
     match action {
         Action::Deliver(at) => message(at),
@@ -70,11 +70,16 @@ fn changes(before: &NodeFacts, after: &NodeFacts) -> Vec<String> {
         changes.push(format!("node {id} is {} of term {}", after.role, after.term));
     }
     if before.log != after.log {
-        let entries: Vec<_> = after.log.entries.iter().map(words::entry).collect();
+        let entries: Vec<_> =
+            after.log.entries.iter().map(|entry| RaftPrinter::CORE.entry(entry)).collect();
         changes.push(format!("node {id} has [{}]", entries.join(", ")));
     }
     if before.machine != after.machine {
-        let new = after.machine.iter().skip(before.machine.len()).map(words::entry);
+        let new = after
+            .machine
+            .iter()
+            .skip(before.machine.len())
+            .map(|entry| RaftPrinter::CORE.entry(entry));
         let new: Vec<_> = new.collect();
         let verb =
             if after.machine.len() < before.machine.len() { "starts from" } else { "applies" };

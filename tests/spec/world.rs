@@ -14,9 +14,10 @@ use kvraft::consensus::{Configuration, Entry, Payload, Role};
 use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 
 use crate::bounds::{Bounds, Elections, Network};
-use crate::disk::{Disk, Log};
+use crate::disk::Disk;
 use crate::history::History;
 use crate::interner::Interner;
+use crate::log::Log;
 use crate::node::{Event, Node, NodeFacts, Outcome, SnapshotRegistry, apply_event};
 use crate::properties::{self, State};
 
@@ -281,7 +282,7 @@ impl StateSpace {
             let menu = 0..self.bounds.allowed_changes.len();
             actions.extend(menu.map(|change| Action::Change(position, change)));
         }
-        if left.snapshots > 0 && facts.machine.len() as u64 > facts.log.mark.index.0 {
+        if left.snapshots > 0 && facts.machine.len() as u64 > facts.log.snapshot.index.0 {
             actions.push(Action::Snapshot(position));
         }
     }

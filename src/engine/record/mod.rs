@@ -55,4 +55,4 @@ mod tests;
 
 pub use format::{CORE, FORMAT, Header, MAX_FILE, Record, State, begin_file, block, write_record};
 pub use reader::{Damage, Reader, Unreadable};
-pub use replay::{Divergence, Ending, Replayed, ReplayedStep, replay};
+pub use replay::{Divergence, Ending, Replayed, ReplayedStep, panic_message, replay};

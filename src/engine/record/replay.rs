@@ -184,17 +184,16 @@ impl<C: Consensus> Replayer<C> {
             core.assert_invariants(&before);
             effects
         }));
-        let effects = stepped.map_err(|panic| panic_message(panic.as_ref()))?;
+        let effects = stepped
+            .map_err(|panic| panic_message(&*panic).unwrap_or("no panic message").to_owned())?;
         let (unix, core) = (self.last_state.unix_at(now), &self.core);
         on_step(&ReplayedStep { unix, before: &before, input: &input, effects: &effects, core });
         Ok(digest::of(&effects))
     }
 }
 
-fn panic_message(panic: &(dyn Any + Send)) -> String {
-    match (panic.downcast_ref::<&str>(), panic.downcast_ref::<String>()) {
-        (Some(message), _) => (*message).to_owned(),
-        (_, Some(message)) => message.clone(),
-        _ => "no panic message".to_owned(),
-    }
+/// Returns the message of a caught panic, if it has one.
+pub fn panic_message(panic: &(dyn Any + Send)) -> Option<&str> {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    formatted.or_else(|| panic.downcast_ref::<&str>().copied())
 }

@@ -19,7 +19,8 @@ use kvraft::consensus::{
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
-use crate::disk::{Disk, Log, Snapshot};
+use crate::disk::{Disk, Snapshot};
+use crate::log::Log;
 
 pub fn run(data: &[u8]) {
     run_script(data);
@@ -237,7 +238,7 @@ impl FuzzedNode {
                 }
                 Effect::Compact { to } => {
                     self.reached.compacted = true;
-                    self.disk.compact(to);
+                    self.disk.log.compact(to);
                 }
                 Effect::ReadLog { .. }
                 | Effect::ReadSnapshot { .. }
@@ -316,7 +317,7 @@ impl FuzzedNode {
     fn crash(&mut self) {
         self.disk.crash();
         self.waiting.clear();
-        self.applied = self.disk.log.mark.index;
+        self.applied = self.disk.log.snapshot.index;
         self.raft = Raft::recover(self.now, self.config.clone(), self.disk.saved());
     }
 }
