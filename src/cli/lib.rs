@@ -37,6 +37,7 @@ mod lock;
 mod log;
 mod member;
 mod node;
+mod node_or_directory;
 mod ops;
 mod output;
 mod put;

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
-use super::{Global, connection};
+use super::{Global, node_or_directory};
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_engine::storage::inspect::{InspectedRecord, Inspection, inspect};
 use kvraft_engine::storage::{LogError, ReadOnlyDisk};
@@ -176,26 +176,13 @@ pub fn run(global: &Global, command: Log) -> CommandResult {
 
 /// Returns the directory of the selected log.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
-    if let Ok(node) = connection::parse_node(what) {
-        let cluster = connection::directory(global)?;
-        if !cluster.cluster_toml().exists() {
-            return Err(connection::no_cluster(global, &cluster));
-        }
+    node_or_directory::resolve(global, what, "log", |cluster, node| {
         let directory = cluster.node(node).log_directory();
-        return match directory.is_dir() {
+        match directory.is_dir() {
             true => Ok(directory),
             false => Err(Failure::usage(format!("there is no node {node}"))),
-        };
-    }
-    let path = PathBuf::from(what);
-    let below = path.join("log");
-    match (below.is_dir(), path.is_dir()) {
-        (true, _) => Ok(below),
-        (false, true) => Ok(path),
-        (false, false) => {
-            Err(Failure::usage(format!("{what} is neither a node ID nor a directory")))
         }
-    }
+    })
 }
 
 fn record_row(record: &InspectedRecord<'_>) -> RecordRow {

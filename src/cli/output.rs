@@ -17,6 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::failure::Failure;
+use kvraft_consensus::types::NodeId;
 
 /// Version of the JSON documents. It increases when a field is removed or changes its meaning.
 pub const SCHEMA_VERSION: u32 = 1;
@@ -180,4 +181,22 @@ impl Drop for Progress {
         self.task.abort();
         self.bar.finish_and_clear();
     }
+}
+
+/// Formats node IDs as `1, 2, 3`, or as `none`.
+pub fn format_ids(ids: &[NodeId]) -> String {
+    match ids {
+        [] => "none".to_owned(),
+        ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
+    }
+}
+
+/// Suppresses the panic messages of threads with this name, whose panics are reported as findings.
+pub fn quiet_panics(thread: &'static str) {
+    let previous_hook = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |info| {
+        if std::thread::current().name() != Some(thread) {
+            previous_hook(info);
+        }
+    }));
 }

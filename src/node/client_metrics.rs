@@ -7,7 +7,7 @@ use prometheus::{Histogram, IntCounter};
 use kvraft_api::control::ServedRequests;
 use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_engine::kv::Answer;
-use kvraft_engine::replica::{RefusalReason, Response};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,17 @@ pub enum RequestKind {
     Lease,
     /// Request that could not be decoded.
     Invalid,
+}
+
+impl RequestKind {
+    pub(crate) fn of(request: &Request) -> RequestKind {
+        match request {
+            Request::Write { .. } | Request::Member(_) => RequestKind::Write,
+            Request::Read { consistency: Consistency::Linearizable, .. } => RequestKind::Read,
+            Request::Read { consistency: Consistency::Stale, .. } => RequestKind::StaleRead,
+            Request::Lease { .. } => RequestKind::Lease,
+        }
+    }
 }
 
 const KINDS: [&str; 5] = ["write", "read", "stale_read", "lease", "invalid"];

@@ -13,7 +13,7 @@ use super::client_metrics::{ClientMetrics, RequestKind};
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use kvraft_api::observe::trace::within;
 use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_engine::replica::{RefusalReason, Response};
 use kvraft_schema::client_capnp::client as schema;
 pub use long_reads::LongReads;
 
@@ -58,12 +58,7 @@ impl ClientServer {
                 return Ok((RequestKind::Invalid, refused(RefusalReason::Invalid, &message)));
             }
         };
-        let kind = match &request {
-            Request::Write { .. } | Request::Member(_) => RequestKind::Write,
-            Request::Read { consistency: Consistency::Linearizable, .. } => RequestKind::Read,
-            Request::Read { consistency: Consistency::Stale, .. } => RequestKind::StaleRead,
-            Request::Lease { .. } => RequestKind::Lease,
-        };
+        let kind = RequestKind::of(&request);
         if let Some(wanted) = LongReads::wanted(&request)
             && let Some(long_reads) = &self.long_reads
         {

@@ -54,12 +54,7 @@ pub struct GrpcBackend<D: Disk> {
 impl<D: Disk + 'static> Backend for GrpcBackend<D> {
     fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
         let began = Instant::now();
-        let kind = match &request {
-            Request::Write { .. } | Request::Member(_) => RequestKind::Write,
-            Request::Read { consistency: Consistency::Linearizable, .. } => RequestKind::Read,
-            Request::Read { consistency: Consistency::Stale, .. } => RequestKind::StaleRead,
-            Request::Lease { .. } => RequestKind::Lease,
-        };
+        let kind = RequestKind::of(&request);
         let asked = self.desk.submit(&self.share, request, timeout);
         let (metrics, throttle) = (Rc::clone(&self.metrics), Rc::clone(&self.complaint));
         let answered = async move {

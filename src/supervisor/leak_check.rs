@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::launch::removal::ignore_not_found;
 use super::monitoring::{Sidecar, files::MonitoringPaths};
 use super::process::{self, Identity};
 use super::run::{SupervisorError, lock};
@@ -55,6 +56,7 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
         }
     }
     leaks.processes = found.iter().map(|identity| identity.pid).collect();
+    // The directory of a temporary cluster may vanish during the check.
     ignore_not_found(sockets(directory.path(), &mut leaks.sockets))?;
     match lock(directory) {
         Ok(_) => {}
@@ -80,14 +82,6 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
         leaks.ports = ports;
     }
     Ok(leaks)
-}
-
-/// Ignores missing files: the directory of a temporary cluster may vanish during the check.
-fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 fn sockets(directory: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {

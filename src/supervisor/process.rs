@@ -29,7 +29,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Child;
 
 use rustix::process::{
@@ -124,14 +124,6 @@ impl Identity {
     pub fn is_stopped(&self) -> bool {
         let is_stopped = matches!(Stat::of(self.pid), Ok(Some(Stat { state: 'T' | 't', .. })));
         is_stopped && self.is_alive().is_ok_and(|alive| alive)
-    }
-
-    /// True if the process is alive and runs `program` with the file `argument`: see [`running`]. A
-    /// state file with this identity may be a copy; the process then belongs to the original
-    /// cluster.
-    pub fn is_running(&self, program: &str, argument: &Path) -> io::Result<bool> {
-        let process = PathBuf::from(format!("/proc/{}", self.pid));
-        Ok(self.is_alive()? && runs(&process, program, argument))
     }
 }
 
@@ -299,6 +291,7 @@ pub(super) fn inode(path: &Path) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::PathBuf;
     use std::process::{Command, Stdio};
 
     use super::*;
@@ -412,9 +405,6 @@ mod tests {
         fs::create_dir_all(at("a/1")).unwrap();
         fs::copy(at("b/1/node.toml"), at("a/1/node.toml")).unwrap();
         assert_eq!((finds(at("b/1")), finds(at("a/1"))), (1, 0));
-        let identity = Identity::of(node.id()).unwrap().unwrap();
-        assert!(identity.is_running("kvnode", &at("b/1/node.toml")).unwrap());
-        assert!(!identity.is_running("kvnode", &at("a/1/node.toml")).unwrap());
         node.kill().unwrap();
         node.wait().unwrap();
     }

@@ -23,7 +23,7 @@ use kvraft_engine::config::{
 };
 
 /// Version of the file format.
-const VERSION: u32 = 1;
+pub(super) const VERSION: u32 = 1;
 
 /// Intended state of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,12 +162,16 @@ pub enum StateError {
 /// Ports assigned by the system. All of them stay bound until the last one is assigned, so that no
 /// port is assigned twice.
 #[derive(Default)]
-struct PortAllocator(Vec<TcpListener>);
+pub(super) struct PortAllocator(Vec<TcpListener>);
 
 impl PortAllocator {
     fn next(&mut self) -> Result<SocketAddr, StateError> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(StateError::NoPort)?;
-        let address = listener.local_addr().map_err(StateError::NoPort)?;
+        self.allocate().map_err(StateError::NoPort)
+    }
+
+    pub(super) fn allocate(&mut self) -> io::Result<SocketAddr> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let address = listener.local_addr()?;
         self.0.push(listener);
         Ok(address)
     }

@@ -29,7 +29,6 @@
 mod call;
 mod error;
 mod pool;
-mod prefix;
 mod session;
 mod wire;
 
@@ -48,7 +47,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
 pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
-pub use prefix::prefix_end;
+pub use kvraft_engine::kv::prefix_end;
 
 pub use crate::rpc::client_messages::Hello;
 use call::{Attempts, Reply};

@@ -50,7 +50,7 @@ impl Client {
     /// Returns a hash of the keys up to `revision`, or up to now if that is zero. Members with the
     /// same keys return the same hash.
     pub async fn hash_kv(&self, revision: Revision) -> Result<pb::HashKvResponse, Error> {
-        self.call(HASH_KV, pb::HashKvRequest { revision: super::signed(revision) }).await
+        self.call(HASH_KV, pb::HashKvRequest { revision: super::signed(revision.0) }).await
     }
 
     /// Transfers the leadership. Only the leader can do so: address it with [`Client::each`].

@@ -57,6 +57,8 @@ pub use tonic::Code;
 pub use crate::grpc::pb::etcdserverpb as pb;
 pub use crate::grpc::pb::mvccpb::KeyValue;
 
+pub(crate) use crate::grpc::convert::revision;
+use crate::grpc::convert::signed;
 pub use bytes::Bytes;
 pub use kvraft_consensus::types::{LeaseId, Revision};
 pub use kvraft_engine::replica::Consistency;
@@ -137,16 +139,6 @@ impl Client {
     pub fn endpoint(&self) -> &str {
         &self.pool.pick().name
     }
-}
-
-/// Converts a revision of a message. Negative values become zero.
-pub(crate) fn revision(number: i64) -> Revision {
-    Revision(u64::try_from(number).unwrap_or(0))
-}
-
-/// Converts a revision for a message. No revision is near the maximum.
-fn signed(revision: Revision) -> i64 {
-    i64::try_from(revision.0).unwrap_or(i64::MAX)
 }
 
 /// Returns the revision in an answer's header.

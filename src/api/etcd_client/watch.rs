@@ -191,7 +191,7 @@ impl Watcher {
         let create = pb::WatchCreateRequest {
             key: self.options.key.clone(),
             range_end: self.options.range_end.clone(),
-            start_revision: self.cursor.next.map_or(0, signed),
+            start_revision: self.cursor.next.map_or(0, |next| signed(next.0)),
             progress_notify: self.options.progress,
             filters: self.options.filters.iter().map(|filter| *filter as i32).collect(),
             prev_kv: self.options.prev_kv,

@@ -11,9 +11,8 @@ use tonic::{Code, Status};
 
 use super::backend::Backend;
 use super::call::Call;
-use super::header::header;
+use super::header::current_header;
 use super::pb::etcdserverpb as pb;
-use kvraft_consensus::types::Revision;
 
 /// Auth service of one connection.
 pub struct Auth {
@@ -37,13 +36,14 @@ impl Auth {
             }
             "AuthDisable" => {
                 call.unary(async move |_: pb::AuthDisableRequest, _| {
-                    Ok(pb::AuthDisableResponse { header: it.header() })
+                    Ok(pb::AuthDisableResponse { header: Some(current_header(&*it.backend)) })
                 })
                 .await
             }
             "AuthStatus" => {
                 call.unary(async move |_: pb::AuthStatusRequest, _| {
-                    let (header, auth_revision) = (it.header(), AUTH_REVISION);
+                    let (header, auth_revision) =
+                        (Some(current_header(&*it.backend)), AUTH_REVISION);
                     Ok(pb::AuthStatusResponse { header, enabled: false, auth_revision })
                 })
                 .await
@@ -58,23 +58,24 @@ impl Auth {
             }
             "UserList" => {
                 call.unary(async move |_: pb::AuthUserListRequest, _| {
-                    Ok(pb::AuthUserListResponse { header: it.header(), users: Vec::new() })
+                    Ok(pb::AuthUserListResponse {
+                        header: Some(current_header(&*it.backend)),
+                        users: Vec::new(),
+                    })
                 })
                 .await
             }
             "RoleList" => {
                 call.unary(async move |_: pb::AuthRoleListRequest, _| {
-                    Ok(pb::AuthRoleListResponse { header: it.header(), roles: Vec::new() })
+                    Ok(pb::AuthRoleListResponse {
+                        header: Some(current_header(&*it.backend)),
+                        roles: Vec::new(),
+                    })
                 })
                 .await
             }
             method => return route_user_or_role(method, call).await,
         })
-    }
-
-    fn header(&self) -> Option<pb::ResponseHeader> {
-        let revision = self.backend.state().map_or(Revision(0), |state| state.revision());
-        Some(header(&*self.backend, revision))
     }
 }
 

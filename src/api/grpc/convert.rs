@@ -31,7 +31,8 @@ pub fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-fn revision(number: i64) -> Revision {
+/// Converts a revision. Negative values become zero.
+pub fn revision(number: i64) -> Revision {
     Revision(unsigned(number))
 }
 
@@ -105,7 +106,7 @@ pub fn put(request: pb::PutRequest) -> Result<PutRequest, Status> {
     Ok(PutRequest {
         key: request.key,
         value: request.value,
-        lease: lease(request.lease),
+        lease: lease_id(request.lease),
         prev_kv: request.prev_kv,
         ignore_value: request.ignore_value,
         ignore_lease: request.ignore_lease,
@@ -113,7 +114,7 @@ pub fn put(request: pb::PutRequest) -> Result<PutRequest, Status> {
 }
 
 /// Converts a lease ID. All 64-bit values are valid.
-fn lease(id: i64) -> LeaseId {
+pub fn lease_id(id: i64) -> LeaseId {
     LeaseId(id as u64)
 }
 
@@ -183,7 +184,7 @@ fn compare(request: pb::Compare) -> Result<Compare, Status> {
             _ => Bytes::new(),
         }),
         Ok(Target::Lease) => CompareTarget::Lease(match union {
-            Some(Union::Lease(id)) => lease(id),
+            Some(Union::Lease(id)) => lease_id(id),
             _ => LeaseId(0),
         }),
         // etcd treats the values as equal.

@@ -8,11 +8,11 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::call::{Call, Replies, TIMEOUT, reply};
-use super::convert::{key_value, signed};
+use super::convert::{key_value, lease_id, signed};
 use super::header::header;
 use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::Kv;
-use super::lease::{LeaseService, lease_id};
+use super::lease::LeaseService;
 use super::lock::ensure_lease;
 use super::pb::v3electionpb as pb;
 use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};

@@ -15,3 +15,8 @@ pub fn header(backend: &dyn Backend, revision: Revision) -> ResponseHeader {
         raft_term: backend.term().0,
     }
 }
+
+/// Creates a header with this node's current revision, which is zero while it has no state.
+pub fn current_header(backend: &dyn Backend) -> ResponseHeader {
+    header(backend, backend.state().map_or(Revision(0), |state| state.revision()))
+}

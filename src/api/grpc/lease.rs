@@ -13,7 +13,7 @@ use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 
 use super::call::{Call, Replies, TIMEOUT, reply};
-use super::convert::{signed, unsigned};
+use super::convert::{lease_id, signed, unsigned};
 use super::header::header;
 use super::kv::{Kv, decoded, unexpected_response};
 use super::pb::etcdserverpb as pb;
@@ -216,9 +216,4 @@ impl LeaseService {
             Some(refusal) => Err(status::from_refusal(refusal)),
         }
     }
-}
-
-/// Converts a lease ID. All 64-bit values are valid.
-pub fn lease_id(id: i64) -> LeaseId {
-    LeaseId(id as u64)
 }

@@ -10,7 +10,7 @@ use tonic::body::Body;
 use super::backend::Backend;
 use super::call::Call;
 use super::convert::{signed, unsigned};
-use super::header::header;
+use super::header::{current_header, header};
 use super::kv::{Kv, unexpected_response};
 use super::pb::etcdserverpb as pb;
 use super::pb::etcdserverpb::alarm_request::AlarmAction;
@@ -140,7 +140,7 @@ impl Maintenance {
             alarm: alarm_type(kind).into(),
         };
         Ok(pb::AlarmResponse {
-            header: self.header(),
+            header: Some(current_header(&*self.backend)),
             alarms: alarms.into_iter().map(shown).collect(),
         })
     }
@@ -241,7 +241,7 @@ impl Maintenance {
                 Err(Status::failed_precondition("etcdserver: no inflight downgrade job"))
             }
             Err(_) => Ok(pb::DowngradeResponse {
-                header: self.header(),
+                header: Some(current_header(&*self.backend)),
                 version: CLUSTER_VERSION.to_owned(),
             }),
         }
@@ -249,11 +249,6 @@ impl Maintenance {
 
     fn state(&self) -> Result<StateMachine, Status> {
         self.backend.state().ok_or_else(status::no_leader)
-    }
-
-    fn header(&self) -> Option<pb::ResponseHeader> {
-        let revision = self.backend.state().map_or(Revision(0), |state| state.revision());
-        Some(header(&*self.backend, revision))
     }
 }
 

@@ -36,7 +36,7 @@ mod byte_counter;
 mod call;
 mod call_metrics;
 mod cluster;
-mod convert;
+pub(crate) mod convert;
 mod election;
 pub mod etcd_database;
 mod frames;

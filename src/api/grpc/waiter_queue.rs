@@ -37,9 +37,9 @@ use tonic::{Code, Status};
 
 use super::backend::Backend;
 use super::call::TIMEOUT;
+use super::convert::lease_id;
 use super::key_watcher::{KeyEvent, KeyWatcher};
 use super::kv::{Kv, unexpected_response};
-use super::lease::lease_id;
 use super::status;
 use crate::observe::trace;
 use kvraft_consensus::types::Revision;

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, IsTerminal};
 use serde::Serialize;
 
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::output::{self, Format};
+use crate::output::{self, Format, format_ids};
 use crate::{Global, connection};
 use kvraft_consensus::types::NodeId;
 use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
@@ -82,13 +82,6 @@ fn explain(global: &Global, error: RecoverError) -> Failure {
     match down {
         true => failure.next(format!("take it down (no quorum needed): kvctl{flag} cluster down")),
         false => failure.next("see ops/runbooks/quorum-loss.md"),
-    }
-}
-
-fn format_ids(ids: &[NodeId]) -> String {
-    match ids {
-        [] => "none".to_owned(),
-        ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
     }
 }
 

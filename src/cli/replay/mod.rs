@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::failure::{CommandResult, Failure};
 use super::units::parse_positive_duration;
-use super::{Global, connection};
+use super::{Global, node_or_directory, output};
 use files::RecordingFiles;
 use time_argument::{TimeArgument, TimeWindow};
 use trace::ReplayTrace;
@@ -72,7 +72,7 @@ pub struct Replay {
 
 pub async fn run(global: &Global, command: Replay) -> CommandResult {
     let files = RecordingFiles::of(directory(global, &command.what)?)?;
-    quiet_panics();
+    output::quiet_panics(THREAD);
     let work = move || {
         let times = command.requested_times(&files)?;
         let mut events = ReplayTrace::new(command.window(&times)?, command.trace);
@@ -90,24 +90,11 @@ pub async fn run(global: &Global, command: Replay) -> CommandResult {
 /// Name of the thread in which a panic is a finding and not a crash.
 const THREAD: &str = "replay";
 
-fn quiet_panics() {
-    let previous_hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        if std::thread::current().name() != Some(THREAD) {
-            previous_hook(info);
-        }
-    }));
-}
-
 /// Returns the directory of the selected recording.
 fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
-    if let Ok(node) = connection::parse_node(what) {
-        let cluster = connection::directory(global)?;
-        if !cluster.cluster_toml().exists() {
-            return Err(connection::no_cluster(global, &cluster));
-        }
+    node_or_directory::resolve(global, what, "record", |cluster, node| {
         let node_directory = cluster.node(node);
-        return match (node_directory.record_directory(), node_directory.path().is_dir()) {
+        match (node_directory.record_directory(), node_directory.path().is_dir()) {
             (record, true) if record.is_dir() => Ok(record),
             (_, true) => Err(Failure::failed(format!("node {node} has no recording"))
                 .next(format!("record a new cluster: kvctl{} cluster up --record", global.flag()))
@@ -116,15 +103,8 @@ fn directory(global: &Global, what: &str) -> Result<PathBuf, Failure> {
                     cluster.cluster_toml().display()
                 ))),
             (_, false) => Err(Failure::usage(format!("there is no node {node}"))),
-        };
-    }
-    let path = PathBuf::from(what);
-    let below = path.join("record");
-    match (below.is_dir(), path.is_dir()) {
-        (true, _) => Ok(below),
-        (false, true) => Ok(path),
-        (false, false) => Err(Failure::usage(format!("{what} is not a node id or a directory"))),
-    }
+        }
+    })
 }
 
 /// Times given by the user, in nanoseconds of Unix time.

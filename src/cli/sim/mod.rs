@@ -146,7 +146,7 @@ pub async fn run(global: &Global, command: Sim) -> CommandResult {
     if command.save.is_some() && !is_one {
         return Err(Failure::usage("--save needs one run: add --seed N"));
     }
-    pool::quiet_panics();
+    crate::output::quiet_panics(pool::THREAD);
     if command.bugs {
         return known_bugs::check_all(global, &command).await;
     }

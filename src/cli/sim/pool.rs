@@ -42,17 +42,7 @@ pub struct Totals {
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Name of the threads in which a panic is a finding and not a crash.
-const THREAD: &str = "sim";
-
-/// Suppresses the messages of panics in simulated nodes, which are reported as findings.
-pub fn quiet_panics() {
-    let previous_hook = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        if std::thread::current().name() != Some(THREAD) {
-            previous_hook(info);
-        }
-    }));
-}
+pub const THREAD: &str = "sim";
 
 /// Runs every seed of `seeds`. With `until_broken`, stops after the first failure. Seeds start in
 /// order, so that the failures found are among the first ones.

@@ -6,8 +6,7 @@ use serde::Serialize;
 
 use crate::Global;
 use crate::failure::CommandResult;
-use crate::output::{self, Format};
-use kvraft_consensus::types::NodeId;
+use crate::output::{self, Format, format_ids};
 use kvraft_supervisor::backup::{self, BackupInfo};
 
 /// Verify a snapshot file and show its contents
@@ -47,14 +46,10 @@ pub fn run(global: &Global, command: &Inspect) -> CommandResult {
 }
 
 fn print(facts: &BackupInfo) -> Result<(), crate::failure::Failure> {
-    let ids = |ids: &[NodeId]| match ids {
-        [] => "none".to_owned(),
-        ids => ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
-    };
     output::line(super::describe(facts))?;
     output::line(format!("cluster     {}", facts.cluster))?;
-    output::line(format!("voters      {}", ids(&facts.voters)))?;
-    output::line(format!("learners    {}", ids(&facts.learners)))?;
+    output::line(format!("voters      {}", format_ids(&facts.voters)))?;
+    output::line(format!("learners    {}", format_ids(&facts.learners)))?;
     output::line(format!("sessions    {}", facts.sessions))?;
     output::line(format!("state hash  {}", facts.state_hash))?;
     output::line(format!("format      {}; all checksums match", facts.format_version))

@@ -16,13 +16,12 @@
 //! because the log contains the peers' ports. Such a copy is refused.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use super::{LaunchError, failed};
 use crate::process::inode;
 use crate::run::lock;
-use crate::state::{Mode, StateFile};
+use crate::state::{Mode, PortAllocator, StateFile};
 use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, ClusterName, Transport, replace_file,
 };
@@ -121,17 +120,12 @@ fn detach_from_original(state: &mut StateFile) -> std::io::Result<()> {
     state.supervisor = None;
     state.chaos = Default::default();
     state.ops = None;
-    // All ports stay bound until the last one is assigned, so that no port is assigned twice.
-    let mut held = Vec::new();
-    let mut port = || -> std::io::Result<SocketAddr> {
-        held.push(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?);
-        held[held.len() - 1].local_addr()
-    };
-    state.http = port()?;
+    let mut ports = PortAllocator::default();
+    state.http = ports.allocate()?;
     for node in state.nodes.values_mut().filter(|node| node.retired.is_none()) {
         node.process = None;
-        node.http = port()?;
-        node.grpc = Some(port()?);
+        node.http = ports.allocate()?;
+        node.grpc = Some(ports.allocate()?);
     }
     Ok(())
 }
@@ -139,6 +133,7 @@ fn detach_from_original(state: &mut StateFile) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::net::SocketAddr;
 
     use super::*;
     use kvraft_consensus::types::NodeId;

@@ -59,8 +59,9 @@ pub fn remove_entry(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
+/// Treats a missing file as success.
+pub fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
     }

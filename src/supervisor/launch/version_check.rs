@@ -6,10 +6,8 @@
 use serde::Deserialize;
 
 use super::LaunchError;
+use crate::state;
 use kvraft_engine::config::ClusterDirectory;
-
-/// Latest version of the file format that this program can read.
-const SUPPORTED_VERSION: u64 = 1;
 
 /// Fields that a file of any version has.
 #[derive(Deserialize)]
@@ -27,7 +25,7 @@ pub fn check(directory: &ClusterDirectory) -> Result<(), LaunchError> {
     let written = std::fs::read(&path).ok();
     let written = written.and_then(|bytes| serde_json::from_slice::<VersionHeader>(&bytes).ok());
     match written {
-        Some(VersionHeader { version, build }) if version > SUPPORTED_VERSION => {
+        Some(VersionHeader { version, build }) if version > u64::from(state::VERSION) => {
             let build = if build.is_empty() { String::new() } else { format!(" {build}") };
             Err(LaunchError::Newer { path, build, version })
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use kvraft_engine::kv::{Change, after};
+use kvraft_engine::kv::{Change, after, prefix_end};
 
 /// End of a range. Every key is before `End`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,15 +33,8 @@ impl KeyRange {
 
     /// Returns the range of all keys that begin with `prefix`.
     pub fn prefix(prefix: &[u8]) -> KeyRange {
-        let mut end = prefix.to_vec();
-        while end.pop_if(|last| *last == u8::MAX).is_some() {}
-        let end = match end.last_mut() {
-            Some(last) => {
-                *last += 1;
-                UpperBound::Key(end.into())
-            }
-            None => UpperBound::End,
-        };
+        let end = prefix_end(prefix);
+        let end = if end.is_empty() { UpperBound::End } else { UpperBound::Key(end) };
         KeyRange { start: Bytes::copy_from_slice(prefix), end }
     }
 
