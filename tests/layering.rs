@@ -168,7 +168,8 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
     let honours = HONOUR_BUGS.iter().any(|module| name.starts_with(module));
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
-        let asked = if honours { code.matches("has(Bug::").count() } else { 0 };
+        let asked =
+            if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();
         code.contains("EnabledBug::only") || named > asked
     };

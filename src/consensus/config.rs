@@ -31,7 +31,8 @@ pub struct Config {
     pub max_in_flight_messages: usize,
     /// Maximum bytes of entries in flight to a follower.
     pub max_in_flight_bytes: usize,
-    /// Maximum bytes of accepted and unapplied commands. More are refused with [`Refusal::Busy`].
+    /// Maximum bytes of accepted and unapplied commands. More are refused with
+    /// [`Refusal::Busy`](crate::Refusal::Busy).
     pub max_uncommitted_bytes: usize,
     /// Maximum number of reads that wait for the leadership to be confirmed.
     pub max_pending_reads: usize,
@@ -42,7 +43,7 @@ pub struct Config {
     /// Maximum bytes of a snapshot in a message.
     pub snapshot_chunk_bytes: usize,
     /// Number of entries kept in the log before a snapshot, for followers that are slightly behind.
-    /// [`Input::Compact`] removes them earlier.
+    /// [`Input::Compact`](crate::Input::Compact) removes them earlier.
     pub keep_entries: u64,
     /// Known bug to enable in simulations and tests. See [`known_bugs`](crate::known_bugs).
     pub bugs: EnabledBug,

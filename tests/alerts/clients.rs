@@ -16,7 +16,8 @@ fn pending_requests_fire_an_alert() {
     let status = it.home.json(&["cluster", "status"]);
     let endpoints = [status["nodes"][0]["client"].as_str().unwrap().parse().unwrap()];
     let timeout = Duration::from_secs(60);
-    let options = Options { timeout, attempt_timeout: timeout, connect_timeout: timeout, max_in_flight: 200 };
+    let options =
+        Options { timeout, attempt_timeout: timeout, connect_timeout: timeout, max_in_flight: 200 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let it = LocalSet::new().block_on(&runtime, async {
         let mut clients = Vec::new();

@@ -47,7 +47,7 @@ fn batches_that_are_not_for_this_node_are_refused_and_say_why() {
         let (client, _connection) =
             Connection::open::<peer_capnp::peer::Client>(stream, kvraft::rpc::Limits::default());
         let cases = [
-            ((ClusterId(78), NodeId(2), NodeId(1)), "of cluster 78"),
+            ((ClusterId(78), NodeId(2), NodeId(1)), "belongs to cluster 78"),
             ((CLUSTER, NodeId(2), NodeId(3)), "this is node 1, not node 3"),
             ((CLUSTER, NodeId(1), NodeId(1)), "another process claims to be node 1"),
             ((CLUSTER, NodeId(0), NodeId(1)), "0 is not a valid node ID"),

@@ -161,12 +161,17 @@ impl FaultTable {
     /// Parses the output of [`to_json`](FaultTable::to_json). Refuses invalid policies and faults.
     pub fn from_json(text: &str) -> Result<FaultTable, String> {
         let table: FaultTable = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        for fault in &table.faults {
+        table.validated()
+    }
+
+    /// Returns the table, or an error that names its first invalid fault.
+    pub fn validated(self) -> Result<FaultTable, String> {
+        for fault in &self.faults {
             let own = fault.own.as_ref().map_or(Ok(()), NodeFault::validate);
             let policy = fault.policy.validate().map_err(|error| error.to_string());
             policy.and(own).map_err(|error| format!("fault {}: {error}", fault.id))?;
         }
-        Ok(table)
+        Ok(self)
     }
 }
 

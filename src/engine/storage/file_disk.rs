@@ -17,7 +17,7 @@
 //!
 //! # Fault injection
 //!
-//! [`FileDisk::injector`] can make the disk slow, full or faulty while it is in use.
+//! [`FileDisk::fault_injector`] can make the disk slow, full or faulty while it is in use.
 //!
 //! # Ownership
 //!

@@ -50,6 +50,7 @@ pub mod snapshot_format;
 mod snapshot_receiver;
 mod snapshots;
 mod startup;
+mod torn_tail;
 mod writer;
 
 #[cfg(test)]

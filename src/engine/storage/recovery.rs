@@ -30,9 +30,8 @@ use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
 use super::segment_reader::{Group, GroupError, Record, SegmentReader};
 use super::segments::{ActiveSegment, SegmentFile};
 use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
-use super::startup::{
-    delete_durably, delete_temporary, grow, list, sync_recovered, truncate_torn_tail_and_sync,
-};
+use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
+use super::torn_tail::truncate_torn_tail_and_sync;
 use super::writer::encode_opening_records;
 
 /// Recovered log.

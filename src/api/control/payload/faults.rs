@@ -13,12 +13,7 @@ use kvraft_schema::control_capnp as schema;
 
 /// Refuses invalid policies and node faults, like [`FaultTable::from_json`].
 pub(super) fn validate_table(table: FaultTable) -> Decoded<FaultTable> {
-    for fault in &table.faults {
-        let own = fault.own.as_ref().map_or(Ok(()), NodeFault::validate);
-        let policy = fault.policy.validate().map_err(|error| error.to_string());
-        policy.and(own).map_err(|error| format!("fault {}: {error}", fault.id))?;
-    }
-    Ok(table)
+    Ok(table.validated()?)
 }
 
 fn write_nodes(nodes: &BTreeSet<NodeId>, mut to: capnp::primitive_list::Builder<'_, u64>) {
