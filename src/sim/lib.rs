@@ -22,7 +22,7 @@
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
 //! end), [`trace_logs`] (logs in the trace), [`saved`] (runs in files). The [`scenario_runner`]
-//! runs [scenarios](kvraft_scenario) written by users.
+//! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
@@ -46,6 +46,7 @@ mod response;
 pub mod saved;
 pub mod scenario_runner;
 pub mod schedule;
+pub mod script;
 pub mod shrink;
 pub mod simulation;
 pub mod swarm;

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::schedule::{CrashLoss, RunSettings};
+use super::script::Script;
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random, RequestId};
 use kvraft_consensus::{Config, Configuration, Lease};
@@ -118,6 +119,15 @@ impl Node {
 
     /// Starts the replica from its disk, with a new clock.
     pub fn open(&mut self, now: Instant, setting: &RunSettings) -> Result<OpenReport, LogError> {
+        self.open_with(now, setting, None)
+    }
+
+    pub(crate) fn open_with(
+        &mut self,
+        now: Instant,
+        setting: &RunSettings,
+        script: Option<&Script>,
+    ) -> Result<OpenReport, LogError> {
         let origin = Instant(Duration::from_millis(self.random.below(1_000_000)));
         self.clock = SkewedClock::new(now, origin);
         let config = Config {
@@ -129,7 +139,7 @@ impl Node {
             lease: setting.lease.then_some(Lease { clock_error: Duration::from_millis(5) }),
             ..Config::new(self.id, self.random.bits())
         };
-        let options = Options {
+        let mut options = Options {
             log: LogOptions {
                 segment_bytes: setting.segment_bytes,
                 zero_ahead_bytes: 1 << 10,
@@ -147,6 +157,9 @@ impl Node {
             ..Options::new(CLUSTER, config)
         }
         .with_bugs(setting.bugs);
+        if let Some(script) = script {
+            script.override_options(&mut options);
+        }
         let (mut replica, report) = Replica::open(origin, options, self.disk.handle())?;
         replica.observe();
         self.repairing = replica.is_repairing();

@@ -6,6 +6,7 @@ use super::coverage::CoverageEvent;
 use super::format;
 use super::properties::{PropertyResult, PropertyViolation, check_quorum};
 use super::schedule::CrashLoss;
+use super::script::ScriptEvent;
 use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
 use kvraft_consensus::Consensus;
 use kvraft_consensus::raft::{Message, Raft};
@@ -23,7 +24,7 @@ impl Simulation {
             return Ok(());
         }
         let id = node.id;
-        let report = match node.open(now, setting) {
+        let report = match node.open_with(now, setting, self.script.as_ref()) {
             Ok(report) if node.repairing && node.damaged => {
                 let count = report.damaged.len();
                 self.story.record(now, || {
@@ -102,6 +103,9 @@ impl Simulation {
             self.coverage.count_replica(&replica.status().counters);
         }
         self.coverage.add(CoverageEvent::RepairCutShort, u64::from(node.repairing));
+        if let Some(script) = &mut self.script {
+            script.record_crash(node);
+        }
         let asked = node.crash(loss);
         self.properties.follows(id);
         self.coverage.count(CoverageEvent::Crash);
@@ -149,6 +153,11 @@ impl Simulation {
         }
         self.trace_commit(node_index);
         self.observe(node_index, &observations)?;
+        if let Some(script) = &mut self.script {
+            script
+                .events
+                .extend(observations.into_iter().map(|it| (id, ScriptEvent::Observed(it))));
+        }
         match outputs {
             Ok(outputs) => {
                 self.track_leadership(node_index)?;
@@ -165,6 +174,9 @@ impl Simulation {
             Err(
                 fatal @ (Fatal::Outgrown { .. } | Fatal::Diverged { .. } | Fatal::Snapshot { .. }),
             ) => Err(unsound(format!("node {id} stops: {fatal}"))),
+            Err(fatal) if self.script.is_some() => {
+                Err(unsound(format!("node {id} stops: {fatal}")))
+            }
             Err(fatal) => {
                 self.story.record(self.now, || format!("{id} stops itself: {fatal}"));
                 self.coverage.count(CoverageEvent::FailedSync);
@@ -188,7 +200,12 @@ impl Simulation {
             self.properties.observe(id, observation)?;
             applied |= self.count_observation(node_index, observation);
         }
-        if let (true, Some(replica)) = (applied, &self.nodes[node_index].replica) {
+        // Scripted runs also compare the state that a node restores when it starts.
+        let compare = match &self.script {
+            Some(script) => !script.allow_divergence && !self.nodes[node_index].repairing,
+            None => applied,
+        };
+        if let (true, Some(replica)) = (compare, &self.nodes[node_index].replica) {
             let machine = replica.machine();
             let (index, hash) = (machine.applied_index(), machine.state_hash());
             self.mix(index.0 ^ hash as u64);
@@ -240,6 +257,9 @@ impl Simulation {
     }
 
     fn handle_output(&mut self, node_index: usize, output: Output<Message>) -> PropertyResult {
+        if let Some(script) = &mut self.script {
+            script.record_output(&self.nodes[node_index], &output);
+        }
         match output {
             Output::Send { to, message } => self.send(node_index, to, message),
             Output::Reply { ticket, response } => {

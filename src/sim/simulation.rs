@@ -18,6 +18,7 @@ use super::properties::{
 };
 use super::scenario_runner::SimScenarioRunner;
 use super::schedule::Schedule;
+use super::script::Script;
 use super::trace::Trace;
 use kvraft_consensus::Configuration;
 use kvraft_consensus::raft::Message;
@@ -107,11 +108,20 @@ pub struct Simulation {
     pub digest: u64,
     /// True once the faults have ended. No further fault begins.
     pub peace: bool,
+    pub(crate) script: Option<Script>,
 }
 
 impl Simulation {
     /// Starts the run that `schedule` describes. Records a trace if `tracing` is true.
     pub fn new(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolation> {
+        Simulation::create(schedule, tracing, None)
+    }
+
+    pub(crate) fn create(
+        schedule: Schedule,
+        tracing: bool,
+        script: Option<Script>,
+    ) -> Result<Simulation, PropertyViolation> {
         let size = (schedule.nodes + schedule.spares) as usize;
         let voters = (1..=schedule.nodes).map(NodeId).collect();
         let initial = Configuration { voters, ..Configuration::default() };
@@ -152,6 +162,7 @@ impl Simulation {
             steps: 0,
             digest: schedule.seed,
             peace: false,
+            script,
             schedule,
         };
         simulation.apply_policies();
@@ -308,7 +319,7 @@ impl Simulation {
     fn deliver(&mut self, from: usize, to: usize, message: InFlightMessage) -> PropertyResult {
         let (sender, now) = (self.nodes[from].id, self.now);
         let node = &self.nodes[to];
-        if !node.is_up() {
+        if !node.is_up() || self.script.as_ref().is_some_and(|it| it.loses(node.id, &message)) {
             return Ok(());
         }
         let (receiver, paused) = (node.id, node.paused > 0);

@@ -2,11 +2,9 @@
 
 use kvraft::replica::{AdminRequest, AdminResult};
 use kvraft::storage::LogStatus;
-use kvraft::types::{NodeId, Random};
+use kvraft::types::NodeId;
 
-use crate::world::World;
-
-type Told = Result<(), String>;
+use crate::world::{TestResult, World};
 
 /// Bytes of a segment in these tests.
 const SEGMENT: u64 = 8 << 10;
@@ -17,15 +15,15 @@ const KEEP: u64 = 2 * SEGMENT;
 const BOUND: u64 = KEEP + 5 * SEGMENT;
 
 /// Starts a cluster that would keep ten thousand entries, were it not for the limit in bytes.
-fn world(seed: u64) -> Result<(World, Random), String> {
-    let mut random = Random::from_seed(seed);
-    let mut world = World::new(3, &mut random)?;
-    (world.keep_entries, world.keep_log_bytes) = (10_000, KEEP);
+fn world(seed: u64) -> TestResult<World> {
+    let mut world = World::new(3, seed)?;
+    world.settings().keep_entries = 10_000;
+    world.script().keep_log_bytes = Some(KEEP);
     for id in world.ids() {
-        world.crash(id, &mut random);
-        world.start(id, &mut random)?;
+        world.crash(id)?;
+        world.start(id)?;
     }
-    Ok((world, random))
+    Ok(world)
 }
 
 fn log(world: &World, id: NodeId) -> LogStatus {
@@ -33,10 +31,10 @@ fn log(world: &World, id: NodeId) -> LogStatus {
 }
 
 #[test]
-fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> Told {
-    let (mut world, mut random) = world(1)?;
+fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> TestResult {
+    let mut world = world(1)?;
     for _ in 0..10 {
-        world.write(&mut random, 100)?;
+        world.write(100)?;
         for id in world.ids() {
             let log = log(&world, id);
             assert!(log.disk_bytes <= BOUND, "node {id}: {log:?}");
@@ -47,37 +45,37 @@ fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> Told {
         let log = log(&world, id);
         assert!(log.compacted_bytes > 2 * BOUND, "node {id} has forgotten nothing: {log:?}");
         let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
-        let result = world.outcome(&mut random, ticket)?;
+        let result = world.outcome(ticket)?;
         assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
     }
-    world.peace(&mut random)?;
+    world.heal()?;
     for id in world.ids() {
-        let disk = &world.nodes[&id].disk;
+        let disk = &world.node(id).disk;
         let names = disk.files().into_keys();
         assert_eq!(names.filter(|name| name.ends_with(".snap")).count(), 1, "of node {id}");
-        world.crash(id, &mut random);
-        world.start(id, &mut random)?;
+        world.crash(id)?;
+        world.start(id)?;
     }
-    world.peace(&mut random)?;
+    world.heal()?;
     world.check()
 }
 
 /// While clients write, a follower that lacks compacted entries gets a snapshot, and only once.
 #[test]
-fn a_follower_behind_the_compacted_log_needs_only_one_snapshot() -> Told {
+fn a_follower_behind_the_compacted_log_needs_only_one_snapshot() -> TestResult {
     let mut installed = 0;
     for seed in 0..20 {
-        let (mut world, mut random) = world(seed)?;
-        let leader = world.leader(&mut random)?;
+        let mut world = world(seed)?;
+        let leader = world.leader()?;
         let late = NodeId(leader.0 % 3 + 1);
         let had = world.status(late).map(|status| status.consensus.last_index).unwrap_or_default();
-        world.crash(late, &mut random);
+        world.crash(late)?;
         while log(&world, leader).first_index <= had.next() {
-            world.write(&mut random, 50)?;
+            world.write(50)?;
         }
-        world.start(late, &mut random)?;
-        world.write(&mut random, 200)?;
-        world.peace(&mut random)?;
+        world.start(late)?;
+        world.write(200)?;
+        world.heal()?;
         world.check()?;
         let times = world.status(late).map_or(0, |status| status.counters.snapshots_installed);
         assert!(times <= 1, "seed {seed}: {times} snapshots");

@@ -1,7 +1,7 @@
 //! Clients that write in sessions, retry every write with an uncertain result, and remember the
 //! answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -99,7 +99,7 @@ impl Clients {
     }
 
     /// Gives up requests whose node has crashed and will not answer.
-    pub fn lost(&mut self, tickets: Vec<RequestId>) {
+    pub fn lost(&mut self, tickets: BTreeSet<RequestId>) {
         for ticket in tickets {
             if let Some(UnderWay::Write { client }) = self.under_way.remove(&ticket) {
                 self.clients[client].waiting = None;
@@ -107,11 +107,15 @@ impl Clients {
         }
     }
 
-    /// Checks that each key's version equals the number of writes that took effect, each counted
+    pub fn keys(&self) -> Vec<Bytes> {
+        self.clients.iter().map(|client| client.key.clone()).collect()
+    }
+
+    /// Checks that the version of `key` equals the number of writes that took effect, each counted
     /// once.
-    pub fn check(&self, node: NodeId, get: impl Fn(&[u8]) -> Answer) -> Result<(), String> {
-        for client in &self.clients {
-            let version = get(&client.key).items.first().map_or(0, |item| item.version);
+    pub fn check(&self, node: NodeId, key: &[u8], answer: &Answer) -> Result<(), String> {
+        for client in self.clients.iter().filter(|client| client.key == key) {
+            let version = answer.items.first().map_or(0, |item| item.version);
             let acknowledged = client.acknowledged();
             let maybe = acknowledged + u64::from(client.write.is_some());
             if version < acknowledged || version > maybe {

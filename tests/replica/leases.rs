@@ -7,15 +7,12 @@ use kvraft::kv::{
     Answer, Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, SessionId,
     SessionStamp, Transaction,
 };
-use kvraft::replica::{AdminRequest, Event, LeaseRequest, RefusalReason, Request, Response};
+use kvraft::replica::{AdminRequest, LeaseRequest, RefusalReason, Request, Response};
+use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
 
 use crate::clients::TIMEOUT;
-use crate::world::World;
-
-type Told = Result<(), String>;
-
-const MILLI: Duration = Duration::from_millis(1);
+use crate::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
 
 /// Maximum drift of a node's clock from the simulated time.
 const DRIFT: f64 = 0.05;
@@ -27,7 +24,7 @@ const BELIEVED: Duration = Duration::from_millis(500);
 const FIRST: u64 = 1 << 40;
 
 pub fn is_about_a_lease(ticket: RequestId) -> bool {
-    (FIRST..u64::MAX - 8).contains(&ticket.0)
+    (FIRST..TEST_TICKETS).contains(&ticket.0)
 }
 
 /// Record of leases, and of what their clients were told.
@@ -159,7 +156,7 @@ impl Book {
         }
     }
 
-    pub fn answered(&mut self, ticket: RequestId, response: &Response) -> Told {
+    pub fn answered(&mut self, ticket: RequestId, response: &Response) -> TestResult {
         let asked = self.under_way.remove(&ticket);
         let Asked { life, called, what } = asked.ok_or("a ticket is answered twice")?;
         let life = &mut self.lives[life];
@@ -198,7 +195,7 @@ impl Book {
     }
 
     /// Checks that no lease has ended before its time.
-    fn check(&self) -> Told {
+    fn check(&self) -> TestResult {
         for life in self.lives.iter().filter(|life| life.is_granted && !life.is_given_up) {
             let (Some(ended), Some(until)) = (life.ended, life.until()) else { continue };
             let called = until - Duration::from_secs(life.ttl);
@@ -241,62 +238,38 @@ fn leased(keys: &[&'static str], lease: u64) -> Request {
     write(Operation::Transaction(Transaction { success, ..Transaction::default() }))
 }
 
-fn world_with_leases(size: u64, seed: u64) -> Result<(World, Random), String> {
-    let mut random = Random::from_seed(seed);
-    let mut world = World::new(size, &mut random)?;
-    let knows = |world: &World| {
-        let mut versions = world.ids().into_iter().filter_map(|id| world.status(id));
-        versions.all(|status| status.machine_version >= 3)
-    };
-    world.calm(&mut random, 3000, knows)?;
-    Ok((world, random))
-}
-
 impl World {
-    fn lease_step(&mut self, id: NodeId, random: &mut Random) -> Told {
-        if self.is_down(id) {
+    fn lease_step(&mut self, id: NodeId) -> TestResult {
+        if !self.node(id).is_up() {
             return Ok(());
         }
-        let now = self.now();
-        self.leases.act(now, random).into_iter().try_for_each(|(ticket, request)| {
-            self.turn(id, Event::Client { ticket, request, timeout: TIMEOUT, trace: None })
-        })
+        let requests = self.leases.act(self.sim.now, &mut self.random);
+        requests.into_iter().try_for_each(|request| self.submit(id, request))
     }
 
     /// Performs a random step with many changes of leaders, pauses of nodes and clock errors.
-    fn restless_step(&mut self, random: &mut Random) -> Told {
-        let id = self.somebody(random);
-        let now = self.now();
-        match random.below(2000) {
-            0..900 => self.deliver(random, 0.01)?,
-            900..1500 => self.disk_step(id)?,
-            1500..1600 => self.lease_step(id, random)?,
-            1600..1980 => self.time_passes(Duration::from_millis(1 + random.below(12)))?,
-            1980..1983 => self.crash(id, random),
-            1983..1986 => self.pause(id),
-            1986 => {
-                let rate = 1.0 + DRIFT * (random.below(200) as f64 / 100.0 - 1.0);
-                if let Some(node) = self.nodes.get_mut(&id) {
-                    node.clock.set_rate(now, rate);
-                }
+    fn restless_step(&mut self) -> TestResult {
+        let id = self.random_node();
+        let target = Target::Node(id);
+        match self.random.below(380) {
+            0..100 => self.lease_step(id)?,
+            100..103 => self.random_crash(1_500 * MILLI)?,
+            103..106 => self.brief_fault(SimFaultKind::Pause { target }, 1_500 * MILLI)?,
+            106 => {
+                let rate = 1.0 + DRIFT * (self.random.below(200) as f64 / 100.0 - 1.0);
+                self.fault(SimFaultKind::Drift { target, rate }, FOREVER)?;
             }
-            1987 if random.chance(0.3) => {
-                self.leases.jumps.push(now);
-                if let Some(node) = self.nodes.get_mut(&id) {
-                    node.clock.jump(now, Duration::from_millis(random.below(5000)));
-                }
+            107 if self.random.chance(0.3) => {
+                self.leases.jumps.push(self.sim.now);
+                let by = Duration::from_millis(self.random.below(5000));
+                self.fault(SimFaultKind::Jump { target, by }, Duration::ZERO)?;
             }
-            1988 => self.cut = Some(self.somebody(random)),
-            1989 => drop(self.order(id, AdminRequest::Transfer { to: None })?),
-            _ => {
-                self.cut = None;
-                self.resume(id)?;
-                if self.is_down(id) {
-                    self.start(id, random)?;
-                }
-            }
+            108 => self.random_split(500 * MILLI)?,
+            109 => drop(self.order(id, AdminRequest::Transfer { to: None })?),
+            _ => {}
         }
-        Ok(())
+        let pause = self.random.duration(MILLI..12 * MILLI);
+        self.idle(pause)
     }
 }
 
@@ -310,14 +283,15 @@ struct Totals {
 }
 
 fn live(seed: u64) -> Result<Totals, String> {
-    let (mut world, mut random) = world_with_leases(3, seed)?;
-    for _ in 0..12_000 {
-        world.restless_step(&mut random)?;
+    let mut world = World::at_latest_version(3, seed)?;
+    world.degrade(0.01)?;
+    for _ in 0..2_300 {
+        world.restless_step()?;
     }
     world.leases.check()?;
-    world.peace(&mut random)?;
+    world.heal()?;
     // No client renews the leases.
-    world.idle(&mut random, Duration::from_millis(6500))?;
+    world.idle(Duration::from_millis(6500))?;
     world.leases.check()?;
     for id in world.ids() {
         let status = world.status(id).ok_or("it is up")?;
@@ -355,28 +329,28 @@ fn no_lease_expires_early_under_random_faults() {
 /// A lease that is renewed through a follower stays. It ends when its time has passed since the
 /// last keep-alive, and all its keys are deleted at one revision.
 #[test]
-fn a_lease_lasts_as_long_as_it_is_renewed() -> Told {
-    let (mut world, mut random) = world_with_leases(3, 21)?;
-    let leader = world.leader(&mut random)?;
+fn a_lease_lasts_as_long_as_it_is_renewed() -> TestResult {
+    let mut world = World::at_latest_version(3, 21)?;
+    let leader = world.leader()?;
     let follower = NodeId(leader.0 % 3 + 1);
     let grant = write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 });
-    world.ask(&mut random, follower, grant)?;
-    world.ask(&mut random, follower, leased(&["b", "a"], 7))?;
+    world.ask(follower, grant)?;
+    world.ask(follower, leased(&["b", "a"], 7))?;
     for _ in 0..10 {
-        world.idle(&mut random, 900 * MILLI)?;
-        let answer = world.ask(&mut random, follower, keep_alive(7))?;
+        world.idle(900 * MILLI)?;
+        let answer = world.ask(follower, keep_alive(7))?;
         let Response::Answer(answer) = answer else { return Err(format!("{answer:?}")) };
         let answer = Answer::decode(&answer).map_err(|error| error.to_string())?;
         assert_eq!((answer.leases.len(), answer.leases[0].granted), (1, 2));
     }
     let before = world.status(follower).ok_or("it is up")?;
-    world.idle(&mut random, 1900 * MILLI)?;
+    world.idle(1900 * MILLI)?;
     assert_eq!(world.status(follower).map(|status| status.leases), Some(1), "it has time left");
-    world.idle(&mut random, 300 * MILLI)?;
+    world.idle(300 * MILLI)?;
     let after = world.status(follower).ok_or("it is up")?;
     assert_eq!((after.leases, after.keys), (0, before.keys - 2));
     assert_eq!(after.revision.0, before.revision.0 + 1);
-    let late = world.ask(&mut random, follower, keep_alive(7))?;
+    let late = world.ask(follower, keep_alive(7))?;
     let Response::Answer(late) = late else { return Err(format!("{late:?}")) };
     assert!(Answer::decode(&late).is_ok_and(|late| late.leases.is_empty()), "it is gone");
     world.check()
@@ -384,49 +358,47 @@ fn a_lease_lasts_as_long_as_it_is_renewed() -> Told {
 
 /// Ten thousand keep-alives per second must not cost as many rounds of messages.
 #[test]
-fn keep_alives_share_a_round() -> Told {
-    let (mut world, mut random) = world_with_leases(3, 25)?;
-    let leader = world.leader(&mut random)?;
-    let ask = |world: &mut World, (ticket, request)| {
-        world.turn(leader, Event::Client { ticket, request, timeout: TIMEOUT, trace: None })
-    };
+fn keep_alives_share_a_round() -> TestResult {
+    let mut world = World::at_latest_version(3, 25)?;
+    let leader = world.leader()?;
     let grant = world.leases.grant(world.now(), None);
-    ask(&mut world, grant)?;
-    world.calm(&mut random, 100, |world| world.leases.lives[0].is_granted)?;
-    world.idle(&mut random, 20 * MILLI)?;
-    let letters = world.network.len();
+    world.submit(leader, grant)?;
+    world.run_until(100, |world| world.leases.lives[0].is_granted)?;
+    world.idle(20 * MILLI)?;
+    let before = world.sim.at_once.len();
     for _ in 0..1000 {
         let keep_alive = world.leases.ask(world.now(), 0, What::KeepAlive);
-        ask(&mut world, keep_alive)?;
+        world.submit(leader, keep_alive)?;
     }
-    assert!(world.network.len() - letters <= 4, "{} letters", world.network.len() - letters);
-    world.idle(&mut random, 50 * MILLI)?;
+    let sent = world.sim.at_once.len() - before;
+    assert!(sent <= 4, "{sent} messages");
+    world.idle(50 * MILLI)?;
     assert_eq!(world.leases.kept_alive, 1000);
     Ok(())
 }
 
 /// A new leader renews all leases. They then end within about a second, a hundred at a time.
 #[test]
-fn leases_with_the_same_deadline_expire_in_batches() -> Told {
-    let (mut world, mut random) = world_with_leases(1, 22)?;
+fn leases_with_the_same_deadline_expire_in_batches() -> TestResult {
+    let mut world = World::at_latest_version(1, 22)?;
     for id in 1..=1000 {
         world.ask_alone(write(Operation::LeaseGrant { id: LeaseId(id), ttl: 60 }));
     }
     let alone = NodeId(1);
-    world.crash(alone, &mut random);
-    world.start(alone, &mut random)?;
+    world.crash(alone)?;
+    world.start(alone)?;
     let left = |world: &World| world.status(alone).map_or(0, |status| status.leases);
-    world.calm(&mut random, 100, |world| left(world) == 1000)?;
+    world.run_until(100, |world| left(world) == 1000)?;
     let began = world.now();
     while left(&world) == 1000 {
-        world.idle(&mut random, 5 * MILLI)?;
+        world.idle(5 * MILLI)?;
     }
     let first = world.now().since(began);
     assert!(first > Duration::from_secs(59), "all of their time anew, not {first:?}");
     assert_eq!(left(&world), 900);
-    world.idle(&mut random, 500 * MILLI)?;
+    world.idle(500 * MILLI)?;
     assert!((300..700).contains(&left(&world)), "{}", left(&world));
-    world.idle(&mut random, 700 * MILLI)?;
+    world.idle(700 * MILLI)?;
     assert_eq!(left(&world), 0);
     assert_eq!(world.total(|counters| counters.leases_expired), 1000);
     Ok(())
@@ -434,32 +406,32 @@ fn leases_with_the_same_deadline_expire_in_batches() -> Told {
 
 /// A long lease keeps its remaining time under a new leader. A keep-alive restores all of it.
 #[test]
-fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> Told {
-    let (mut world, mut random) = world_with_leases(3, 23)?;
-    let leader = world.leader(&mut random)?;
-    world.ask(&mut random, leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 1000 }))?;
-    world.idle(&mut random, Duration::from_secs(320))?;
+fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> TestResult {
+    let mut world = World::at_latest_version(3, 23)?;
+    let leader = world.leader()?;
+    world.ask(leader, write(Operation::LeaseGrant { id: LeaseId(7), ttl: 1000 }))?;
+    world.idle(Duration::from_secs(320))?;
     let noted = |world: &World, id: NodeId| {
-        let replica = world.nodes[&id].replica.as_ref();
+        let replica = world.replica(id);
         replica.and_then(|it| it.state()).and_then(|it| it.lease(LeaseId(7)))
     };
     let next = NodeId(leader.0 % 3 + 1);
     let remaining = noted(&world, next).map(|lease| lease.remaining);
     assert!(matches!(remaining, Some(695..=705)), "{remaining:?}");
     let ticket = world.order(leader, AdminRequest::Transfer { to: Some(next) })?;
-    world.outcome(&mut random, ticket)?;
+    world.outcome(ticket)?;
     let ask = |ask| Request::Lease { id: LeaseId(7), ask };
-    let left = |world: &mut World, random: &mut Random, ask| -> Result<u64, String> {
-        let answer = world.ask(random, leader, ask)?;
+    let left = |world: &mut World, ask| -> Result<u64, String> {
+        let answer = world.ask(leader, ask)?;
         let Response::Answer(answer) = answer else { return Err(format!("{answer:?}")) };
         let answer = Answer::decode(&answer).map_err(|error| error.to_string())?;
         answer.leases.first().map(|lease| lease.remaining).ok_or("it is gone".into())
     };
-    let about = left(&mut world, &mut random, ask(LeaseRequest::TimeToLive))?;
+    let about = left(&mut world, ask(LeaseRequest::TimeToLive))?;
     assert!((690..=705).contains(&about), "{about}");
-    let about = left(&mut world, &mut random, ask(LeaseRequest::KeepAlive))?;
+    let about = left(&mut world, ask(LeaseRequest::KeepAlive))?;
     assert!(about >= 999, "{about}");
-    world.idle(&mut random, 100 * MILLI)?;
+    world.idle(100 * MILLI)?;
     for id in world.ids() {
         assert_eq!(noted(&world, id).map(|lease| lease.remaining), Some(0), "it is struck out");
     }
@@ -469,32 +441,31 @@ fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> Told {
 /// A leader that was paused during an election still believes that it leads. It must not
 /// acknowledge keep-alives.
 #[test]
-fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> Told {
-    let (mut world, mut random) = world_with_leases(3, 24)?;
+fn a_resumed_leader_renews_no_lease_before_it_is_confirmed() -> TestResult {
+    let mut world = World::at_latest_version(3, 24)?;
     let (old, others) = (NodeId(1), NodeId(2));
-    while world.leader(&mut random)? != old {
-        let leader = world.leader(&mut random)?;
+    while world.leader()? != old {
+        let leader = world.leader()?;
         let ticket = world.order(leader, AdminRequest::Transfer { to: Some(old) })?;
-        world.outcome(&mut random, ticket)?;
+        world.outcome(ticket)?;
     }
     let grant = write(Operation::LeaseGrant { id: LeaseId(7), ttl: 2 });
-    world.ask(&mut random, old, grant)?;
-    world.pause(old);
-    world.cut = Some(others);
-    world.idle(&mut random, Duration::from_secs(1))?;
-    let ticket = RequestId(u64::MAX - 1);
-    let ask = Event::Client { ticket, request: keep_alive(7), timeout: TIMEOUT, trace: None };
-    world.turn(old, ask)?;
-    world.resume(old)?;
-    assert_eq!(world.nodes[&old].replica.as_ref().and_then(|it| it.leader()), Some(old));
-    assert_eq!(world.alone, None, "nobody has confirmed it");
-    world.idle(&mut random, Duration::from_secs(1))?;
-    let told = world.alone.take();
+    world.ask(old, grant)?;
+    let target = Target::Node(old);
+    let pause = world.fault(SimFaultKind::Pause { target }, FOREVER)?;
+    let partition = world.fault(SimFaultKind::Isolate { target }, FOREVER)?;
+    world.idle(Duration::from_secs(1))?;
+    world.send(old, keep_alive(7), TIMEOUT)?;
+    world.end_fault(pause)?;
+    assert_eq!(world.replica(old).and_then(|it| it.leader()), Some(old));
+    assert_eq!(world.response, None, "nobody has confirmed it");
+    world.idle(Duration::from_secs(1))?;
+    let told = world.response.take();
     assert!(matches!(told, Some(Response::Refused { .. } | Response::Unknown(_))), "{told:?}");
     // The other nodes gave the lease its whole time again, and no client renewed it there.
-    world.idle(&mut random, Duration::from_secs(1))?;
-    world.cut = None;
+    world.idle(Duration::from_secs(1))?;
+    world.end_fault(partition)?;
     let leases = |world: &World| world.status(others).map(|status| status.leases);
-    world.calm(&mut random, 200, |world| leases(world) == Some(0))?;
-    world.peace(&mut random)
+    world.run_until(200, |world| leases(world) == Some(0))?;
+    world.heal()
 }

@@ -1,15 +1,15 @@
-//! Tests of whole replicas (the real core, log and state machine) in a small simulation. Messages
-//! are delayed, reordered and lost, disks lose what was not synced, nodes crash and restart, and
-//! clients retry. Afterwards every acknowledged write must be present exactly once.
+//! Scripted tests of whole replicas (the real core, log and state machine) in the simulator.
+//! Messages are delayed, reordered and lost, disks lose what was not synced, nodes crash and
+//! restart, and clients retry. Afterwards every acknowledged write must be present exactly once.
 //!
 //! `REPLICA_SEED=7 cargo test --test replica` replays one run; `1000..3000` runs a range of seeds.
 
 mod bounded_log;
-mod calm;
 mod clients;
 mod leases;
 mod orders;
 mod past;
+mod random_faults;
 mod readiness;
 mod relays;
 mod repair;
@@ -17,8 +17,10 @@ mod stories;
 mod world;
 
 use kvraft::replica::{AdminResult, RefusalReason, Response};
-use kvraft::types::{NodeId, Random};
-use world::World;
+use kvraft::sim::CoverageEvent;
+use kvraft::sim::schedule::{SimFaultKind, Target};
+use kvraft::types::NodeId;
+use world::{FOREVER, MILLI, TestResult, World};
 
 struct Totals {
     acknowledged: u64,
@@ -33,18 +35,14 @@ struct Totals {
 /// Runs some seconds of faults, then lets the cluster recover. Returns statistics, or the
 /// violation.
 fn live(seed: u64) -> Result<Totals, String> {
-    let mut random = Random::from_seed(seed);
-    let size = 3 + 2 * random.below(2);
-    let mut world = World::new(size, &mut random)?;
-    for _ in 0..3_000 {
-        world.hostile_step(&mut random)?;
-    }
-    world.peace(&mut random)?;
+    let mut world = World::new(3 + 2 * (seed % 2), seed)?;
+    world.run_with_faults(4_000 * MILLI)?;
+    world.heal()?;
     world.check()?;
     Ok(Totals {
         acknowledged: world.clients.acknowledged(),
-        crashes: world.crashes,
-        relayed: world.relayed(),
+        crashes: world.sim.coverage.of(CoverageEvent::Crash),
+        relayed: world.total(|counters| counters.relayed),
         snapshots: world.total(|counters| counters.snapshots_taken),
         installed: world.total(|counters| counters.snapshots_installed),
         orders_done: world.orders.values().filter(|o| matches!(o, AdminResult::Done(_))).count()
@@ -104,17 +102,14 @@ fn acknowledged_writes_survive_random_faults() {
 fn a_missing_sync_is_noticed() {
     let noticed = (0..60u64).any(|seed| {
         std::panic::catch_unwind(|| {
-            let mut random = Random::from_seed(seed);
-            let mut world = World::new(3, &mut random)?;
-            world.ignore_syncs();
-            for _ in 0..2_000 {
-                world.hostile_step(&mut random)?;
-            }
+            let mut world = World::new(3, seed)?;
+            world.sim.nodes.iter().for_each(|node| node.disk.set_ignore_syncs(true));
+            world.run_with_faults(2_500 * MILLI)?;
             // All nodes lose power at once, in the middle of writes.
             for id in (1..=3).map(NodeId) {
-                world.crash(id, &mut random);
+                world.crash(id)?;
             }
-            world.peace(&mut random)?;
+            world.heal()?;
             world.check()
         })
         .unwrap_or_else(|_| Err("an invariant broke".into()))
@@ -126,12 +121,11 @@ fn a_missing_sync_is_noticed() {
 /// On a full disk, writes are refused for lack of space, reads are served, and nothing is lost.
 /// When there is space again, writes succeed.
 #[test]
-fn a_full_disk_refuses_writes_and_recovers() {
-    let mut random = Random::from_seed(1);
-    let mut world = World::new(1, &mut random).expect("it starts");
+fn a_full_disk_refuses_writes_and_recovers() -> TestResult {
+    let mut world = World::new(1, 1)?;
     let put = |world: &mut World| world.ask_alone(clients::put(&[b'v'; 400]));
     assert!(matches!(put(&mut world), Response::Written(_)));
-    world.set_disk_full(true);
+    let full_disk = world.fault(SimFaultKind::FullDisk { target: Target::Leader }, FOREVER)?;
     let mut written = 1;
     let refused = loop {
         match put(&mut world) {
@@ -150,7 +144,8 @@ fn a_full_disk_refuses_writes_and_recovers() {
     };
     let answer = kvraft::kv::Answer::decode(&answer).expect("our own answer");
     assert_eq!(answer.items[0].version, written, "what was acknowledged is there");
-    world.set_disk_full(false);
+    world.end_fault(full_disk)?;
     let again = (0..1000).find(|_| matches!(put(&mut world), Response::Written(_)));
     assert!(again.is_some(), "there is space again, and writes are still refused");
+    Ok(())
 }

@@ -4,14 +4,12 @@
 use std::time::Duration;
 
 use kvraft::consensus::GroupCommit;
-use kvraft::types::{LogIndex, NodeId, Random};
+use kvraft::types::{LogIndex, NodeId};
 
-use crate::world::World;
-
-type Told = Result<(), String>;
+use crate::world::{TestResult, World};
 
 fn commit(world: &World, id: NodeId) -> Option<GroupCommit> {
-    world.nodes.get(&id)?.replica.as_ref()?.group_commit()
+    world.replica(id)?.group_commit()
 }
 
 fn committed(world: &World, id: NodeId) -> LogIndex {
@@ -21,14 +19,13 @@ fn committed(world: &World, id: NodeId) -> LogIndex {
 /// A follower that learns the commit index but receives no entries must not believe that it has
 /// them all.
 #[test]
-fn a_follower_without_the_log_knows_how_much_it_lacks() -> Told {
-    let mut random = Random::from_seed(1);
-    let mut world = World::new(3, &mut random)?;
-    let leader = world.leader(&mut random)?;
+fn a_follower_without_the_log_knows_how_much_it_lacks() -> TestResult {
+    let mut world = World::new(3, 1)?;
+    let leader = world.leader()?;
     let follower = NodeId(leader.0 % 3 + 1);
-    world.lose_entries_to = Some(follower);
-    world.write(&mut random, 100)?;
-    world.idle(&mut random, Duration::from_millis(200))?;
+    world.script().lose_entries_to = Some(follower);
+    world.write(100)?;
+    world.idle(Duration::from_millis(200))?;
     let group = committed(&world, leader);
     assert!(committed(&world, follower) + 50 < group, "it lacks much of the log");
     assert_eq!(commit(&world, follower).map(|commit| commit.index), Some(group));
@@ -37,33 +34,29 @@ fn a_follower_without_the_log_knows_how_much_it_lacks() -> Told {
 
 /// This holds from the leader's first message on, whether it compares the logs or sends a snapshot.
 #[test]
-fn a_restarted_follower_never_underestimates_the_group_commit_index() -> Told {
+fn a_restarted_follower_never_underestimates_the_group_commit_index() -> TestResult {
     for seed in 0..20 {
-        let mut random = Random::from_seed(seed);
-        let mut world = World::new(3, &mut random)?;
-        let leader = world.leader(&mut random)?;
+        let mut world = World::new(3, seed)?;
+        let leader = world.leader()?;
         let follower = NodeId(leader.0 % 3 + 1);
-        world.write(&mut random, 20)?;
-        world.crash(follower, &mut random);
-        world.write(&mut random, 100)?;
+        world.write(20)?;
+        world.crash(follower)?;
+        world.write(100)?;
         let group = committed(&world, leader);
-        world.start(follower, &mut random)?;
+        world.start(follower)?;
         let mut was_behind = false;
+        let deadline = world.now() + Duration::from_secs(5);
         while committed(&world, follower) < group {
-            world.time_passes(Duration::from_millis(1))?;
-            while !world.network.is_empty() {
-                world.deliver(&mut random, 0.0)?;
-                let follows = world.status(follower).and_then(|it| it.consensus.leader);
-                let Some(commit) = commit(&world, follower).filter(|_| follows.is_some()) else {
-                    continue;
-                };
-                assert!(
-                    commit.index >= group || !commit.is_of_this_term,
-                    "seed {seed}: {commit:?} of {group}"
-                );
-                was_behind |= committed(&world, follower) < group;
-            }
-            world.ids().into_iter().try_for_each(|id| world.disk_step(id))?;
+            assert!(world.step(deadline)?, "seed {seed}: the follower does not catch up");
+            let follows = world.status(follower).and_then(|it| it.consensus.leader);
+            let Some(commit) = commit(&world, follower).filter(|_| follows.is_some()) else {
+                continue;
+            };
+            assert!(
+                commit.index >= group || !commit.is_of_this_term,
+                "seed {seed}: {commit:?} of {group}"
+            );
+            was_behind |= committed(&world, follower) < group;
         }
         assert!(was_behind, "seed {seed}: it was told nothing on the way");
     }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use kvraft::replica::{AdminRequest, AdminResult, RefusalReason, Response};
+use kvraft::sim::node::CLUSTER;
 use kvraft::storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
-use kvraft::types::{LogIndex, NodeId, Random};
+use kvraft::types::{LogIndex, NodeId};
 
 use crate::clients;
-use crate::world::{CLUSTER, World};
-
-type Told = Result<(), String>;
+use crate::world::{TestResult, World};
 
 /// Returns the damaged entries of `node`'s log; `None` if the node would refuse to start.
 fn damaged(disk: &MemoryDisk, node: NodeId) -> Option<BTreeSet<LogIndex>> {
@@ -25,12 +24,12 @@ fn damaged(disk: &MemoryDisk, node: NodeId) -> Option<BTreeSet<LogIndex>> {
 /// Flips bits in `node`'s segments until they damage a set of entries that `fits` accepts. Returns
 /// the damaged entries.
 fn rot(
-    world: &World,
+    world: &mut World,
     node: NodeId,
-    random: &mut Random,
     fits: impl Fn(&BTreeSet<LogIndex>) -> bool,
 ) -> Option<BTreeSet<LogIndex>> {
-    let disk = &world.nodes[&node].disk;
+    let disk = world.node(node).disk.handle();
+    let random = &mut world.random;
     for _ in 0..3_000 {
         let copy = disk.fork();
         let files: Vec<_> =
@@ -43,6 +42,7 @@ fn rot(
             && fits(&found)
         {
             disk.flip_bit(name, at, bit);
+            world.node(node).damaged = true;
             return Some(found);
         }
     }
@@ -50,52 +50,47 @@ fn rot(
 }
 
 /// Starts a cluster whose logs hold all entries since the first.
-fn cluster(size: u64, seed: u64, writes: u64) -> Result<(World, Random), String> {
-    let mut random = Random::from_seed(seed);
-    let mut world = World::new(size, &mut random)?;
-    world.snapshot_log_bytes = u64::MAX;
-    restart(&mut world, &mut random, |_, _| ())?;
-    world.leader(&mut random)?;
-    world.write(&mut random, writes)?;
-    world.peace(&mut random)?;
+fn cluster(size: u64, seed: u64, writes: u64) -> TestResult<World> {
+    let mut world = World::new(size, seed)?;
+    world.settings().snapshot_log_bytes = u64::MAX;
+    restart(&mut world, |_| ())?;
+    world.leader()?;
+    world.write(writes)?;
+    world.heal()?;
     // Long enough for every log to prove its last group durable.
-    let _ = world.calm(&mut random, 100, |_| false);
-    Ok((world, random))
+    world.run(100)?;
+    Ok(world)
 }
 
 /// Stops all nodes, lets `meanwhile` change their disks, and starts them again.
-fn restart(
-    world: &mut World,
-    random: &mut Random,
-    meanwhile: impl FnOnce(&mut World, &mut Random),
-) -> Told {
+fn restart(world: &mut World, meanwhile: impl FnOnce(&mut World)) -> TestResult {
     for id in world.ids() {
-        world.crash(id, random);
+        world.crash(id)?;
     }
-    meanwhile(world, random);
+    meanwhile(world);
     for id in world.ids() {
-        world.start(id, random)?;
+        world.start(id)?;
     }
     Ok(())
 }
 
 #[test]
-fn voters_with_different_damaged_entries_repair_each_other() -> Told {
+fn voters_with_different_damaged_entries_repair_each_other() -> TestResult {
     let mut repaired = 0;
     for seed in 0..30 {
         let size = 3 + 2 * (seed % 2);
-        let (mut world, mut random) = cluster(size, seed, 60)?;
+        let mut world = cluster(size, seed, 60)?;
         let mut all = BTreeSet::new();
-        restart(&mut world, &mut random, |world, random| {
+        restart(&mut world, |world| {
             for id in world.ids() {
                 let fits = |found: &BTreeSet<LogIndex>| found.is_disjoint(&all);
-                let found = rot(world, id, random, fits).unwrap_or_default();
+                let found = rot(world, id, fits).unwrap_or_default();
                 all.extend(found);
             }
         })?;
         repaired += all.len();
-        world.leader(&mut random).map_err(|why| format!("seed {seed}: {why}"))?;
-        world.peace(&mut random).map_err(|why| format!("seed {seed}: {why}"))?;
+        world.leader().map_err(|why| format!("seed {seed}: {why}"))?;
+        world.heal().map_err(|why| format!("seed {seed}: {why}"))?;
         world.check()?;
     }
     assert!(repaired > 100, "only {repaired} entries were damaged");
@@ -103,29 +98,29 @@ fn voters_with_different_damaged_entries_repair_each_other() -> Told {
 }
 
 #[test]
-fn damaged_uncommitted_entries_are_truncated() -> Told {
+fn damaged_uncommitted_entries_are_truncated() -> TestResult {
     let mut cut = 0;
     for seed in 0..10 {
-        let (mut world, mut random) = cluster(3, seed, 20)?;
-        let leader = world.leader(&mut random)?;
+        let mut world = cluster(3, seed, 20)?;
+        let leader = world.leader()?;
         let committed = world.status(leader).map(|status| status.consensus.commit_index);
         // Alone, the leader accepts writes that no other node ever receives.
         for id in world.ids().into_iter().filter(|id| *id != leader) {
-            world.crash(id, &mut random);
+            world.crash(id)?;
         }
         for value in 0..20u8 {
-            let _ = world.order_write(leader, clients::put(&[value; 50]));
-            let _ = world.calm(&mut random, 2, |_| false);
+            world.send(leader, clients::put(&[value; 50]), clients::TIMEOUT)?;
+            world.run(2)?;
         }
         let last = world.status(leader).map(|status| status.consensus.durable_index);
         assert!(last > committed, "they are in its log");
         let committed = committed.unwrap_or_default();
-        restart(&mut world, &mut random, |world, random| {
+        restart(&mut world, |world| {
             let uncommitted = |found: &BTreeSet<LogIndex>| found.iter().all(|i| *i > committed);
-            cut += usize::from(rot(world, leader, random, uncommitted).is_some());
+            cut += usize::from(rot(world, leader, uncommitted).is_some());
         })?;
-        world.leader(&mut random)?;
-        world.peace(&mut random)?;
+        world.leader()?;
+        world.heal()?;
         world.check()?;
     }
     assert!(cut >= 5, "only {cut} logs were damaged there");
@@ -134,23 +129,23 @@ fn damaged_uncommitted_entries_are_truncated() -> Told {
 
 /// Two of three nodes have lost the same entry. It may have been committed, so no node may drop it.
 #[test]
-fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> Told {
-    let (mut world, mut random) = cluster(3, 3, 30)?;
+fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> TestResult {
+    let mut world = cluster(3, 3, 30)?;
     let lost = LogIndex(12);
-    restart(&mut world, &mut random, |world, random| {
+    restart(&mut world, |world| {
         for id in world.ids() {
-            rot(world, id, random, |found| found.contains(&lost)).expect("it can be hit");
+            rot(world, id, |found| found.contains(&lost)).expect("it can be hit");
         }
     })?;
-    let _ = world.calm(&mut random, 200, |_| false);
+    world.run(200)?;
     for id in world.ids() {
         let repair = world.status(id).and_then(|status| status.repair).ok_or("it repairs")?;
         assert!(repair.waits_for.contains("is repairing its log"), "{}", repair.waits_for);
-        let response = world.ask(&mut random, id, clients::get())?;
+        let response = world.ask(id, clients::get())?;
         let Response::Refused { why, .. } = response else { panic!("{response:?}") };
         assert_eq!(why, RefusalReason::Repairing);
         let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
-        let result = world.outcome(&mut random, ticket)?;
+        let result = world.outcome(ticket)?;
         assert!(matches!(result, AdminResult::Refused { .. }), "{result:?}");
     }
     Ok(())
@@ -158,21 +153,21 @@ fn repair_waits_and_reports_an_entry_that_a_majority_has_lost() -> Told {
 
 /// The two nodes that lost the entry had committed it; the third never had it.
 #[test]
-fn one_peer_without_the_entry_does_not_justify_truncation() -> Told {
-    let (mut world, mut random) = cluster(3, 4, 20)?;
-    let leader = world.leader(&mut random)?;
+fn one_peer_without_the_entry_does_not_justify_truncation() -> TestResult {
+    let mut world = cluster(3, 4, 20)?;
+    let leader = world.leader()?;
     let behind = NodeId(leader.0 % 3 + 1);
-    world.crash(behind, &mut random);
+    world.crash(behind)?;
     let lost = LogIndex(4 + world.status(leader).map_or(0, |status| status.consensus.last_index.0));
-    world.write(&mut random, 20)?;
-    let _ = world.calm(&mut random, 100, |_| false);
+    world.write(20)?;
+    world.run(100)?;
     let both: Vec<_> = world.ids().into_iter().filter(|id| *id != behind).collect();
-    restart(&mut world, &mut random, |world, random| {
+    restart(&mut world, |world| {
         for id in &both {
-            rot(world, *id, random, |found| found.first() == Some(&lost)).expect("it can be hit");
+            rot(world, *id, |found| found.first() == Some(&lost)).expect("it can be hit");
         }
     })?;
-    let _ = world.calm(&mut random, 200, |_| false);
+    world.run(200)?;
     for id in both {
         let repair = world.status(id).and_then(|status| status.repair).ok_or("it repairs")?;
         assert_eq!(repair.first, lost, "it was committed, and must not be cut");
@@ -182,16 +177,16 @@ fn one_peer_without_the_entry_does_not_justify_truncation() -> Told {
 
 /// While one node repairs its log, the others accept writes, and the repair still completes.
 #[test]
-fn a_repair_completes_while_others_write() -> Told {
+fn a_repair_completes_while_others_write() -> TestResult {
     for seed in 0..10 {
-        let (mut world, mut random) = cluster(3, seed, 40)?;
+        let mut world = cluster(3, seed, 40)?;
         let node = NodeId(1 + seed % 3);
-        world.crash(node, &mut random);
-        rot(&world, node, &mut random, |_| true).ok_or("nothing can be hit")?;
-        world.write(&mut random, 10)?;
-        world.start(node, &mut random)?;
-        world.write(&mut random, 10)?;
-        world.peace(&mut random)?;
+        world.crash(node)?;
+        rot(&mut world, node, |_| true).ok_or("nothing can be hit")?;
+        world.write(10)?;
+        world.start(node)?;
+        world.write(10)?;
+        world.heal()?;
         world.check()?;
     }
     Ok(())
@@ -199,31 +194,31 @@ fn a_repair_completes_while_others_write() -> Told {
 
 /// All others have compacted the damaged entries, so a snapshot replaces them.
 #[test]
-fn a_snapshot_repairs_entries_that_peers_have_compacted() -> Told {
+fn a_snapshot_repairs_entries_that_peers_have_compacted() -> TestResult {
     let mut tried = 0;
     for seed in 0..20 {
-        let (mut world, mut random) = cluster(3, seed, 40)?;
+        let mut world = cluster(3, seed, 40)?;
         let node = NodeId(1 + seed % 3);
-        world.crash(node, &mut random);
+        world.crash(node)?;
         let early = |found: &BTreeSet<LogIndex>| found.last().is_some_and(|last| last.0 < 12);
-        let Some(found) = rot(&world, node, &mut random, early) else { continue };
+        let Some(found) = rot(&mut world, node, early) else { continue };
         let others: Vec<_> = world.ids().into_iter().filter(|id| *id != node).collect();
         let has_it = |world: &World, id| {
             world.status(id).is_none_or(|it| Some(&it.log.first_index) <= found.last())
         };
         while others.iter().any(|id| has_it(&world, *id)) {
-            world.write(&mut random, 40)?;
+            world.write(40)?;
             for id in &others {
                 let ticket = world.order(*id, AdminRequest::TakeSnapshot)?;
-                let result = world.outcome(&mut random, ticket)?;
+                let result = world.outcome(ticket)?;
                 assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
             }
         }
         tried += 1;
-        world.start(node, &mut random)?;
+        world.start(node)?;
         assert!(world.status(node).is_some_and(|status| status.repair.is_some()));
-        world.write(&mut random, 10)?;
-        world.peace(&mut random).map_err(|why| format!("seed {seed}: {why}"))?;
+        world.write(10)?;
+        world.heal().map_err(|why| format!("seed {seed}: {why}"))?;
         world.check()?;
     }
     assert!(tried > 10, "{tried}");

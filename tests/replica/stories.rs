@@ -5,86 +5,84 @@ use std::collections::BTreeSet;
 use kvraft::consensus::{MembershipChange, Role};
 use kvraft::known_bugs::{Bug, EnabledBug};
 use kvraft::kv::version::LATEST_VERSION;
-use kvraft::replica::{AdminRequest, AdminResult, RefusalReason, Response};
-use kvraft::types::{LogIndex, NodeId, Random};
+use kvraft::replica::{AdminRequest, AdminResult, Event, RefusalReason, Replica, Response};
+use kvraft::types::{LogIndex, NodeId};
 
 use crate::clients;
-use crate::world::World;
-
-type Told = Result<(), String>;
-
-fn world(size: u64, seed: u64) -> Result<(World, Random), String> {
-    let mut random = Random::from_seed(seed);
-    Ok((World::new(size, &mut random)?, random))
-}
+use crate::world::{MILLI, TestResult, World};
 
 fn is_done(result: &AdminResult) -> bool {
     matches!(result, AdminResult::Done(_))
 }
 
 #[test]
-fn a_requested_snapshot_compacts_the_log() -> Told {
-    let (mut world, mut random) = world(3, 1)?;
-    world.write(&mut random, 10)?;
+fn a_requested_snapshot_compacts_the_log() -> TestResult {
+    let mut world = World::new(3, 1)?;
+    world.write(10)?;
     for id in world.ids() {
         let applied = world.status(id).map(|status| status.machine_applied);
         let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
-        let result = world.outcome(&mut random, ticket)?;
+        let result = world.outcome(ticket)?;
         assert!(is_done(&result), "{result:?}");
-        world.calm(&mut random, 100, |world| {
+        world.run_until(100, |world| {
             let status = world.status(id);
             status.is_some_and(|s| s.consensus.first_index.0 + 5 > s.snapshot_index.0)
         })?;
         let covered = world.status(id).map(|status| status.snapshot_index);
         assert!(covered >= applied && covered > Some(LogIndex(0)));
         // The node has written nothing since, so it answers at once.
-        world.peace(&mut random)?;
+        world.heal()?;
         let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
-        assert!(is_done(&world.outcome(&mut random, ticket)?));
+        assert!(is_done(&world.outcome(ticket)?));
     }
-    world.peace(&mut random)?;
+    world.heal()?;
     world.check()
 }
 
 #[test]
-fn a_restart_resumes_from_the_snapshot() -> Told {
-    let (mut world, mut random) = world(3, 2)?;
-    world.write(&mut random, 100)?;
-    world.peace(&mut random)?;
-    let hash = world.status(NodeId(1)).map(|status| status.state_hash);
+fn a_restart_resumes_from_the_snapshot() -> TestResult {
+    let mut world = World::new(3, 2)?;
+    world.write(100)?;
+    world.heal()?;
+    world.idle(1_000 * MILLI)?;
+    let states = |world: &World| -> Vec<_> {
+        world.statuses().map(|status| (status.revision, status.state_hash)).collect()
+    };
+    let before = states(&world);
     for id in world.ids() {
-        world.crash(id, &mut random);
+        world.crash(id)?;
     }
     for id in world.ids() {
-        world.start(id, &mut random)?;
+        world.start(id)?;
         let status = world.status(id).ok_or("it is up")?;
         assert!(status.snapshot_index > LogIndex(20), "it has a snapshot");
         assert!(status.machine_applied >= status.snapshot_index, "and begins with it");
     }
-    world.leader(&mut random)?;
-    world.peace(&mut random)?;
-    assert!(hash.is_some());
+    // No client writes, so the snapshot and the rest of the log must restore the same state.
+    world.idle(1_000 * MILLI)?;
+    assert_eq!(states(&world), before);
+    world.heal()?;
     world.check()
 }
 
 /// A follower that was down for long gets a snapshot. If it or the leader crashes during the
 /// transfer, the next attempt succeeds.
 #[test]
-fn a_snapshot_transfer_survives_a_crash_of_either_side() -> Told {
+fn a_snapshot_transfer_survives_a_crash_of_either_side() -> TestResult {
     let mut installed = 0;
     for seed in 0..40 {
-        let (mut world, mut random) = world(3, seed)?;
-        let leader = world.leader(&mut random)?;
+        let mut world = World::new(3, seed)?;
+        let leader = world.leader()?;
         let late = NodeId(leader.0 % 3 + 1);
-        world.crash(late, &mut random);
-        world.write(&mut random, 150)?;
-        world.start(late, &mut random)?;
+        world.crash(late)?;
+        world.write(150)?;
+        world.start(late)?;
         // Somewhere between the first chunk and the last entry.
-        let steps = random.below(25) as u32;
-        let _ = world.calm(&mut random, steps, |_| false);
-        let victim = if random.chance(0.7) { late } else { leader };
-        world.crash(victim, &mut random);
-        world.peace(&mut random)?;
+        let steps = world.random.below(25) as u32;
+        world.run(steps)?;
+        let victim = if world.random.chance(0.7) { late } else { leader };
+        world.crash(victim)?;
+        world.heal()?;
         world.check()?;
         installed += world.total(|counters| counters.snapshots_installed);
     }
@@ -93,167 +91,171 @@ fn a_snapshot_transfer_survives_a_crash_of_either_side() -> Told {
 }
 
 #[test]
-fn a_membership_change_returns_the_new_configuration() -> Told {
-    let (mut world, mut random) = world(5, 3)?;
-    let leader = world.leader(&mut random)?;
+fn a_membership_change_returns_the_new_configuration() -> TestResult {
+    let mut world = World::new(5, 3)?;
+    let leader = world.leader()?;
     let node = NodeId(leader.0 % 5 + 1);
     let change = |change| AdminRequest::ChangeMembership { changes: vec![change] };
     let ticket = world.order(node, change(MembershipChange::Demote { node }))?;
-    let AdminResult::Refused { leader: Some(named), message } =
-        world.outcome(&mut random, ticket)?
-    else {
+    let AdminResult::Refused { leader: Some(named), message } = world.outcome(ticket)? else {
         panic!("a follower changes no members");
     };
     assert!(named == leader && message.contains("ask the leader"), "{message}");
 
     let ticket = world.order(leader, change(MembershipChange::Demote { node }))?;
     let second = world.order(leader, change(MembershipChange::Promote { node }))?;
-    let result = world.outcome(&mut random, ticket)?;
+    let result = world.outcome(ticket)?;
     let AdminResult::Done(members) = &result else { panic!("{result:?}") };
     assert!(members.ends_with(&format!("learners: {node}")), "{members}");
-    let result = world.outcome(&mut random, second)?;
+    let result = world.outcome(second)?;
     assert!(matches!(result, AdminResult::Refused { .. }), "one after the other: {result:?}");
-    world.calm(&mut random, 100, |world| {
+    world.run_until(100, |world| {
         world.status(node).is_some_and(|status| status.consensus.role == Role::Learner)
     })?;
 
     let ticket = world.order(leader, AdminRequest::Transfer { to: Some(node) })?;
-    let result = world.outcome(&mut random, ticket)?;
+    let result = world.outcome(ticket)?;
     assert!(matches!(result, AdminResult::Refused { .. }), "a learner cannot lead: {result:?}");
     let ticket = world.order(leader, change(MembershipChange::Promote { node }))?;
-    let result = world.outcome(&mut random, ticket)?;
+    let result = world.outcome(ticket)?;
     assert!(is_done(&result), "{result:?}");
-    world.peace(&mut random)?;
+    world.heal()?;
     world.check()
 }
 
 #[test]
-fn the_leadership_is_transferred_to_the_requested_node() -> Told {
-    let (mut world, mut random) = world(3, 4)?;
+fn the_leadership_is_transferred_to_the_requested_node() -> TestResult {
+    let mut world = World::new(3, 4)?;
     for _ in 0..6 {
-        let leader = world.leader(&mut random)?;
-        world.write(&mut random, 3)?;
+        let leader = world.leader()?;
+        world.write(3)?;
         let to = NodeId(leader.0 % 3 + 1);
         let ticket = world.order(leader, AdminRequest::Transfer { to: Some(to) })?;
-        let result = world.outcome(&mut random, ticket)?;
+        let result = world.outcome(ticket)?;
         assert!(is_done(&result), "{result:?}");
-        assert_eq!(world.leader(&mut random)?, to);
+        assert_eq!(world.leader()?, to);
     }
-    world.peace(&mut random)?;
+    world.heal()?;
     world.check()
 }
 
 /// A leader that transfers its leadership holds back new requests. It must not answer that a held
 /// write had no effect, because it proposes the write if the transfer fails.
 #[test]
-fn a_write_that_is_held_during_a_transfer_is_not_refused() -> Told {
-    let (mut world, mut random) = world(3, 10)?;
-    let leader = world.leader(&mut random)?;
-    world.write(&mut random, 3)?;
+fn a_write_that_is_held_during_a_transfer_is_not_refused() -> TestResult {
+    let mut world = World::new(3, 10)?;
+    let leader = world.leader()?;
+    world.write(3)?;
     let dead = NodeId(leader.0 % 3 + 1);
-    world.crash(dead, &mut random);
+    world.crash(dead)?;
     let applied = world.status(leader).map(|status| status.revision);
     world.order(leader, AdminRequest::Transfer { to: Some(dead) })?;
     let brief = std::time::Duration::from_millis(20);
-    let response = world.ask_within(&mut random, leader, clients::put(b"held"), brief)?;
+    let response = world.ask_within(leader, clients::put(b"held"), brief)?;
     assert!(matches!(response, Response::Unknown(_)), "{response:?}");
-    world.calm(&mut random, 200, |world| {
-        world.status(leader).map(|status| status.revision) > applied
-    })
+    world.run_until(200, |world| world.status(leader).map(|status| status.revision) > applied)
 }
 
 /// The other nodes need not wait for an election timeout to notice that their leader is gone.
 #[test]
-fn a_leader_that_stops_hands_over_first() -> Told {
-    let (mut world, mut random) = world(3, 5)?;
-    let leader = world.leader(&mut random)?;
-    world.write(&mut random, 3)?;
-    world.stop(leader)?;
-    assert!(world.is_handing_over(leader));
+fn a_leader_that_stops_hands_over_first() -> TestResult {
+    let mut world = World::new(3, 5)?;
+    let leader = world.leader()?;
+    world.write(3)?;
+    world.turn(leader, Event::Stop)?;
+    let is_handing_over =
+        |world: &World| world.replica(leader).is_some_and(Replica::is_handing_over);
+    assert!(is_handing_over(&world));
     // This is shorter than any election timeout.
-    world.calm(&mut random, 20, |world| !world.is_handing_over(leader))?;
-    let next = world.leader(&mut random)?;
+    world.run_until(20, |world| !is_handing_over(world))?;
+    let next = world.leader()?;
     assert_ne!(next, leader);
-    let response = world.ask(&mut random, leader, clients::put(b"too late"))?;
+    let response = world.ask(leader, clients::put(b"too late"))?;
     let Response::Refused { why, .. } = response else { panic!("{response:?}") };
     assert_eq!(why, RefusalReason::Stopping);
     Ok(())
 }
 
 #[test]
-fn a_replica_in_the_minority_stops_and_says_why() -> Told {
-    let (mut world, mut random) = world(3, 6)?;
-    diverge(&mut world, &mut random)?;
+fn a_replica_in_the_minority_stops_and_says_why() -> TestResult {
+    let mut world = World::new(3, 6)?;
+    diverge(&mut world)?;
     // Two of three nodes have odd numbers, and the same wrong state.
-    let error = world.write(&mut random, 200).expect_err("node 2 must notice");
-    assert!(error.contains("node 2: at index") && error.contains("has diverged"), "{error}");
+    let error = world.write(200).expect_err("node 2 must notice");
+    assert!(error.contains("node 2 stops: at index") && error.contains("has diverged"), "{error}");
     Ok(())
 }
 
 #[test]
-fn divergence_without_a_majority_stops_writes_but_not_reads() -> Told {
-    let (mut world, mut random) = world(2, 7)?;
-    diverge(&mut world, &mut random)?;
-    let _ = world.write(&mut random, 200);
+fn divergence_without_a_majority_stops_writes_but_not_reads() -> TestResult {
+    let mut world = World::new(2, 7)?;
+    diverge(&mut world)?;
+    // The usual clients would fail the test, because they notice that the revisions differ.
+    let ask = |world: &mut World, id, request| {
+        world.send(id, request, clients::TIMEOUT)?;
+        world.receive(2 * clients::TIMEOUT)
+    };
+    for _ in 0..200 {
+        ask(&mut world, NodeId(1), clients::put(b"value"))?;
+        world.idle(10 * MILLI)?;
+    }
     for id in world.ids() {
         let alarmed = world.status(id).and_then(|status| status.disagreed_at);
         assert!(alarmed.is_some(), "node {id} raises the alarm");
-        let response = world.ask(&mut random, id, clients::put(b"no"))?;
+        let response = ask(&mut world, id, clients::put(b"no"))?;
         let Response::Refused { why, message } = response else { panic!("{response:?}") };
         assert_eq!(why, RefusalReason::Disagreement);
         assert!(message.contains("an operator"), "{message}");
-        let response = world.ask(&mut random, id, clients::get())?;
+        let response = ask(&mut world, id, clients::get())?;
         assert!(matches!(response, Response::Answer(_)), "{response:?}");
     }
     Ok(())
 }
 
 /// Restarts every replica with a bug that makes odd-numbered ones differ from even-numbered ones.
-fn diverge(world: &mut World, random: &mut Random) -> Told {
-    world.bugs = EnabledBug::only(Bug::DivergentApply);
-    world.compare = false;
+fn diverge(world: &mut World) -> TestResult {
+    world.settings().bugs = EnabledBug::only(Bug::DivergentApply);
+    world.script().allow_divergence = true;
     for id in world.ids() {
-        world.crash(id, random);
-        world.start(id, random)?;
+        world.crash(id)?;
+        world.start(id)?;
     }
     Ok(())
 }
 
 /// Returns the versions of all state machines.
 fn versions(world: &World) -> BTreeSet<u16> {
-    let status = world.ids().into_iter().filter_map(|id| world.status(id));
-    status.map(|status| status.machine_version).collect()
+    world.statuses().map(|status| status.machine_version).collect()
 }
 
 /// No client of a new cluster should meet an old version.
 #[test]
-fn a_new_cluster_is_at_the_latest_version_at_once() -> Told {
-    let (mut world, mut random) = world(5, 8)?;
-    world.calm(&mut random, 1000, |world| {
-        let mut status = world.ids().into_iter().filter_map(|id| world.status(id));
-        status.any(|status| status.consensus.role == Role::Leader)
+fn a_new_cluster_is_at_the_latest_version_at_once() -> TestResult {
+    let mut world = World::new(5, 8)?;
+    world.run_until(1000, |world| {
+        world.statuses().any(|status| status.consensus.role == Role::Leader)
     })?;
-    world.calm(&mut random, 20, |world| versions(world) == [LATEST_VERSION].into())
+    world.run_until(20, |world| versions(world) == [LATEST_VERSION].into())
 }
 
 #[test]
-fn the_version_is_raised_only_when_all_nodes_support_it() -> Told {
-    let (mut world, mut random) = world(3, 8)?;
+fn the_version_is_raised_only_when_all_nodes_support_it() -> TestResult {
+    let mut world = World::new(3, 8)?;
     let old = NodeId(2);
-    world.crash(old, &mut random);
-    world.exchange_program(old, 1);
-    world.start(old, &mut random)?;
-    let raised = world.calm(&mut random, 2000, |world| versions(world).contains(&2));
-    assert!(raised.is_err(), "ten seconds, and an old program is among them");
-    world.crash(old, &mut random);
-    world.exchange_program(old, 2);
-    world.start(old, &mut random)?;
-    world.calm(&mut random, 1000, |world| versions(world) == [2].into())?;
-    world.write(&mut random, 5)?;
+    world.crash(old)?;
+    world.node(old).supports = 1;
+    world.start(old)?;
+    let raised = world.reaches(2000, |world| versions(world).contains(&2))?;
+    assert!(!raised, "ten seconds, and an old program is among them");
+    world.crash(old)?;
+    world.node(old).supports = 2;
+    world.start(old)?;
+    world.run_until(1000, |world| versions(world) == [2].into())?;
+    world.write(5)?;
     // A node that returns with the old program finds a state that it does not support.
-    world.crash(old, &mut random);
-    world.exchange_program(old, 1);
-    let ends = world.start(old, &mut random).and_then(|()| world.write(&mut random, 5));
+    world.crash(old)?;
+    world.node(old).supports = 1;
+    let ends = world.start(old).and_then(|()| world.write(5));
     let error = ends.expect_err("it must not go on");
     assert!(error.contains("version 2"), "{error}");
     Ok(())
@@ -261,13 +263,13 @@ fn the_version_is_raised_only_when_all_nodes_support_it() -> Told {
 
 /// Every node answers reads itself, without relaying them.
 #[test]
-fn a_follower_serves_linearizable_reads_itself() -> Told {
-    let (mut world, mut random) = world(3, 9)?;
-    let leader = world.leader(&mut random)?;
-    world.write(&mut random, 5)?;
+fn a_follower_serves_linearizable_reads_itself() -> TestResult {
+    let mut world = World::new(3, 9)?;
+    let leader = world.leader()?;
+    world.write(5)?;
     let relayed = world.total(|counters| counters.relayed);
     for id in world.ids() {
-        let response = world.ask(&mut random, id, clients::get())?;
+        let response = world.ask(id, clients::get())?;
         assert!(matches!(response, Response::Answer(_)), "{leader}: {response:?}");
     }
     assert_eq!(world.total(|counters| counters.relayed), relayed);
@@ -280,17 +282,14 @@ fn known_bugs_are_detected() {
     for bug in [Bug::NoSessions, Bug::SnapshotAheadOfState, Bug::DivergentApply] {
         let noticed = (0..60u64).find(|seed| {
             let life = || {
-                let mut random = Random::from_seed(*seed);
-                let mut world = World::new(3, &mut random)?;
-                world.bugs = EnabledBug::only(bug);
+                let mut world = World::new(3, *seed)?;
+                world.settings().bugs = EnabledBug::only(bug);
                 for id in world.ids() {
-                    world.crash(id, &mut random);
-                    world.start(id, &mut random)?;
+                    world.crash(id)?;
+                    world.start(id)?;
                 }
-                for _ in 0..2_000 {
-                    world.hostile_step(&mut random)?;
-                }
-                world.peace(&mut random)?;
+                world.run_with_faults(2_500 * MILLI)?;
+                world.heal()?;
                 world.check()
             };
             let lived = std::panic::catch_unwind(life);

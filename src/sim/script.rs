@@ -1,0 +1,107 @@
+//! Scripted runs, in which a test sends the requests and starts the faults.
+//!
+//! A [`Schedule`] fixes its clients and faults in advance. A test of one particular race must react
+//! instead: send a request, wait until the leader has stored it, and crash the leader just then.
+//! Such a test creates a [`Simulation::scripted`], advances it with [`Simulation::run`], and reads
+//! the [`ScriptEvent`]s. The [properties](super::properties) are checked as in any other run.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::node::Node;
+use super::properties::PropertyViolation;
+use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind};
+use super::simulation::{InFlightMessage, Simulation};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::raft::{Message, Raft};
+use kvraft_consensus::types::{NodeId, RequestId, Revision};
+use kvraft_engine::replica::{
+    AdminResult, Counters, Observation, Options, Output, PeerMessage, Response,
+};
+use kvraft_engine::retention::Retention;
+
+/// Settings and events of a scripted run. A test may change the settings at any time.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Script {
+    /// Overrides [`Options::retention`] when a node starts.
+    pub retention: Option<Retention>,
+    /// Overrides [`Options::keep_log_bytes`] when a node starts.
+    pub keep_log_bytes: Option<u64>,
+    /// Node that receives no log entries, but all other messages.
+    pub lose_entries_to: Option<NodeId>,
+    /// Leaves it to the replicas to detect that their states differ.
+    pub allow_divergence: bool,
+    /// Events that the test has not removed yet, oldest first.
+    pub events: Vec<(NodeId, ScriptEvent)>,
+}
+
+/// Event at one node of a scripted run.
+#[derive(Debug)]
+pub enum ScriptEvent {
+    /// The node answered a client while its state had this `revision`.
+    Response { ticket: RequestId, response: Response, revision: Revision },
+    /// The node answered an operator.
+    AdminResult { ticket: RequestId, result: AdminResult },
+    /// The node's log or state machine changed.
+    Observed(Observation<Raft>),
+    /// The node crashed, and lost its counters and these client requests.
+    Crashed { counters: Box<Counters>, unanswered: BTreeSet<RequestId> },
+}
+
+impl Script {
+    pub(crate) fn override_options(&self, options: &mut Options) {
+        options.retention = self.retention.unwrap_or(options.retention);
+        options.keep_log_bytes = self.keep_log_bytes.unwrap_or(options.keep_log_bytes);
+    }
+
+    pub(crate) fn loses(&self, to: NodeId, message: &InFlightMessage) -> bool {
+        self.lose_entries_to == Some(to)
+            && matches!(message, PeerMessage::Consensus(message) if Raft::log_bytes(message) > 0)
+    }
+
+    pub(crate) fn record_output(&mut self, node: &Node, output: &Output<Message>) {
+        let event = match (output, &node.replica) {
+            (Output::Reply { ticket, response }, Some(replica)) => {
+                let revision = replica.status().revision;
+                ScriptEvent::Response { ticket: *ticket, response: response.clone(), revision }
+            }
+            (Output::OrderDone { ticket, result }, _) => {
+                ScriptEvent::AdminResult { ticket: *ticket, result: result.clone() }
+            }
+            _ => return,
+        };
+        self.events.push((node.id, event));
+    }
+
+    pub(crate) fn record_crash(&mut self, node: &Node) {
+        let Some(replica) = &node.replica else { return };
+        let (counters, unanswered) = (Box::new(replica.status().counters), node.asked.clone());
+        self.events.push((node.id, ScriptEvent::Crashed { counters, unanswered }));
+    }
+}
+
+impl Simulation {
+    /// Starts a scripted run. A node that stops itself is not restarted, but fails the run.
+    pub fn scripted(schedule: Schedule, script: Script) -> Result<Simulation, PropertyViolation> {
+        Simulation::create(schedule, false, Some(script))
+    }
+
+    /// Returns the script, if the run has one.
+    pub fn script(&mut self) -> Option<&mut Script> {
+        self.script.as_mut()
+    }
+
+    /// Adds a fault to the schedule and starts it now. Returns its index, with which
+    /// [`Simulation::fault_ends`] ends it early.
+    pub fn start_fault(
+        &mut self,
+        what: SimFaultKind,
+        lasts: Duration,
+    ) -> Result<usize, PropertyViolation> {
+        let index = self.schedule.faults.len();
+        self.schedule.faults.push(Fault { when: FaultTrigger::At(self.now.0), lasts, what });
+        self.fault_begins(index)?;
+        Ok(index)
+    }
+}
