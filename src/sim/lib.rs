@@ -159,8 +159,7 @@ fn begin(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolat
 
 /// Reports a panic as a violation: a node found one of its own invariants broken.
 fn panicked(panic: &(dyn std::any::Any + Send)) -> PropertyViolation {
-    let message = panic.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| panic.downcast_ref::<&str>().copied());
+    let message = kvraft_engine::record::panic_message(panic);
     let how =
         format!("a node stops on a broken invariant: {}", message.unwrap_or("no reason given"));
     PropertyViolation { rule: &soundness::RULE, how }

@@ -12,7 +12,7 @@ use kvraft_consensus::Consensus;
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{NodeId, RequestId};
 use kvraft_engine::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
-use kvraft_engine::storage::LogError;
+use kvraft_engine::storage::{DiskErrorKind, LogError};
 
 /// Event processing of the nodes.
 impl Simulation {
@@ -171,10 +171,7 @@ impl Simulation {
                 self.arrange_wake(node_index);
                 Ok(())
             }
-            Err(
-                fatal @ (Fatal::Outgrown { .. } | Fatal::Diverged { .. } | Fatal::Snapshot { .. }),
-            ) => Err(unsound(format!("node {id} stops: {fatal}"))),
-            Err(fatal) if self.script.is_some() => {
+            Err(fatal) if self.script.is_some() || !is_injected(&fatal) => {
                 Err(unsound(format!("node {id} stops: {fatal}")))
             }
             Err(fatal) => {
@@ -312,3 +309,10 @@ impl Simulation {
 
 /// Time for which a node that stopped by itself stays down.
 const RESTART_DELAY: Duration = Duration::from_millis(300);
+
+/// True for the failures that simulated disks cause. A node that stops for another reason has a
+/// bug.
+fn is_injected(fatal: &Fatal) -> bool {
+    let Fatal::Log(LogError::Disk(error)) = fatal else { return false };
+    matches!(error.kind, DiskErrorKind::SyncFailed | DiskErrorKind::NoSpace)
+}

@@ -80,8 +80,10 @@ impl<D: Disk> SegmentLog<D> {
         };
         if self.fits_here(needed) {
             self.start_group();
-        } else if matches!(self.next,
-            PreparedSegment::Ready { size } if size >= self.next_size(needed))
+        } else if let PreparedSegment::Ready { size } = self.next
+            && size >= self.next_size(needed)
+            // An allocation in progress still needs the file under its temporary name.
+            && self.allocation.is_none()
         {
             self.change_segment();
         }
@@ -116,7 +118,7 @@ impl<D: Disk> SegmentLog<D> {
             PreparedSegment::None if runs_out || waiting.is_some() => {
                 Operation::Create { file, size: wanted }
             }
-            PreparedSegment::Ready { size } if waiting.is_some() && size < wanted => {
+            PreparedSegment::Ready { size } if waiting.is_some() && size < needed => {
                 Operation::Allocate { file, size: wanted }
             }
             _ => return,
