@@ -106,7 +106,7 @@ impl<D: Disk> SegmentLog<D> {
             return;
         }
         let waiting = self.queue.front().map(|first| first.bytes).filter(|b| !self.fits_here(*b));
-        let left = self.current.capacity.saturating_sub(self.current.offset);
+        let left = self.current.capacity.saturating_sub(self.current.offset + self.queue_bytes);
         let ahead = self.largest_write * LARGE_WRITES_AHEAD;
         let runs_out =
             left <= ahead.max(self.current.capacity / 2) || self.current.version < VERSION;

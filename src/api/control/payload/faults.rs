@@ -7,7 +7,7 @@ use crate::control::convert::optional_node;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_engine::chaos::{
     ClusterProgress, DirectedLink, Fault, FaultId, FaultTable, FaultTableEntry, Flap, Healed,
-    Injection, NodeFault,
+    Injection,
 };
 use kvraft_schema::control_capnp as schema;
 

@@ -81,7 +81,7 @@ fn json_has_the_same_fields_and_numbers_are_numbers() {
     assert_eq!((&first["commit"], &first["peer"]), (&17.into(), &1.into()));
     assert_eq!((&first["held_back"], &first["ok"]), (&5.into(), &true.into()));
     assert_eq!(first["why"], "a \"quoted\"\nword");
-    assert!(first["target"].as_str().unwrap().starts_with("kvraft::observe"), "{first}");
+    assert_eq!(first["target"], module_path!());
     assert!(lines[0].starts_with("{\"timestamp\":\"20"), "{}", lines[0]);
     let second: Value = serde_json::from_str(&lines[1]).unwrap();
     assert_eq!(second["message"], "12");
