@@ -134,7 +134,7 @@ build_release() {
     if [ -x "${CARGO_TARGET_DIR:-target}/release/kvnode" ]; then
         say "building (release)"
     else
-        say "building (release): the first build takes about BUILDMIN minutes on two cores"
+        say "building (release): the first build takes about nine minutes on two cores"
     fi
     KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
         ${FEATURES:+--features "$FEATURES"} "$@"

@@ -69,7 +69,6 @@ fn a_restart_resumes_from_the_snapshot() -> TestResult {
 /// transfer, the next attempt succeeds.
 #[test]
 fn a_snapshot_transfer_survives_a_crash_of_either_side() -> TestResult {
-    let mut installed = 0;
     for seed in 0..40 {
         let mut world = World::new(3, seed)?;
         let leader = world.leader()?;
@@ -77,16 +76,19 @@ fn a_snapshot_transfer_survives_a_crash_of_either_side() -> TestResult {
         world.crash(late)?;
         world.write(150)?;
         world.start(late)?;
+        let own_log = world.status(late).ok_or("it is up")?.consensus.last_index;
         // Somewhere between the first chunk and the last entry.
         let steps = world.random.below(25) as u32;
         world.run(steps)?;
         let victim = if world.random.chance(0.7) { late } else { leader };
         world.crash(victim)?;
+        world.start(victim)?;
+        // A snapshot that was durable before the crash is loaded at the start, and not counted.
+        let loaded = world.status(late).ok_or("it is up")?.snapshot_index > own_log;
         world.heal()?;
         world.check()?;
-        installed += world.total(|counters| counters.snapshots_installed);
+        assert!(loaded || world.total(|counters| counters.snapshots_installed) > 0, "seed {seed}");
     }
-    assert!(installed >= 40, "only {installed} installed");
     Ok(())
 }
 
