@@ -159,7 +159,7 @@ impl Model for Register {
             }
         };
         let fits = match (action, answer) {
-            // A failed compare-and-swap must have found another value than the expected one.
+            // A failed compare-and-swap must have found a value other than the expected one.
             (Step::Swap { expected, .. }, Some(CompiledResponse::Found(found))) => {
                 fits && found != expected
             }

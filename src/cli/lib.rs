@@ -2,7 +2,7 @@
 //!
 //! Each command has its own file. A command parses its arguments, calls the library and prints the
 //! result. The state of nodes comes from [`control`](kvraft_api::control), the outcome of requests
-//! from [`client`](kvraft_api::client). This module decides only what users and scripts see. That
+//! from [`client`](kvraft_api::client). This crate decides only what users and scripts see. That
 //! is a contract: the output formats in `output`, the exit codes in `failure` and the fields
 //! documented in the help of each command.
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!     peers ──┐                    ┌──────────── a turn ────────────┐
-//!   clients ──┼──► inbox ──wake──► │ all that waits → handle(…)     │──► sends, to the peers
+//!   clients ──┼──► inbox ──wake──► │ each waiting event: handle(…)  │──► sends, to the peers
 //!      disk ──┘          timer ──► │ once at the end: finish_turn() │──► replies, to the clients
 //!                                  └────────────────────────────────┘
 //! ```

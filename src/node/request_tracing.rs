@@ -5,10 +5,10 @@
 //!    └─ kvraft.write            node 2, a follower                   from its turn to the answer
 //!        ├─ kvraft.relay        to the leader and back
 //!        └─ kvraft.write        node 1, the leader
-//!            ├─ kvraft.append   taken in, and handed to the log
+//!            ├─ kvraft.append   accepted and handed to the log
 //!            ├─ kvraft.disk     until it is on the leader's own disk
 //!            ├─ kvraft.replicate  until a follower has it on its disk, one for each
-//!            ├─ kvraft.commit   until a majority had it (paper §5.3)
+//!            ├─ kvraft.commit   until a majority has it (paper §5.3)
 //!            └─ kvraft.apply    from there until the state machine has answered
 //! ```
 //!

@@ -1,8 +1,8 @@
 //! Task that sends messages to one peer.
 //!
 //! ```text
-//!   event loop ──push──► Outgoing ──take──► deliver ┬─► at most WINDOW under way, each with a
-//!                        (bounded)                  │   deadline; one more for the urgent
+//!   event loop ──push──► SendQueue ─take──► deliver ┬─► at most WINDOW in flight, each with a
+//!                        (bounded)                  │   deadline; one more for urgent messages
 //!                                                   └─► returns: flow control, never evidence
 //! ```
 //!

@@ -8,7 +8,7 @@
 //!
 //! # The rule
 //! A scenario is a file. It contains faults in the syntax of `kvctl chaos`, operators' requests in
-//! that of `kvctl`, and expectations in phrases. This module has no side effects: [`read`]
+//! that of `kvctl`, and expectations in phrases. This crate has no side effects: [`read`]
 //! parses the file, the [`StepScheduler`] determines which step is due, and
 //! [`evaluate`](evaluate::evaluate) evaluates the expectations. The runner (the simulator or `kvctl
 //! chaos run`) reports its observations to the scheduler, performs the steps, and records a

@@ -3,7 +3,7 @@
 //! # The problem
 //! A seed identifies a run only as long as the [generator](super::swarm) draws the same schedule
 //! from it. After one more kind of fault is added, the seed of an earlier failure gives another
-//! run, which fails nowhere.
+//! run, which does not fail.
 //!
 //! # The rule
 //! A file holds the [`Schedule`] itself, as JSON: every fault, every client and all settings.

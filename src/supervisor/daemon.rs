@@ -12,7 +12,7 @@
 //! ```
 //!
 //! No task borrows the state across an `await`. Each task borrows it, changes it, and wakes the
-//! others through two watch channels: `changed` (the state of a node) and `news` (any visible
+//! others through two watch channels: `changed` (the state of a node) and `updates` (any visible
 //! change).
 
 use std::cell::{Cell, RefCell};

@@ -1,8 +1,8 @@
-//! Decoding of text files.
+//! Decoding of text files; parsing and formatting of units.
 //!
 //! Users provide records to import, histories, transactions, scenarios and configuration files. All
 //! these formats are defined in UTF-8, but Windows programs save text with a byte-order mark, or as
-//! UTF-16. All code that reads a user's text file therefore uses this module, which converts these
+//! UTF-16. All code that reads a user's text file therefore uses this crate, which converts these
 //! forms to UTF-8 without a mark.
 //!
 //! Two kinds of input are refused, with the reason. Compressed and binary files are reported as

@@ -19,7 +19,7 @@
 //!   contradictions. A single recorder stamps and writes all lines in one thread
 //!   ([`history_writer`]).
 //! - *An unknown write remains possible forever*, and each one doubles the number of cases for the
-//!   checker. Keys are therefore used for some hundred operations and then left alone
+//!   checker. Keys are therefore used for a few hundred operations and then left alone
 //!   ([`generator`]).
 //! - *A clock that runs fast ends leases too early*, and no store can detect that. A lease that is
 //!   alive during a clock fault therefore has no guaranteed lifetime ([`lease_tracker`]).
@@ -39,7 +39,7 @@
 //! the leaders and the disruptions of the nodes. Each is started and stopped separately, so that a
 //! scenario can combine the same clients with other faults. A [`Trial`] combines them all. If a
 //! [scenario](kvraft_scenario) determines the faults, a [`LiveScenarioRunner`] replaces the
-//! nemesis. The result is a [`TrialRecording`], with a [`TrialResult`] on it.
+//! nemesis. The result is a [`TrialRecording`], judged in a [`TrialResult`].
 //!
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   keys (a thread) ──┐
-//!   ask (a task) ─────┼──► one loop: what is known (view) ──► one screen (draw)
+//!   poll (a task) ────┼──► one loop: what is known (view) ──► one screen (draw)
 //!   running actions ──┘
 //! ```
 //!

@@ -5,11 +5,11 @@
 //! its leases, and a table of client sessions, which applies a retried write only once.
 //!
 //! ```text
-//!   bytes of the log ──► codec ──► Machine ──┬──► Sessions:    seen before? then the old answer
+//!   log entries ──► codec ──► StateMachine ──┬──► Sessions:    saved answers for retried writes
 //!                                            ├──► Store:       keys, their history, leases
 //!                                            └──► ClusterInfo: alarms, member attributes
 //!                                   │ hash: one sum over all, kept up to date
-//!   Query ────────────► codec ──► Machine::query ──► Answer
+//!   Query ────────► codec ──► StateMachine::query ──► Answer
 //! ```
 //!
 //! # Hazards and rules

@@ -6,15 +6,15 @@
 //! tracks it:
 //!
 //! ```text
-//!               a leader is known, elsewhere          the answer
+//!               another replica leads                 the answer
 //!   Waiting ─────────────────────────────► Relayed ──────────────►
 //!      │ ▲                                    │
-//!      │ └────────── it did not take it ──────┘
+//!      │ └─────── the leader refused it ──────┘
 //!      │ this replica leads
 //!      ├──────────► Proposing ─────► Proposed{index, term} ──► applied
 //!      └──────────► Confirming ────► Applying{at} ───────────► answered
 //!                                         │ ▲
-//!                                         ▼ │  of a lease whose end is under way
+//!                                         ▼ │  a decision about its lease is pending
 //!                                       Deciding
 //! ```
 

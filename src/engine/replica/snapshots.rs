@@ -20,7 +20,7 @@
 //!    informed. It marks the snapshot in the log and decides which entries may be deleted.
 //!
 //! ```text
-//!   clone ─► begin, part ─► (durable) part ─► … ─► the log is durable up there? finish
+//!   clone ─► begin, part ─► (durable) part ─► … ─► finish, once the log is durable that far
 //!         ─► SnapshotSaved ─► core ─► Persist{mark} ─► Compact{to} ─► segments, old snapshots go
 //! ```
 //!

@@ -1,6 +1,6 @@
 //! Write path of the log: groups, segment changes, and the allocation of segments ahead of need.
 //!
-//! Each of these is a [`IoChain`]: a sequence of operations, each submitted after the previous one
+//! Each of these is an [`IoChain`]: a sequence of operations, each submitted after the previous one
 //! has succeeded. Only one chain writes at a time, so a group is durable before the next one is
 //! submitted. The durable-offset rule of [`format`](super::format) relies on that. The allocation
 //! of the next segment touches no data of the log, and runs in parallel.
