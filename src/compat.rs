@@ -5,7 +5,7 @@
 //!
 //! Why this file is long: it is one table.
 
-pub use kvraft_api::connections;
+pub use kvraft_api::connection_limit;
 #[cfg(feature = "programs")]
 pub use kvraft_cli as cli;
 pub use kvraft_engine::codec;
@@ -329,12 +329,12 @@ pub mod record {
 
 pub mod replica {
     pub use self::admin as orders;
+    pub use self::attribute_publisher as announcing;
     pub use self::auto_compaction as forgetting;
     pub use self::divergence as agreement;
     pub use self::lease_deadlines as deadlines;
     pub use self::lessor as leases;
     pub use self::member_requests as members;
-    pub use self::publish as announcing;
     pub use self::repair_responder as supply;
     pub use self::snapshot_fetch as fetch;
     pub use self::snapshot_install as install;
@@ -385,9 +385,9 @@ pub mod replica {
         pub use kvraft_engine::replica::pending::{PendingRequest as Pending, RelayFilter as Seen};
     }
 
-    pub mod publish {
-        pub use kvraft_engine::replica::publish::AttributePublisher as Announcing;
-        pub use kvraft_engine::replica::publish::*;
+    pub mod attribute_publisher {
+        pub use kvraft_engine::replica::attribute_publisher::AttributePublisher as Announcing;
+        pub use kvraft_engine::replica::attribute_publisher::*;
     }
 
     pub mod quota {

@@ -37,7 +37,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connections"],
+            &["connection_limit"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kvraft::known_bugs::{Bug, EnabledBug};
 use kvraft::sim::bug_search::search_for;
-use kvraft::sim::saved::SavedRun;
+use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::{self, Coverage, CoverageEvent, Report, SimulationOptions};
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
@@ -95,7 +95,7 @@ fn logs_have_room_for_large_entries_while_they_grow() {
     assert!(dropped < 10, "{dropped} dropped");
 }
 
-/// Regression tests from saved runs. Each file describes its failure: see `kvraft::sim::saved`.
+/// Regression tests from saved runs. Each file describes its failure: see `kvraft::sim::saved_run`.
 #[test]
 fn saved_regression_runs_pass() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lives");

@@ -8,7 +8,7 @@
 //! | metrics, health, logs and traces | [`observe`] | |
 
 pub mod client;
-pub mod connections;
+pub mod connection_limit;
 pub mod control;
 mod deprecated;
 pub mod etcd_client;

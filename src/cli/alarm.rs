@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdConnectOptions};
+use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
 use kvraft_api::etcd_client::pb::{AlarmMember, AlarmType};
@@ -64,7 +64,7 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
         Alarm::List(List { reach }) => (reach, false),
         Alarm::Disarm(Disarm { reach }) => (reach, true),
     };
-    let etcd = etcd::client(global, &reach)?;
+    let etcd = etcd_connection::client(global, &reach)?;
     let active = match etcd.client.alarms().await {
         Ok(active) => active,
         Err(error) => return Err(etcd.explain(error).await),

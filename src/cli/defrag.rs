@@ -5,7 +5,7 @@ use std::time::Instant;
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdConnectOptions};
+use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 
@@ -38,7 +38,7 @@ struct EndpointResult {
 }
 
 pub async fn run(global: &Global, command: Defrag) -> CommandResult {
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let mut endpoints = Vec::new();
     let mut failed = None;
     for client in etcd.client.each() {

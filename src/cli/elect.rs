@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Global;
-use super::etcd::{self, EtcdConnectOptions, key_value, parse_ttl};
+use super::etcd_connection::{self, EtcdConnectOptions, key_value, parse_ttl};
 use super::failure::{CommandResult, Failure};
 use super::held_lease;
 use super::interrupt::Interrupt;
@@ -61,7 +61,7 @@ pub async fn run(global: &Global, command: Elect) -> CommandResult {
 
 async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let attempt = async |lease| etcd.client.campaign(name.clone(), lease, value.clone()).await;
     let (hold, leadership) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
@@ -79,7 +79,7 @@ async fn campaign(global: &Global, command: &Elect, name: Bytes, value: Bytes) -
 
 async fn listen(global: &Global, command: &Elect, name: Bytes) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let mut observer = etcd.client.observe(name);
     loop {
         let observed = tokio::select! {

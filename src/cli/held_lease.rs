@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::Global;
-use super::etcd::EtcdConnection;
+use super::etcd_connection::EtcdConnection;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonKey, format_lease};

@@ -21,7 +21,7 @@ mod del;
 mod doctor;
 mod elect;
 mod env;
-mod etcd;
+mod etcd_connection;
 mod export;
 mod failure;
 mod get;

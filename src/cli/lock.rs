@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::etcd::{self, EtcdConnectOptions, EtcdConnection, parse_ttl};
+use super::etcd_connection::{self, EtcdConnectOptions, EtcdConnection, parse_ttl};
 use super::failure::{CommandResult, Failure};
 use super::held_lease::{self, HeldLease};
 use super::interrupt::Interrupt;
@@ -67,7 +67,7 @@ struct HeldLock {
 pub async fn run(global: &Global, command: Lock) -> CommandResult {
     let name = command.encoding.parse_key(&command.lock)?;
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let attempt = async |lease| etcd.client.lock(name.clone(), lease).await;
     let (held_lease, key) =
         held_lease::acquire(&etcd, command.ttl, &mut interrupt, attempt).await?;
@@ -94,7 +94,7 @@ async fn fencing_token(etcd: &EtcdConnection<'_>, key: &Bytes) -> Result<Revisio
         Ok(response) => response,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let item = response.kvs.into_iter().next().map(etcd::key_value);
+    let item = response.kvs.into_iter().next().map(etcd_connection::key_value);
     match item {
         Some(item) => Ok(item.create_revision),
         None => Err(Failure::failed("the lock was lost before it could be used").next("try again")),

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdConnectOptions, key_value};
+use super::etcd_connection::{self, EtcdConnectOptions, key_value};
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
@@ -65,7 +65,7 @@ struct JsonOutput<'a> {
 pub async fn run(global: &Global, command: Watch) -> CommandResult {
     let keys = command.selection.keys(command.encoding)?;
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let (key, range_end) = keys.to_etcd();
     let mut watcher = etcd.client.watch(WatchOptions {
         key,

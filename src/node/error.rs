@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::lock::LockError;
+use super::directory_lock::LockError;
 use kvraft_api::observe::{HttpError, MetricError};
 use kvraft_api::rpc::TransportError;
 use kvraft_engine::replica::Fatal;

@@ -42,6 +42,7 @@ pub mod clock;
 pub mod control_server;
 #[doc(hidden)]
 pub mod deprecated;
+mod directory_lock;
 mod error;
 pub mod etcd_metrics;
 pub mod event_loop;
@@ -53,7 +54,6 @@ mod init;
 #[cfg(feature = "museum")]
 mod known_bug;
 pub mod link_metrics;
-mod lock;
 mod log_file;
 pub mod metrics;
 pub mod peer_connector;
@@ -72,9 +72,9 @@ pub mod state_change_log;
 pub mod status;
 pub mod watch_metrics;
 
+pub use directory_lock::{DirectoryLock, LockError};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
-pub use lock::{DirectoryLock, LockError};
 pub use log_file::LogFile;
 pub use run::run;
 

@@ -21,7 +21,7 @@
 //! Reading order: [`schedule`] (description of a run), [`swarm`] (from a seed to a schedule),
 //! [`fault_patterns`] (fault sequences that chance would not produce), [`simulation`] (event loop),
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
-//! end), [`trace_logs`] (logs in the trace), [`saved`] (runs in files). The [`scenario_runner`]
+//! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
 //! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
 //!
 //! # Caveats
@@ -32,9 +32,9 @@
 pub mod admin;
 pub mod bug_search;
 pub mod clients;
-pub mod combinations;
 pub mod coverage;
 mod deprecated;
+pub mod fault_combinations;
 pub mod fault_patterns;
 pub mod faults;
 pub mod format;
@@ -43,7 +43,7 @@ pub mod node;
 pub mod node_step;
 pub mod properties;
 mod response;
-pub mod saved;
+pub mod saved_run;
 pub mod scenario_runner;
 pub mod schedule;
 pub mod script;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::saved::{millis, millis_range};
+use super::saved_run::{millis, millis_range};
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::link::Policy;
@@ -262,7 +262,7 @@ pub enum OperatorRequest {
 }
 
 impl Schedule {
-    /// Checks that the schedule can be run, because one [read from a file](super::saved) may
+    /// Checks that the schedule can be run, because one [read from a file](super::saved_run) may
     /// contain anything.
     pub fn validate(&self) -> Result<(), String> {
         let RunSettings { segment_bytes, max_message_bytes, max_in_flight, keys, .. } =

@@ -8,14 +8,14 @@
 //! # The rule
 //! Each seed draws a *profile*: the kinds and number of faults, the behaviour of the network and
 //! the disks, and the clients' workload. A [`Bias`] narrows the choice for a known bug that needs
-//! rare circumstances. [`combinations`](super::combinations) adds faults that cause failures only
-//! together.
+//! rare circumstances. [`combinations`](super::fault_combinations) adds faults that cause failures
+//! only together.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::combinations::combine;
+use super::fault_combinations::combine;
 use super::fault_patterns::FaultPattern;
 use super::schedule::{
     ClientPlan, CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,

@@ -40,7 +40,7 @@ use serde::{Deserialize, Serialize};
 
 use super::daemon::{Inner, Phase, Supervisor};
 use super::process::Identity;
-use super::refused::Refused;
+use super::refusal::Refused;
 use kvraft_api::control::{Action, NodeClient, NodeState, State, unix_millis};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::{

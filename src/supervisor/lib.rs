@@ -44,7 +44,7 @@ mod pause_guard;
 pub mod process;
 mod process_faults;
 pub mod recover;
-mod refused;
+mod refusal;
 mod run;
 mod server;
 pub mod spawn;

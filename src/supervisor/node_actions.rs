@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::daemon::{Phase, Supervisor};
 use super::process;
-use super::refused::Refused;
+use super::refusal::Refused;
 use kvraft_api::control::{Action, State, Stopped};
 use kvraft_consensus::types::NodeId;
 

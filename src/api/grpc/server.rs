@@ -36,7 +36,7 @@ use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::unvectored::Unvectored;
-use crate::connections::{Connection, Connections};
+use crate::connection_limit::{Connection, Connections};
 use crate::observe::{ExtraRoutes, RouteBody, trace};
 
 const LOG_TARGET: &str = "kvraft::grpc::server";

@@ -26,7 +26,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::admission::CallPermit;
-use crate::connections::RequestGuard;
+use crate::connection_limit::RequestGuard;
 
 /// Progress of one connection's client in reading its answers.
 ///

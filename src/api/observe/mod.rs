@@ -18,11 +18,11 @@
 //! Values that are already kept elsewhere, such as a replica's status, are not updated on every
 //! change. They are copied into gauges before each scrape: see [`ProbeSource::refresh`].
 
+mod histogram_alias;
 mod http;
 pub mod log;
 mod process;
 mod registry;
-mod renamed;
 mod static_counters;
 pub mod trace;
 

@@ -15,8 +15,8 @@ use prometheus::{
     IntCounterVec, IntGauge, IntGaugeVec, Opts, TextEncoder,
 };
 
+use super::histogram_alias::RenamedHistogram;
 use super::process::ProcessStats;
-use super::renamed::RenamedHistogram;
 use super::{COMMIT, StaticCounters, StaticHistograms, VERSION};
 
 const LOG_TARGET: &str = "kvraft::observe::registry";

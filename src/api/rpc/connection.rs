@@ -44,7 +44,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::Stream;
-use crate::connections;
+use crate::connection_limit;
 
 /// Bytes read from a stream at once, unless a message needs more.
 const READ_BUFFER: usize = 16 << 10;
@@ -251,7 +251,7 @@ pub struct ConnectionDriver {
     stream: Rc<Stream>,
     outbox: Rc<RefCell<Outbox>>,
     /// Slot among the connections of a listener.
-    slot: Option<Rc<connections::Connection>>,
+    slot: Option<Rc<connection_limit::Connection>>,
 }
 
 impl ConnectionDriver {
@@ -279,7 +279,7 @@ impl ConnectionDriver {
     }
 
     /// Notifies `slot` whenever the other side sends something.
-    pub fn with_slot(self, slot: Rc<connections::Connection>) -> ConnectionDriver {
+    pub fn with_slot(self, slot: Rc<connection_limit::Connection>) -> ConnectionDriver {
         ConnectionDriver { slot: Some(slot), ..self }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::{JoinError, JoinSet};
 
 use super::{Limits, Listener, LogThrottle, serve};
-use crate::connections::Connections;
+use crate::connection_limit::Connections;
 
 const LOG_TARGET: &str = "kvraft::rpc::server";
 
@@ -24,7 +24,7 @@ pub struct ServerOptions {
     /// Kind of clients, for the log: `clients`, `peers`, `operators`.
     pub whom: &'static str,
     /// Maximum number of connections. Beyond it, a new connection is closed at once, unless one
-    /// that was never used [makes room](crate::connections).
+    /// that was never used [makes room](crate::connection_limit).
     pub max_connections: usize,
     /// Limits of each connection.
     pub limits: Limits,

@@ -2,7 +2,7 @@
 
 use super::{LeaseOutput, lease_not_found};
 use crate::Global;
-use crate::etcd::{self, EtcdConnectOptions};
+use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::interrupt::Interrupt;
 use crate::key_encoding::{format_lease, parse_lease};
@@ -34,7 +34,7 @@ pub struct KeepAlive {
 
 pub async fn run(global: &Global, command: KeepAlive) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let asked_at = tokio::time::Instant::now();
     let ttl = match etcd.client.lease_keep_alive_once(command.id).await {
         Ok(ttl) => ttl.ok_or_else(|| lease_not_found(command.id))?,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::Global;
-use super::etcd::{self, EtcdConnectOptions, parse_ttl};
+use super::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonKey, format_lease, parse_lease};
 use super::output::{self, Format};
@@ -145,7 +145,7 @@ fn lease_not_found(id: LeaseId) -> Failure {
 }
 
 async fn grant(global: &Global, command: Grant) -> CommandResult {
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let lease = match etcd.client.lease_grant(command.ttl, command.id.unwrap_or_default()).await {
         Ok(lease) => lease,
         Err(error) => return Err(etcd.explain(error).await),
@@ -160,7 +160,7 @@ async fn grant(global: &Global, command: Grant) -> CommandResult {
 }
 
 async fn revoke(global: &Global, command: Revoke) -> CommandResult {
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     if let Err(error) = etcd.client.lease_revoke(command.id).await {
         return Err(etcd.explain(error).await);
     }
@@ -174,7 +174,7 @@ async fn revoke(global: &Global, command: Revoke) -> CommandResult {
 }
 
 async fn ttl(global: &Global, command: Ttl) -> CommandResult {
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let left = match etcd.client.lease_ttl(command.id, command.keys).await {
         Ok(left) => left.ok_or_else(|| lease_not_found(command.id))?,
         Err(error) => return Err(etcd.explain(error).await),
@@ -198,7 +198,7 @@ async fn ttl(global: &Global, command: Ttl) -> CommandResult {
 }
 
 async fn list(global: &Global, command: List) -> CommandResult {
-    let etcd = etcd::client(global, &command.reach)?;
+    let etcd = etcd_connection::client(global, &command.reach)?;
     let leases = match etcd.client.leases().await {
         Ok(leases) => leases,
         Err(error) => return Err(etcd.explain(error).await),

@@ -16,7 +16,7 @@ use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::units;
 use kvraft_consensus::known_bugs::Bug;
-use kvraft_sim::saved::SavedRun;
+use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_sim::{Report, Schedule, SimulationOptions};
 

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::admin::AdminRequests;
 use super::apply::Backlog;
+use super::attribute_publisher::AttributePublisher;
 use super::auto_compaction::AutoCompactor;
 use super::divergence::DivergenceDetector;
 use super::lessor::Lessor;
 use super::member_requests::{Membership, is_member};
 use super::pending::{self, PendingRequest, PendingRequests, RelayFilter};
-use super::publish::AttributePublisher;
 use super::quota::QuotaGuard;
 use super::relay::Relays;
 use super::repair_responder::{ReadRecipient, SnapshotReads};

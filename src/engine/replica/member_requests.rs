@@ -9,8 +9,9 @@
 //! # The rule
 //! A change is a [`Request`](super::Request). So it reaches the leader like a write, and gets one
 //! true response. The leader checks it against its own view of the members: which ones are
-//! reachable and for how long, which ones have ever started (and [announced](super::publish)
-//! themselves), and which ones are behind. It then requests the change like an operator.
+//! reachable and for how long, which ones have ever started (and
+//! [announced](super::attribute_publisher) themselves), and which ones are behind. It then requests
+//! the change like an operator.
 //!
 //! - The ID of a new member is one above the highest ID ever used
 //!   ([`cluster_info`](crate::kv::cluster_info)).

@@ -26,24 +26,24 @@
 mod active;
 pub mod admin;
 pub mod apply;
+pub mod attribute_publisher;
 pub mod auto_compaction;
 pub mod divergence;
 mod effects;
+mod latency_samples;
 pub mod lease_deadlines;
 pub mod lease_keep_alive;
 pub mod lessor;
 pub mod member_requests;
 mod message;
-mod observe;
+mod observation;
 pub mod pending;
-pub mod publish;
 pub mod quota;
 mod recorder;
 pub mod relay;
 pub mod repair;
 pub mod repair_responder;
 mod request;
-mod samples;
 mod serve;
 pub mod snapshot_fetch;
 pub mod snapshot_install;
@@ -53,13 +53,13 @@ mod status;
 mod tests;
 pub mod upgrade;
 
+pub use latency_samples::{Samples, Stopwatch};
 pub use member_requests::{MemberRefusal, MemberRequest, MemberResult};
 pub use message::*;
-pub use observe::Observation;
+pub use observation::Observation;
 pub use pending::Stage;
 pub use recorder::Recorder;
 pub use request::*;
-pub use samples::{Samples, Stopwatch};
 pub use status::*;
 
 use crate::kv::{Announcement, StateMachine, StateMachineOptions};
@@ -100,8 +100,8 @@ pub struct Options {
     pub retention: Retention,
     /// Limit for the stored data: see [`quota`].
     pub quota: Quota,
-    /// Name and client URLs that this replica publishes: see [`publish`]. `None` publishes
-    /// nothing.
+    /// Name and client URLs that this replica publishes: see [`attribute_publisher`]. `None`
+    /// publishes nothing.
     pub announcement: Option<Announcement>,
     /// Settings of the state machine.
     pub machine: StateMachineOptions,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{RefusalBody, error_response, json};
 use crate::daemon::Supervisor;
-use crate::refused::Refused;
+use crate::refusal::Refused;
 use kvraft_api::control::Action;
 use kvraft_api::observe::RouteBody;
 use kvraft_consensus::types::NodeId;

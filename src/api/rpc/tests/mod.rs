@@ -317,7 +317,7 @@ fn an_unused_connection_is_evicted() {
         let mut silent = connect(&fixture.address).await.unwrap();
         until(|| fixture.counters.open.get() == 1).await;
         tokio::time::pause();
-        tokio::time::advance(crate::connections::FIRST_REQUEST_GRACE).await;
+        tokio::time::advance(crate::connection_limit::FIRST_REQUEST_GRACE).await;
         tokio::time::resume();
         let stream = connect(&fixture.address).await.unwrap();
         let (client, _connection) = Connection::open::<client::Client>(stream, Limits::default());

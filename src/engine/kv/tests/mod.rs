@@ -13,7 +13,7 @@ mod snapshot;
 mod sweeping;
 mod transaction;
 mod version;
-mod visits;
+mod visit_limits;
 
 use bytes::Bytes;
 use proptest::prelude::*;
