@@ -29,7 +29,8 @@ fn pending_requests_fire_an_alert() {
         // One sync outlasts the alert's window. Shorter ones empty the queue now and then, which
         // restarts the window.
         it.ok("chaos disk slow 1 15s");
-        for client in clients.iter().cycle().take(clients.len() * options.max_in_flight).cloned() {
+        for client in clients.iter().cycle().take(clients.len() * options.max_in_flight) {
+            let client = client.clone();
             spawn_local(async move { while client.put("key", "value").await.is_ok() {} });
         }
         let waiting = spawn_blocking(|| {
