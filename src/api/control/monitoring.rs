@@ -15,7 +15,8 @@ use kvraft_consensus::types::NodeId;
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Time windows for rates, and for how long a condition must hold before an alert fires.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 #[serde(rename_all = "kebab-case")]
 pub enum AlertWindows {
     /// Minutes, for operators on call
