@@ -5,5 +5,7 @@
 
 need_build_tools
 need_component clippy clippy
-cargo clippy --locked --workspace --features otel --lib --bins --test request_path -- -D warnings
+# No other step compiles the feature `museum`.
+cargo clippy --locked --workspace --features otel,museum --lib --bins --test request_path \
+    -- -D warnings
 cargo test --locked --workspace --features otel --test request_path

@@ -23,8 +23,8 @@ use std::time::SystemTime;
 
 use kvraft_api::observe::trace::export::{self, Span, SpanRole};
 use kvraft_consensus::raft::Raft;
-use kvraft_consensus::types::{LogIndex, NodeId, Term, Ticket, TraceContext};
-use kvraft_engine::replica::{Replica, Stage, Traced};
+use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
+use kvraft_engine::replica::{Replica, Stage, TracedRequest};
 use kvraft_engine::storage::Disk;
 
 /// Open traces of one node.
@@ -34,10 +34,10 @@ pub struct RequestTracer {
     open: BTreeMap<u64, RequestTrace>,
 }
 
-/// Traced request in flight, and the times at which it reached its stages.
+/// TracedRequest request in flight, and the times at which it reached its stages.
 #[derive(Debug)]
 struct RequestTrace {
-    last: Traced,
+    last: TracedRequest,
     began: SystemTime,
     relayed: Option<(NodeId, SystemTime)>,
     proposed: Option<(LogIndex, Term, SystemTime)>,
@@ -108,7 +108,7 @@ impl RequestTracer {
 }
 
 impl RequestTrace {
-    fn new(last: Traced, began: SystemTime) -> RequestTrace {
+    fn new(last: TracedRequest, began: SystemTime) -> RequestTrace {
         RequestTrace {
             last,
             began,
@@ -122,7 +122,7 @@ impl RequestTrace {
         }
     }
 
-    fn advance(&mut self, traced: Traced, now: SystemTime) {
+    fn advance(&mut self, traced: TracedRequest, now: SystemTime) {
         match traced.stage {
             Stage::Relayed { to, .. } => _ = self.relayed.get_or_insert((to, now)),
             Stage::Proposed { index, term } => {
@@ -196,7 +196,7 @@ pub fn trace_read(
     let Some(parent) = parent.filter(|parent| parent.sampled && export::is_enabled()) else {
         return;
     };
-    let own = parent.part_of(node, Ticket(rand::random()));
+    let own = parent.part_of(node, RequestId(rand::random()));
     let inside = Span {
         name: "kvraft.confirm",
         side: SpanRole::Inside,
