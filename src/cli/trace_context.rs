@@ -18,7 +18,7 @@ pub async fn traced<C: Future>(command: C) -> C::Output {
 /// Runs `command` within the trace named by the environment, or starts a new trace, and exports its
 /// span.
 #[cfg(feature = "otel")]
-pub async fn followed<C: Future>(command: C) -> C::Output {
+pub async fn traced<C: Future>(command: C) -> C::Output {
     use std::time::SystemTime;
 
     use trace::export::{self, Span, SpanRole};
