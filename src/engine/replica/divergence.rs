@@ -26,6 +26,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::member_requests::is_member;
 use super::{ActiveReplica, Fatal, Output, PeerMessage, Replica};
 use crate::storage::Disk;
 use kvraft_consensus::Consensus;
@@ -87,6 +88,9 @@ impl DivergenceDetector {
             true => Some(*own),
             false => self.peers.get(voter)?.get(&index).copied(),
         };
+        if voters.iter().filter_map(hashes).all(|hash| hash == *own) {
+            return HashComparison::NotDiverged;
+        }
         let mut counts: BTreeMap<u128, usize> = BTreeMap::new();
         voters.iter().filter_map(hashes).for_each(|hash| *counts.entry(hash).or_default() += 1);
         let Some((most, count)) = counts.iter().max_by_key(|(_, count)| **count) else {
@@ -140,7 +144,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 
     /// Handles another replica's hash of the state at `index`.
     pub(super) fn on_state_hash(&mut self, from: NodeId, index: LogIndex, hash: u128) {
-        if !self.divergence.is_due(index) || !self.configuration.members().contains(&from) {
+        if !self.divergence.is_due(index) || !is_member(&self.configuration, from) {
             return;
         }
         if self.divergence.record(from, index, hash)

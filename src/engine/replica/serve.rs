@@ -232,12 +232,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.step(now, Input::Read { ticket });
             }
             (Some(id), Request::Write { command }) if id == self.id => {
-                if let Some((index, term)) = self.pending.unapplied.find(command) {
+                let (command, revokes) = (command.clone(), pending.revokes);
+                if let Some((index, term)) = self.pending.unapplied.find(&command) {
                     self.counters.retries_waiting += 1;
                     self.pending.advance(ticket, Stage::Proposed { index, term });
                     return;
                 }
-                let (command, revokes) = (command.clone(), pending.revokes);
                 if let Some(lease) = revokes {
                     self.on_client_revoke(now, ticket, lease);
                 }

@@ -22,6 +22,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::member_requests::is_member;
 use super::{ActiveReplica, Output, PeerMessage};
 use crate::kv::Operation;
 use crate::storage::Disk;
@@ -85,7 +86,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 
     /// Records the version that a member's program supports.
     pub(super) fn on_supported_version(&mut self, now: Instant, from: NodeId, version: u16) {
-        if !self.configuration.members().contains(&from) {
+        if !is_member(&self.configuration, from) {
             return;
         }
         let before = self.upgrade.reports.insert(from, (version, now));

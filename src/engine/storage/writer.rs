@@ -113,13 +113,12 @@ impl<D: Disk> SegmentLog<D> {
         let usual = self.options.segment_bytes;
         let needed = self.next_size(waiting.unwrap_or(0));
         let wanted = needed.max(usual).max(self.next_size(ahead).min(2 * usual));
-        let file = NEXT_FILE.to_owned();
         let operation = match self.next {
             PreparedSegment::None if runs_out || waiting.is_some() => {
-                Operation::Create { file, size: wanted }
+                Operation::Create { file: NEXT_FILE.into(), size: wanted }
             }
             PreparedSegment::Ready { size } if waiting.is_some() && size < needed => {
-                Operation::Allocate { file, size: wanted }
+                Operation::Allocate { file: NEXT_FILE.into(), size: wanted }
             }
             _ => return,
         };

@@ -26,19 +26,32 @@
 //! leads before it has applied them, it may append a command again. The session makes this
 //! harmless.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::Occupied;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
 
 use crate::kv::{Command, SessionId, SessionStamp};
 use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, Payload, Persist};
 
+/// Maximum number of unindexed commands, and the maximum size of each. They stay in memory even if
+/// the log has dropped them from its cache.
+const MAX_UNINDEXED: usize = 1024;
+const MAX_UNINDEXED_BYTES: usize = 4096;
+
+/// Session and sequence number of a command.
+type CommandId = (SessionId, u64);
+
 /// Unapplied commands in the log that belong to sessions.
 #[derive(Debug, Default)]
 pub struct Unapplied {
-    /// Position and stamp of each command, by session and sequence number. Of several copies, only
-    /// the last is listed.
-    commands: BTreeMap<(SessionId, u64), (LogIndex, Term, SessionStamp)>,
-    entries: BTreeMap<LogIndex, (SessionId, u64)>,
+    /// Position and stamp of each indexed command. Of several copies, only the last is listed.
+    commands: BTreeMap<CommandId, (LogIndex, Term, SessionStamp)>,
+    /// The indexed commands in log order.
+    entries: VecDeque<(LogIndex, CommandId)>,
+    /// The commands after them. The next search indexes them, so followers rarely pay for it.
+    unindexed: VecDeque<(LogIndex, Term, Bytes)>,
 }
 
 impl Unapplied {
@@ -58,37 +71,50 @@ impl Unapplied {
     }
 
     /// Adds the command of the entry at `index`.
-    pub fn appended(&mut self, index: LogIndex, term: Term, command: &[u8]) {
-        if let Some(stamp) = Command::stamp(command) {
-            let key = (stamp.id, stamp.sequence);
-            self.entries.insert(index, key);
-            self.commands.insert(key, (index, term, stamp));
+    fn appended(&mut self, index: LogIndex, term: Term, command: &Bytes) {
+        self.unindexed.push_back((index, term, command.clone()));
+        if self.unindexed.len() > MAX_UNINDEXED || command.len() > MAX_UNINDEXED_BYTES {
+            self.update_index();
+        }
+    }
+
+    fn update_index(&mut self) {
+        for (index, term, command) in self.unindexed.drain(..) {
+            if let Some(stamp) = Command::stamp(&command) {
+                let key = (stamp.id, stamp.sequence);
+                self.entries.push_back((index, key));
+                self.commands.insert(key, (index, term, stamp));
+            }
         }
     }
 
     /// Removes the commands of all entries from `index` on.
     fn removed(&mut self, index: LogIndex) {
-        for (index, key) in self.entries.split_off(&index) {
-            self.forget(index, key);
+        self.unindexed.retain(|(at, ..)| *at < index);
+        while let Some((at, key)) = self.entries.pop_back_if(|(at, _)| *at >= index) {
+            self.forget(at, key);
         }
     }
 
     /// Removes the commands of all entries up to `index`, which have been applied.
     pub fn applied(&mut self, index: LogIndex) {
-        while let Some(first) = self.entries.first_entry().filter(|entry| *entry.key() <= index) {
-            let (index, key) = first.remove_entry();
-            self.forget(index, key);
+        while self.unindexed.pop_front_if(|(at, ..)| *at <= index).is_some() {}
+        while let Some((at, key)) = self.entries.pop_front_if(|(at, _)| *at <= index) {
+            self.forget(at, key);
         }
     }
 
-    fn forget(&mut self, index: LogIndex, key: (SessionId, u64)) {
-        if self.commands.get(&key).is_some_and(|(at, ..)| *at == index) {
-            self.commands.remove(&key);
+    fn forget(&mut self, index: LogIndex, key: CommandId) {
+        if let Occupied(command) = self.commands.entry(key)
+            && command.get().0 == index
+        {
+            command.remove();
         }
     }
 
     /// Returns the index and term of the entry that contains the same command.
-    pub fn find(&self, command: &[u8]) -> Option<(LogIndex, Term)> {
+    pub fn find(&mut self, command: &[u8]) -> Option<(LogIndex, Term)> {
+        self.update_index();
         if self.commands.is_empty() {
             return None;
         }
@@ -102,8 +128,6 @@ impl Unapplied {
 mod retries;
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
     use crate::kv::Operation;
     use kvraft_consensus::types::WriteId;
@@ -124,19 +148,32 @@ mod tests {
             unapplied.appended(LogIndex(index), TERM, &command(session, sequence, 0));
         }
         unapplied.appended(LogIndex(8), TERM, &command(0, 0, 0));
-        let find = |unapplied: &Unapplied, session, sequence| {
+        let find = |unapplied: &mut Unapplied, session, sequence| {
             unapplied.find(&command(session, sequence, 0)).map(|(index, _)| index.0)
         };
-        assert_eq!(find(&unapplied, 1, 2), Some(6));
-        assert_eq!(find(&unapplied, 1, 3), None);
-        assert_eq!(find(&unapplied, 0, 0), None, "without a session, each is a new one");
+        assert_eq!(find(&mut unapplied, 1, 2), Some(6));
+        assert_eq!(find(&mut unapplied, 1, 3), None);
+        assert_eq!(find(&mut unapplied, 0, 0), None, "without a session, each is a new one");
         assert_eq!(unapplied.find(&command(1, 2, 1)), None, "its stamp differs");
         unapplied.appended(LogIndex(9), TERM, &command(1, 1, 0));
         unapplied.applied(LogIndex(6));
-        assert_eq!(find(&unapplied, 1, 1), Some(9), "the last copy");
-        assert_eq!(find(&unapplied, 1, 2), None);
+        assert_eq!(find(&mut unapplied, 1, 1), Some(9), "the last copy");
+        assert_eq!(find(&mut unapplied, 1, 2), None);
         unapplied.applied(LogIndex(9));
         assert!(unapplied.commands.is_empty() && unapplied.entries.is_empty());
+    }
+
+    #[test]
+    fn a_follower_holds_a_bounded_number_of_commands_and_forgets_none() {
+        let (mut unapplied, last) = (Unapplied::default(), 3 * MAX_UNINDEXED as u64);
+        for index in 1..=last {
+            unapplied.appended(LogIndex(index), TERM, &command(1, index, 0));
+            assert!(unapplied.unindexed.len() <= MAX_UNINDEXED);
+        }
+        unapplied.applied(LogIndex(10));
+        unapplied.removed(LogIndex(last / 2));
+        let found = (1..=last).filter(|index| unapplied.find(&command(1, *index, 0)).is_some());
+        assert!(found.eq(11..last / 2));
     }
 
     /// Another leader replaces the entries with its own.
@@ -158,7 +195,7 @@ mod tests {
         let first = vec![entry(4, TERM, 1), entry(5, TERM, 2), entry(6, TERM, 3)];
         unapplied.log_changes(&persist(None, first));
         unapplied.log_changes(&persist(Some(LogIndex(5)), vec![entry(5, Term(4), 4)]));
-        let find = |sequence| unapplied.find(&command(1, sequence, 0));
+        let mut find = |sequence| unapplied.find(&command(1, sequence, 0));
         assert_eq!(find(1), Some((LogIndex(4), TERM)));
         assert_eq!((find(2), find(3)), (None, None));
         assert_eq!(find(4), Some((LogIndex(5), Term(4))));
