@@ -83,10 +83,10 @@ impl Store {
         lease: &Lease,
     ) {
         let keys: Cow<Tree<()>> = match self.is_finished() {
-            true => Cow::Borrowed(&lease.keys),
+            true => Cow::Borrowed(lease.keys.tree()),
             false => {
                 let is_attached = |it: &&(InlineKey, ())| self.is_attached(it.0.as_bytes(), id);
-                Cow::Owned(lease.keys.iter().filter(is_attached).cloned().collect())
+                Cow::Owned(lease.keys.tree().iter().filter(is_attached).cloned().collect())
             }
         };
         if self.deletes_at_once(keys.len()) {

@@ -15,8 +15,7 @@ use imbl::OrdMap;
 
 use std::ops::Bound;
 
-use super::inline_key::InlineKey;
-use super::tree::Tree;
+use super::LeaseKeys;
 use crate::kv::hash::{self, Digest};
 use crate::kv::{LeaseCheckpoint, LeaseStatus, Refusal};
 use kvraft_consensus::types::LeaseId;
@@ -35,7 +34,7 @@ pub struct Lease {
     pub granted: u64,
     /// Seconds left at the last checkpoint; zero means the whole time.
     pub remaining: u64,
-    pub keys: Tree<()>,
+    pub keys: LeaseKeys,
 }
 
 impl Lease {
@@ -101,7 +100,7 @@ impl Leases {
             lease.keys.remove(key);
         }
         if let Some(lease) = self.by_id.get_mut(&to) {
-            lease.keys.insert(InlineKey::from(key), ());
+            lease.keys.insert(key.clone());
         }
     }
 

@@ -18,6 +18,7 @@ mod inline_key;
 mod key_index;
 mod key_version;
 mod lease;
+mod lease_keys;
 mod old_versions;
 mod query;
 mod range;
@@ -35,6 +36,7 @@ use inline_key::InlineKey;
 use key_index::{KeyIndex, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
+pub use lease_keys::LeaseKeys;
 pub use restore::StoredChange;
 pub use revision_log::{Position, RevisionLog, SWEEP_PER_ENTRY};
 

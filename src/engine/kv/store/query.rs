@@ -54,7 +54,8 @@ impl Store {
         let is_attached = |(key, ()): &&(InlineKey, ())| {
             self.is_finished() || self.is_attached(key.as_bytes(), id)
         };
-        for (key, ()) in lease.keys.range(rest).take_while(|_| with_keys).filter(is_attached) {
+        for (key, ()) in lease.keys.tree().range(rest).take_while(|_| with_keys).filter(is_attached)
+        {
             let key = key.as_bytes();
             payload += key.len() + ITEM_OVERHEAD_BYTES;
             more = payload > MAX_ANSWER_PAYLOAD_BYTES && !status.keys.is_empty();
@@ -64,8 +65,10 @@ impl Store {
             status.keys.push(Bytes::copy_from_slice(key));
         }
         let count = match self.is_finished() {
-            true => lease.keys.len(),
-            false => lease.keys.iter().take_while(|_| keep_going()).filter(is_attached).count(),
+            true => lease.keys.tree().len(),
+            false => {
+                lease.keys.tree().iter().take_while(|_| keep_going()).filter(is_attached).count()
+            }
         };
         let (count, leases) = (count as u64, vec![status]);
         Ok(Answer { count, more, leases, ..Answer::default() })
