@@ -6,23 +6,26 @@ use super::{RESTART_DELAY, SimScenarioRunner};
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_engine::chaos::{NodeFault, NodeSelector};
 use kvraft_scenario::action::{AdminStep, StepAction};
 
 /// Delay before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Task that may take several requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PendingAction {
-    Transfer { from: Option<NodeId>, to: Option<NodeId> },
-    Join { node: NodeId, learner: bool },
-    Promote { node: NodeId },
-    Remove { node: NodeId },
+/// Step that may take several requests. Its selector was resolved when it began.
+#[derive(Clone, Debug)]
+pub struct PendingStep {
+    step: AdminStep,
+    /// Node that the step names or adds.
+    node: Option<NodeId>,
+    /// Leader when the step began.
+    leader: Option<NodeId>,
+    /// Time of the next request.
+    due: Instant,
 }
 
-/// Next action for a task.
+/// Next action for a step.
 enum Next {
     Done,
     /// Another event must happen first.
@@ -45,6 +48,8 @@ impl Simulation {
             let nodes = view.resolve_all(&[who])?;
             nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
         };
+        let (leader, due) = (view.leader, self.now);
+        let pending = |node| PendingStep { step: order.clone(), node, leader, due };
         let planned: Result<(), String> = match order {
             AdminStep::Kill { nodes } | AdminStep::Restart { nodes } => {
                 indexes(nodes).map(|indexes| {
@@ -82,24 +87,17 @@ impl Simulation {
                 }
                 Err(why) => Err(why),
             },
-            AdminStep::Transfer { to } => to.map(one).transpose().map(|to| {
-                let action = PendingAction::Transfer { from: view.leader, to };
-                runner.pending_actions.push((action, self.now));
-            }),
-            AdminStep::Add { learner } => {
-                let joined = runner.joins_begun();
-                let node = NodeId(runner.scenario.nodes + joined + 1);
-                runner
-                    .pending_actions
-                    .push((PendingAction::Join { node, learner: *learner }, self.now));
+            AdminStep::Transfer { to } => {
+                to.map(one).transpose().map(|to| runner.pending_steps.push(pending(to)))
+            }
+            AdminStep::Add { .. } => {
+                let node = NodeId(runner.scenario.nodes + runner.joins_begun() + 1);
+                runner.pending_steps.push(pending(Some(node)));
                 Ok(())
             }
-            AdminStep::Promote { node } => one(*node).map(|node| {
-                runner.pending_actions.push((PendingAction::Promote { node }, self.now))
-            }),
-            AdminStep::Remove { node } => one(*node).map(|node| {
-                runner.pending_actions.push((PendingAction::Remove { node }, self.now))
-            }),
+            AdminStep::Promote { node } | AdminStep::Remove { node } => {
+                one(*node).map(|node| runner.pending_steps.push(pending(Some(node))))
+            }
             AdminStep::Snapshot => {
                 for id in view.all {
                     self.send_admin_request(OperatorRequest::Snapshot {
@@ -118,28 +116,24 @@ impl Simulation {
         self.nodes[index].paused -= pauses;
     }
 
-    /// Repeats the requests of unfinished tasks.
-    pub(super) fn retry_pending_actions(
-        &mut self,
-        runner: &mut SimScenarioRunner,
-    ) -> PropertyResult {
-        let now = self.now;
-        for (action, ask) in std::mem::take(&mut runner.pending_actions) {
-            let ask = match self.next_request(action) {
+    /// Repeats the requests of unfinished steps.
+    pub(super) fn retry_pending_steps(&mut self, runner: &mut SimScenarioRunner) -> PropertyResult {
+        for mut pending in std::mem::take(&mut runner.pending_steps) {
+            match self.next_request(&pending) {
                 Next::Done => continue,
-                Next::Ask(request) if ask <= now => {
+                Next::Ask(request) if pending.due <= self.now => {
                     self.send_admin_request(request)?;
-                    now + RETRY_INTERVAL
+                    pending.due = self.now + RETRY_INTERVAL;
                 }
-                Next::Ask(_) | Next::Wait => ask,
-            };
-            runner.pending_actions.push((action, ask));
+                Next::Ask(_) | Next::Wait => {}
+            }
+            runner.pending_steps.push(pending);
         }
         Ok(())
     }
 
-    /// Returns the next action for a task.
-    fn next_request(&self, action: PendingAction) -> Next {
+    /// Returns the next action for a step.
+    fn next_request(&self, pending: &PendingStep) -> Next {
         let members = &self.members.1;
         let promote = |node: NodeId| match members.learners.iter().position(|it| *it == node) {
             Some(nth) => Next::Ask(OperatorRequest::Promote { nth: nth as u64 }),
@@ -148,23 +142,23 @@ impl Simulation {
             None => Next::Wait,
         };
         let unless = |is_done: bool, request| if is_done { Next::Done } else { Next::Ask(request) };
-        match action {
-            PendingAction::Transfer { from, to } => {
+        match (&pending.step, pending.node) {
+            (AdminStep::Transfer { .. }, to) => {
                 let leader = self.leading();
-                let is_done = if to.is_some() { leader == to } else { leader != from };
+                let is_done = if to.is_some() { leader == to } else { leader != pending.leader };
                 unless(is_done, OperatorRequest::Transfer { to: to.map(Target::Node) })
             }
-            PendingAction::Join { node, .. } if !members.members().contains(&node) => {
+            (AdminStep::Add { .. }, Some(node)) if !members.members().contains(&node) => {
                 Next::Ask(OperatorRequest::AddLearner)
             }
-            PendingAction::Join { node, learner: false } | PendingAction::Promote { node } => {
+            (AdminStep::Add { learner: false } | AdminStep::Promote { .. }, Some(node)) => {
                 promote(node)
             }
-            PendingAction::Join { .. } => Next::Done,
-            PendingAction::Remove { node } => {
+            (AdminStep::Remove { .. }, Some(node)) => {
                 let is_gone = !members.members().contains(&node);
                 unless(is_gone, OperatorRequest::Remove { target: Target::Node(node) })
             }
+            _ => Next::Done,
         }
     }
 }

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::admin::PendingAction;
+use self::admin::PendingStep;
 use super::properties::{PropertyResult, PropertyViolation};
 use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_consensus::Consensus;
@@ -46,8 +46,8 @@ pub struct SimScenarioRunner {
     faults: u64,
     /// Indexes of the stopped nodes.
     stopped: BTreeSet<usize>,
-    /// Unfinished tasks of operators, with the time of the next request.
-    pending_actions: Vec<(PendingAction, Instant)>,
+    /// Operators' steps that have begun and are not complete.
+    pending_steps: Vec<PendingStep>,
     /// Time of the latest reading of the commit index, its result, and the result before it.
     commit_samples: (Instant, LogIndex, LogIndex),
     /// Time at which a fault next changes by itself, in milliseconds of simulated time.
@@ -75,7 +75,7 @@ impl SimScenarioRunner {
             touched: Instant::default(),
             faults: 0,
             stopped: BTreeSet::new(),
-            pending_actions: Vec::new(),
+            pending_steps: Vec::new(),
             commit_samples: (Instant::default(), LogIndex(0), LogIndex(0)),
             changes_at: None,
             jumps: BTreeMap::new(),
@@ -158,7 +158,7 @@ impl Simulation {
             runner.touch(self.now, observation.now);
         }
         self.advance_periodic_faults(runner)?;
-        self.retry_pending_actions(runner)?;
+        self.retry_pending_steps(runner)?;
         let scenario = Arc::clone(&runner.scenario);
         if let Some(index) = runner.scheduler.due(&scenario, &observation) {
             match self.begin_step(runner, index, &scenario.steps[index])? {
@@ -236,7 +236,7 @@ impl Simulation {
     pub fn end_the_scenario(&mut self) -> PropertyResult {
         let Some(mut runner) = self.stage.take() else { return Ok(()) };
         runner.timeline.lasted = self.schedule.duration;
-        runner.pending_actions.clear();
+        runner.pending_steps.clear();
         let healed = self.heal_injected(&mut runner);
         for index in std::mem::take(&mut runner.stopped) {
             self.nodes[index].held_down -= 1;
