@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+/// Memory allocator. With the system's, `bench` and `sim` spend an eighth of their time in it.
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> ExitCode {
     kvraft::cli::main()
 }
