@@ -39,12 +39,12 @@ pub struct Connections {
     limit: usize,
     idle: Duration,
     /// Open connections in the order in which they were accepted.
-    open: RefCell<BTreeMap<u64, Rc<State>>>,
+    open: RefCell<BTreeMap<u64, Rc<LimitState>>>,
     next_number: Cell<u64>,
 }
 
 #[derive(Debug)]
-struct State {
+struct LimitState {
     /// Start of the current idle time. Only valid while `requests` is zero.
     idle_since: Cell<Instant>,
     was_used: Cell<bool>,
@@ -58,13 +58,13 @@ struct State {
 #[derive(Debug)]
 pub struct Connection {
     number: u64,
-    state: Rc<State>,
+    state: Rc<LimitState>,
     connections: Rc<Connections>,
 }
 
 /// Request in progress, which ends when this is dropped. Meanwhile the connection is not idle.
 #[derive(Debug)]
-pub struct RequestGuard(Rc<State>);
+pub struct RequestGuard(Rc<LimitState>);
 
 impl Connections {
     /// Creates a limit of `limit` connections. A connection may be closed once it has had no
@@ -79,7 +79,7 @@ impl Connections {
         if self.len() - self.closing_count() >= self.limit && !self.make_room() {
             return None;
         }
-        let state = Rc::new(State {
+        let state = Rc::new(LimitState {
             idle_since: Cell::new(Instant::now()),
             was_used: Cell::new(false),
             requests: Cell::new(0),
@@ -119,7 +119,7 @@ impl Connections {
         self.open.borrow().is_empty()
     }
 
-    fn eviction_candidate(&self) -> Option<Rc<State>> {
+    fn eviction_candidate(&self) -> Option<Rc<LimitState>> {
         let open = self.open.borrow();
         let quiet = open.values().filter(|it| {
             let least = if it.was_used.get() { self.idle } else { FIRST_REQUEST_GRACE };

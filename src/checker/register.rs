@@ -63,7 +63,7 @@ struct Register {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum RegisterStep {
     Get,
     Set(State),
     Append(Bytes),
@@ -100,16 +100,16 @@ impl Register {
     fn compile(
         &self,
         operation: &Operation<Action, RegisterResponse>,
-    ) -> Operation<Step, CompiledResponse> {
+    ) -> Operation<RegisterStep, CompiledResponse> {
         let action = match &operation.action {
-            Action::Get => Step::Get,
-            Action::Put(value) => Step::Set(self.values.state(Some(value))),
-            Action::Delete => Step::Set(State::Absent),
-            Action::Append(more) => Step::Append(more.clone()),
+            Action::Get => RegisterStep::Get,
+            Action::Put(value) => RegisterStep::Set(self.values.state(Some(value))),
+            Action::Delete => RegisterStep::Set(State::Absent),
+            Action::Append(more) => RegisterStep::Append(more.clone()),
             Action::CompareAndSwap { expected, value } => {
                 let (expected, value) =
                     (self.values.state(expected.as_ref()), self.values.state(value.as_ref()));
-                Step::Swap { expected, value }
+                RegisterStep::Swap { expected, value }
             }
         };
         let answer = |response: &RegisterResponse| match response {
@@ -130,7 +130,7 @@ impl Register {
 
 impl Model for Register {
     type State = State;
-    type Action = Step;
+    type Action = RegisterStep;
     type Result = CompiledResponse;
     /// Facets are not needed for a single key.
     type Facet = ();
@@ -142,25 +142,25 @@ impl Model for Register {
     fn step(
         &self,
         state: State,
-        action: &Step,
+        action: &RegisterStep,
         answer: Option<&CompiledResponse>,
     ) -> Option<State> {
         let (after, fits) = match (action, answer) {
             (_, Some(CompiledResponse::Found(found))) => (state, *found == state),
-            (Step::Get, _) => (state, true),
-            (Step::Set(value), _) => (*value, true),
-            (Step::Append(more), _) => (self.values.longer(state, more), true),
-            (Step::Swap { expected, value }, Some(CompiledResponse::Swapped)) => {
+            (RegisterStep::Get, _) => (state, true),
+            (RegisterStep::Set(value), _) => (*value, true),
+            (RegisterStep::Append(more), _) => (self.values.longer(state, more), true),
+            (RegisterStep::Swap { expected, value }, Some(CompiledResponse::Swapped)) => {
                 (*value, *expected == state)
             }
-            (Step::Swap { expected, .. }, Some(_)) => (state, *expected != state),
-            (Step::Swap { expected, value }, None) => {
+            (RegisterStep::Swap { expected, .. }, Some(_)) => (state, *expected != state),
+            (RegisterStep::Swap { expected, value }, None) => {
                 (if *expected == state { *value } else { state }, true)
             }
         };
         let fits = match (action, answer) {
             // A failed compare-and-swap must have found a value other than the expected one.
-            (Step::Swap { expected, .. }, Some(CompiledResponse::Found(found))) => {
+            (RegisterStep::Swap { expected, .. }, Some(CompiledResponse::Found(found))) => {
                 fits && found != expected
             }
             (_, Some(CompiledResponse::Written { existed })) => {
@@ -171,30 +171,31 @@ impl Model for Register {
         fits.then_some(after)
     }
 
-    fn only_looks(&self, action: &Step, answer: Option<&CompiledResponse>) -> bool {
+    fn only_looks(&self, action: &RegisterStep, answer: Option<&CompiledResponse>) -> bool {
         match (action, answer) {
-            (Step::Get, _) | (_, Some(CompiledResponse::Found(_) | CompiledResponse::Mismatch)) => {
-                true
-            }
+            (RegisterStep::Get, _)
+            | (_, Some(CompiledResponse::Found(_) | CompiledResponse::Mismatch)) => true,
             // The delete found no value.
-            (Step::Set(State::Absent), Some(CompiledResponse::Written { existed })) => !existed,
+            (RegisterStep::Set(State::Absent), Some(CompiledResponse::Written { existed })) => {
+                !existed
+            }
             _ => false,
         }
     }
 
-    fn needs(&self, action: &Step, answer: &CompiledResponse) -> Option<State> {
+    fn needs(&self, action: &RegisterStep, answer: &CompiledResponse) -> Option<State> {
         match (action, answer) {
             (_, CompiledResponse::Found(found)) => Some(*found),
-            (Step::Swap { expected, .. }, CompiledResponse::Swapped) => Some(*expected),
+            (RegisterStep::Swap { expected, .. }, CompiledResponse::Swapped) => Some(*expected),
             (_, CompiledResponse::Written { existed: false }) => Some(State::Absent),
             _ => None,
         }
     }
 
-    fn makes(&self, action: &Step) -> Option<State> {
+    fn makes(&self, action: &RegisterStep) -> Option<State> {
         match action {
-            Step::Set(value) | Step::Swap { value, .. } => Some(*value),
-            Step::Get | Step::Append(_) => None,
+            RegisterStep::Set(value) | RegisterStep::Swap { value, .. } => Some(*value),
+            RegisterStep::Get | RegisterStep::Append(_) => None,
         }
     }
 
@@ -206,9 +207,9 @@ impl Model for Register {
         state == State::Junk
     }
 
-    fn refuses(&self, action: &Step, answer: &CompiledResponse) -> Option<State> {
+    fn refuses(&self, action: &RegisterStep, answer: &CompiledResponse) -> Option<State> {
         match (action, answer) {
-            (Step::Swap { expected, .. }, CompiledResponse::Mismatch) => Some(*expected),
+            (RegisterStep::Swap { expected, .. }, CompiledResponse::Mismatch) => Some(*expected),
             (_, CompiledResponse::Written { existed: true }) => Some(State::Absent),
             _ => None,
         }

@@ -39,7 +39,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'u> {
+struct ConsoleOutput<'u> {
     url: &'u str,
 }
 
@@ -50,7 +50,7 @@ pub async fn run(global: &Global, command: Console) -> CommandResult {
         .map_err(|error| Failure::failed(error.to_string()))?;
     let url = format!("http://{}/console#token={}", status.http_address, token.as_str());
     match global.output {
-        Format::Json => output::json(&JsonOutput { url: &url })?,
+        Format::Json => output::json(&ConsoleOutput { url: &url })?,
         Format::Name | Format::Table => output::line(&url)?,
     }
     if !command.no_open && global.output == Format::Table && has_display() {

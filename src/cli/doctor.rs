@@ -88,7 +88,7 @@ impl DoctorCheck {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct DoctorOutput {
     checks: Vec<DoctorCheck>,
 }
 
@@ -113,7 +113,7 @@ pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     drop(progress);
     let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
     match global.output {
-        Format::Json => output::json(&JsonOutput { checks })?,
+        Format::Json => output::json(&DoctorOutput { checks })?,
         Format::Name => checks
             .iter()
             .filter(|check| check.verdict != CheckStatus::Ok)

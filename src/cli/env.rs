@@ -22,7 +22,7 @@ JSON fields: schema_version, variables: name, value")]
 pub struct Env {}
 
 #[derive(Serialize)]
-struct JsonOutput {
+struct EnvOutput {
     variables: Vec<Variable>,
 }
 
@@ -43,7 +43,7 @@ pub async fn run(global: &Global, _: Env) -> CommandResult {
         return Err(failure.next(next));
     }
     match global.output {
-        Format::Json => output::json(&JsonOutput { variables })?,
+        Format::Json => output::json(&EnvOutput { variables })?,
         Format::Name => endpoints(&status).iter().try_for_each(output::line)?,
         Format::Table => variables
             .iter()

@@ -33,7 +33,7 @@ pub struct HeldLease<'a> {
 
 /// JSON output for a lock or a leadership.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct HeldLeaseOutput<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     fencing_token: Revision,
@@ -106,7 +106,7 @@ impl<'a> HeldLease<'a> {
         match global.output {
             Format::Json => {
                 let (key, lease) = (JsonKey(key), format_lease(self.lease.id));
-                output::json_line(&JsonOutput { key, fencing_token, lease })
+                output::json_line(&HeldLeaseOutput { key, fencing_token, lease })
             }
             Format::Name => output::line(shown),
             Format::Table => output::line(format!("{held} {shown}, fencing token {fencing_token}")),

@@ -74,7 +74,7 @@ pub struct Verify {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct LogOutput {
     directory: PathBuf,
     node: NodeId,
     cluster: u64,
@@ -194,11 +194,11 @@ fn build_output(
     directory: PathBuf,
     found: Inspection,
     records: Option<Vec<RecordRow>>,
-) -> JsonOutput {
+) -> LogOutput {
     let recovered = found.recovered.as_ref().ok();
     let metadata = recovered.map(|(recovered, _)| &recovered.snapshot);
     let torn_tail = recovered.and_then(|(recovered, _)| recovered.tear.as_ref());
-    JsonOutput {
+    LogOutput {
         directory,
         node: found.identity.node,
         cluster: found.identity.cluster.0,
@@ -249,7 +249,7 @@ fn damage_row(damaged: kvraft_engine::storage::DamagedEntry) -> DamageRow {
 }
 
 /// Summarizes the state of the log in one line.
-fn summary(found: &JsonOutput) -> String {
+fn summary(found: &LogOutput) -> String {
     let subject = format!("the log of node {} of cluster {}", found.node, found.cluster);
     if let Some(why) = &found.refused {
         return format!("{subject} is damaged: {why}");
@@ -269,7 +269,7 @@ fn summary(found: &JsonOutput) -> String {
     )
 }
 
-fn print(found: &JsonOutput) -> Result<(), Failure> {
+fn print(found: &LogOutput) -> Result<(), Failure> {
     output::line(summary(found))?;
     if found.unfinished_bytes > 0 {
         let bytes = found.unfinished_bytes;

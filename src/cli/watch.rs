@@ -51,7 +51,7 @@ pub struct Watch {
 
 /// JSON output for one event.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct WatchOutput<'a> {
     r#type: &'static str,
     revision: Revision,
     #[serde(flatten)]
@@ -108,7 +108,7 @@ fn print(global: &Global, command: &Watch, events: Vec<Event>) -> Result<(), Fai
         match global.output {
             Format::Json => {
                 let show = |item| JsonItem { item, key_only: false };
-                let printed = JsonOutput {
+                let printed = WatchOutput {
                     r#type: what,
                     revision,
                     key: is_delete.then_some(JsonKey(&item.key)),
@@ -142,7 +142,7 @@ fn progress(global: &Global, command: &Watch, revision: Revision) -> Result<(), 
     match global.output {
         Format::Json => {
             let (key, item, prev) = (None, None, None);
-            output::json_line(&JsonOutput { r#type: "progress", revision, key, item, prev })
+            output::json_line(&WatchOutput { r#type: "progress", revision, key, item, prev })
         }
         Format::Table | Format::Name => {
             output::note(format!("everything up to revision {revision} was printed"));

@@ -121,7 +121,7 @@ fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
 }
 
 /// Components that the parts of a node share.
-struct Node<D: Disk> {
+struct NodeParts<D: Disk> {
     config: NodeConfig,
     view: Rc<NodeView<D>>,
     inbox: Rc<Inbox>,
@@ -177,7 +177,7 @@ fn open(
     config: NodeConfig,
     inbox: Rc<Inbox>,
     disk_waker: &DiskWaker,
-) -> Result<Node<FileDisk>, NodeError> {
+) -> Result<NodeParts<FileDisk>, NodeError> {
     let clock = Clock::start();
     let directory = config.directory.join("log");
     let waker = disk_waker.clone();
@@ -233,7 +233,7 @@ fn open(
     let replica = Rc::new(RefCell::new(replica));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
-    Ok(Node {
+    Ok(NodeParts {
         view,
         hub: Rc::new(Hub::new(changes, HubOptions::default())),
         faults,
@@ -300,7 +300,7 @@ impl Drop for AbortOnDrop {
 
 /// Opens every socket.
 async fn serve<D: Disk + 'static>(
-    node: &Node<D>,
+    node: &NodeParts<D>,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
@@ -377,7 +377,7 @@ async fn bind(
 
 /// Serves etcd's API on a socket of its own. The HTTP port also serves its gateway.
 async fn serve_grpc<D: Disk + 'static>(
-    node: &Node<D>,
+    node: &NodeParts<D>,
     address: SocketAddr,
     metrics: Rc<ClientMetrics>,
     probe: Rc<dyn ProbeSource>,
@@ -417,7 +417,7 @@ async fn serve_grpc<D: Disk + 'static>(
 
 /// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.
 async fn serve_http<D: Disk>(
-    node: &Node<D>,
+    node: &NodeParts<D>,
     probe: Rc<dyn ProbeSource>,
     routes: Option<Rc<dyn ExtraRoutes>>,
 ) -> Result<HttpServer, NodeError> {

@@ -47,7 +47,7 @@ pub enum Expectation {
 }
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum ExpectationKind {
     Resume(OperationKind),
     NeverStop(OperationKind),
     Cease(OperationKind),
@@ -64,25 +64,25 @@ enum Kind {
     Verdict,
 }
 
-const PHRASES: &[(&str, Kind)] = &[
-    ("writes resume within TIME", Kind::Resume(OperationKind::Writes)),
-    ("reads resume within TIME", Kind::Resume(OperationKind::Reads)),
-    ("writes never stop for TIME", Kind::NeverStop(OperationKind::Writes)),
-    ("reads never stop for TIME", Kind::NeverStop(OperationKind::Reads)),
-    ("no write is acknowledged", Kind::Cease(OperationKind::Writes)),
-    ("no read is answered", Kind::Cease(OperationKind::Reads)),
-    ("at least N writes", Kind::Some(OperationKind::Writes)),
-    ("at least N reads", Kind::Some(OperationKind::Reads)),
-    ("no election", Kind::NoElection),
-    ("at most N elections", Kind::AtMost),
-    ("at least N elections", Kind::AtLeast),
-    ("a new leader within TIME", Kind::NewLeader),
-    ("node NODE leads", Kind::Leads),
-    ("node NODE is not elected", Kind::NotElected),
-    ("ready within TIME", Kind::Ready),
-    ("N voters", Kind::Voters),
-    ("all replicas are equal", Kind::ReplicasEqual),
-    ("the verdict holds", Kind::Verdict),
+const PHRASES: &[(&str, ExpectationKind)] = &[
+    ("writes resume within TIME", ExpectationKind::Resume(OperationKind::Writes)),
+    ("reads resume within TIME", ExpectationKind::Resume(OperationKind::Reads)),
+    ("writes never stop for TIME", ExpectationKind::NeverStop(OperationKind::Writes)),
+    ("reads never stop for TIME", ExpectationKind::NeverStop(OperationKind::Reads)),
+    ("no write is acknowledged", ExpectationKind::Cease(OperationKind::Writes)),
+    ("no read is answered", ExpectationKind::Cease(OperationKind::Reads)),
+    ("at least N writes", ExpectationKind::Some(OperationKind::Writes)),
+    ("at least N reads", ExpectationKind::Some(OperationKind::Reads)),
+    ("no election", ExpectationKind::NoElection),
+    ("at most N elections", ExpectationKind::AtMost),
+    ("at least N elections", ExpectationKind::AtLeast),
+    ("a new leader within TIME", ExpectationKind::NewLeader),
+    ("node NODE leads", ExpectationKind::Leads),
+    ("node NODE is not elected", ExpectationKind::NotElected),
+    ("ready within TIME", ExpectationKind::Ready),
+    ("N voters", ExpectationKind::Voters),
+    ("all replicas are equal", ExpectationKind::ReplicasEqual),
+    ("the verdict holds", ExpectationKind::Verdict),
 ];
 
 /// Returns all phrases for expectations.
@@ -97,20 +97,20 @@ pub fn parse(text: SpannedText<'_>) -> Result<Expectation, Diagnostic> {
     let time = || argument.parse(parse_positive_duration);
     let count = || argument.parse(parse_count);
     Ok(match kind {
-        Kind::Resume(calls) => Expectation::Resume { calls, within: time()? },
-        Kind::NeverStop(calls) => Expectation::GoOn { calls, gap: time()? },
-        Kind::Cease(calls) => Expectation::Cease { calls },
-        Kind::Some(calls) => Expectation::Some { calls, least: count()? },
-        Kind::NoElection => Expectation::Elections { least: 0, most: 0 },
-        Kind::AtMost => Expectation::Elections { least: 0, most: count()? },
-        Kind::AtLeast => Expectation::Elections { least: count()?, most: u64::MAX },
-        Kind::NewLeader => Expectation::NewLeader { within: time()? },
-        Kind::Leads => Expectation::Leads { node: NodeId(count()?) },
-        Kind::NotElected => Expectation::NotElected { node: NodeId(count()?) },
-        Kind::Ready => Expectation::Ready { within: time()? },
-        Kind::Voters => Expectation::Voters { count: count()? },
-        Kind::ReplicasEqual => Expectation::ReplicasEqual,
-        Kind::Verdict => Expectation::Verdict,
+        ExpectationKind::Resume(calls) => Expectation::Resume { calls, within: time()? },
+        ExpectationKind::NeverStop(calls) => Expectation::GoOn { calls, gap: time()? },
+        ExpectationKind::Cease(calls) => Expectation::Cease { calls },
+        ExpectationKind::Some(calls) => Expectation::Some { calls, least: count()? },
+        ExpectationKind::NoElection => Expectation::Elections { least: 0, most: 0 },
+        ExpectationKind::AtMost => Expectation::Elections { least: 0, most: count()? },
+        ExpectationKind::AtLeast => Expectation::Elections { least: count()?, most: u64::MAX },
+        ExpectationKind::NewLeader => Expectation::NewLeader { within: time()? },
+        ExpectationKind::Leads => Expectation::Leads { node: NodeId(count()?) },
+        ExpectationKind::NotElected => Expectation::NotElected { node: NodeId(count()?) },
+        ExpectationKind::Ready => Expectation::Ready { within: time()? },
+        ExpectationKind::Voters => Expectation::Voters { count: count()? },
+        ExpectationKind::ReplicasEqual => Expectation::ReplicasEqual,
+        ExpectationKind::Verdict => Expectation::Verdict,
     })
 }
 

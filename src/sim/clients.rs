@@ -31,7 +31,7 @@ use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 /// All clients and the histories of their operations.
 #[derive(Debug)]
 pub struct Clients {
-    clients: Vec<Client>,
+    clients: Vec<SimClient>,
     histories: BTreeMap<u64, History>,
     /// Newest revision returned to any client.
     newest: Revision,
@@ -47,7 +47,7 @@ pub struct Clients {
 }
 
 #[derive(Debug)]
-struct Client {
+struct SimClient {
     plan: ClientPlan,
     /// True for a probe client, which performs one write after the faults end.
     is_prober: bool,
@@ -82,7 +82,7 @@ impl Clients {
         let nodes = schedule.nodes;
         let client = |(index, plan): (usize, &ClientPlan)| {
             let mut random = Random::from_seed(plan.seed);
-            Client {
+            SimClient {
                 plan: plan.clone(),
                 is_prober: false,
                 node: random.below(nodes) as usize,
@@ -108,7 +108,7 @@ impl Clients {
 
     /// Draws the pause before a client's next operation.
     pub fn pause(&mut self, client: usize) -> Duration {
-        let Client { plan, random, .. } = &mut self.clients[client];
+        let SimClient { plan, random, .. } = &mut self.clients[client];
         random.duration(plan.pause.clone())
     }
 
@@ -133,7 +133,7 @@ impl Clients {
         let random = Random::from_seed(plan.seed ^ keys);
         let session = Some(SessionId(1 + index as u128));
         let saw = BTreeMap::new();
-        self.clients.push(Client {
+        self.clients.push(SimClient {
             plan,
             is_prober: true,
             random,
@@ -230,7 +230,7 @@ fn record(
     });
 }
 
-impl Client {
+impl SimClient {
     fn begin(&mut self, index: usize, now: Instant, seen: Revision, (keys, size): (u64, usize)) {
         self.begun += 1;
         let key = self.random.below(keys);
@@ -453,7 +453,7 @@ impl Clients {
 /// Minimum delay before a retry.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-impl Client {
+impl SimClient {
     fn learn(&mut self, pending: &PendingOperation, result: &RegisterResponse) {
         let value = match (&pending.action, result) {
             (_, RegisterResponse::Found(value)) => value.clone(),

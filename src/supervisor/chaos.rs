@@ -38,7 +38,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::daemon::{Inner, Phase, Supervisor};
+use super::daemon::{DaemonState, Phase, Supervisor};
 use super::process::Identity;
 use super::refusal::Refused;
 use kvraft_api::control::{Action, NodeClient, NodeState, State, unix_millis};
@@ -115,7 +115,7 @@ impl fmt::Display for EndedFault {
     }
 }
 
-impl Inner {
+impl DaemonState {
     fn record_ended_fault(&mut self, ended: EndedFault) {
         self.ended.push_back(ended);
         if self.ended.len() > MAX_ENDED {
@@ -221,7 +221,7 @@ impl Supervisor {
     fn remove_ended_faults(&self) -> Vec<(Fault, &'static str)> {
         let now = unix_millis();
         let mut inner = self.inner.borrow_mut();
-        let Inner { state, nodes, pending_faults: beginning, .. } = &mut *inner;
+        let DaemonState { state, nodes, pending_faults: beginning, .. } = &mut *inner;
         let is = |id: &NodeId| nodes.get(id).map(|node| node.lifecycle.state());
         let goes_on = |id: &NodeId| match is(id) {
             Some(state) => !matches!(state, State::Paused | State::Starting | State::Unresponsive),

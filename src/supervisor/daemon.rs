@@ -44,7 +44,7 @@ pub struct Supervisor {
     pub(super) config: ClusterConfig,
     pub(super) foreground: bool,
     pub(super) since_millis: u64,
-    pub(super) inner: RefCell<Inner>,
+    pub(super) inner: RefCell<DaemonState>,
     pub(super) metrics: Metrics,
     pub(super) kvnode: PathBuf,
     /// Lock for membership changes, which run one at a time.
@@ -62,7 +62,7 @@ pub struct Supervisor {
 }
 
 /// Mutable state of the supervisor.
-pub(super) struct Inner {
+pub(super) struct DaemonState {
     pub state: StateFile,
     pub nodes: BTreeMap<NodeId, SupervisedNode>,
     /// Faults whose effects on processes are still being applied. The set contains the nodes that
@@ -144,7 +144,7 @@ impl Supervisor {
         let since_millis = unix_millis();
         let node = |(id, record)| (id, SupervisedNode::of(record, &config, since_millis));
         let nodes = state.live().map(node);
-        let inner = Inner {
+        let inner = DaemonState {
             nodes: nodes.collect(),
             state,
             pending_faults: BTreeMap::new(),
@@ -292,7 +292,7 @@ impl Supervisor {
     /// Copies the node's persistent data into the state file.
     fn update_node_record(&self, id: NodeId) {
         let mut inner = self.inner.borrow_mut();
-        let Inner { state, nodes, phase, .. } = &mut *inner;
+        let DaemonState { state, nodes, phase, .. } = &mut *inner;
         let (Some(node), Some(record)) = (nodes.get(&id), state.nodes.get_mut(&id)) else { return };
         record.process = node.process.as_ref().map(|process| process.identity.clone());
         record.restarts = node.lifecycle.restarts();

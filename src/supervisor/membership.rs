@@ -386,7 +386,7 @@ impl Supervisor {
             view.voters.iter().filter(follows).count() * 2 > view.voters.len()
         };
         let deadline = TokioInstant::now() + self.leader_timeout();
-        let stands = |inner: &super::daemon::Inner| {
+        let stands = |inner: &super::daemon::DaemonState| {
             inner.state.nodes.get(&id).is_some_and(|it| it.standing == MembershipIntent::Member)
         };
         if !is_followed

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::daemon::{Inner, SupervisedNode, Supervisor};
+use super::daemon::{DaemonState, SupervisedNode, Supervisor};
 use kvraft_api::control::{
     ClusterStatus, MembershipIntent, NodeState, Retired, State, VerdictReport,
 };
@@ -90,7 +90,12 @@ impl Supervisor {
         Ok(())
     }
 
-    fn node_state(&self, inner: &Inner, id: NodeId, node: &SupervisedNode) -> Option<NodeState> {
+    fn node_state(
+        &self,
+        inner: &DaemonState,
+        id: NodeId,
+        node: &SupervisedNode,
+    ) -> Option<NodeState> {
         let record = inner.state.nodes.get(&id)?;
         let node_directory = self.directory.node(id);
         let lifecycle = &node.lifecycle;
@@ -119,7 +124,7 @@ impl Supervisor {
 }
 
 /// Returns the removed nodes.
-fn retired(inner: &Inner) -> Vec<Retired> {
+fn retired(inner: &DaemonState) -> Vec<Retired> {
     let retired = |(id, record): (&NodeId, &super::state::NodeRecord)| {
         let retirement = record.retired.as_ref()?;
         let (since_millis, purged) = (retirement.since_millis, retirement.purged);

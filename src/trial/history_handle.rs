@@ -17,10 +17,10 @@ use kvraft_consensus::types::LeaseId;
 /// Clock and history. Clones are cheap and share both.
 #[derive(Clone)]
 pub struct HistoryHandle {
-    inner: Rc<Inner>,
+    inner: Rc<SharedHistory>,
 }
 
-struct Inner {
+struct SharedHistory {
     began: Instant,
     began_unix_millis: u64,
     lanes: u64,
@@ -44,7 +44,7 @@ impl HistoryHandle {
     /// the outcome of an operation is unknown, another process replaces the first one on the same
     /// lane: `process % lanes`.
     pub fn start(lanes: u64, out: Option<Box<dyn Write>>) -> HistoryHandle {
-        let inner = Inner {
+        let inner = SharedHistory {
             began: Instant::now(),
             began_unix_millis: unix_millis(),
             lanes: lanes.max(1),

@@ -89,10 +89,10 @@ impl Default for Options {
 /// Client of a cluster. See the [module](self).
 #[derive(Clone)]
 pub struct Client {
-    inner: Rc<Inner>,
+    inner: Rc<ClientState>,
 }
 
-struct Inner {
+struct ClientState {
     options: Options,
     pool: Rc<Pool>,
     in_flight: Semaphore,
@@ -103,7 +103,7 @@ struct Inner {
     tasks: Vec<JoinHandle<()>>,
 }
 
-impl Drop for Inner {
+impl Drop for ClientState {
     fn drop(&mut self) {
         for task in &self.tasks {
             task.abort();
@@ -189,7 +189,7 @@ impl Client {
         let pool = Rc::new(Pool::new(endpoints));
         let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
         let tasks = pool.endpoints.iter().map(maintain).collect();
-        let inner = Inner {
+        let inner = ClientState {
             in_flight: Semaphore::new(options.max_in_flight.max(1)),
             pool: pool.clone(),
             session: RefCell::new(None),
@@ -431,7 +431,7 @@ fn matches_operation(effect: &OperationResult, operation: &Operation) -> bool {
 /// Stamp of a write. Dropping it means that the write will not be sent again.
 struct StampGuard {
     stamp: SessionStamp,
-    inner: Rc<Inner>,
+    inner: Rc<ClientState>,
 }
 
 impl Drop for StampGuard {

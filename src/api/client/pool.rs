@@ -46,7 +46,7 @@ const BACKOFF: std::ops::Range<Duration> = Duration::from_millis(20)..Duration::
 /// Endpoint with its connection and the known facts about its node.
 pub(super) struct Endpoint {
     pub(super) address: Address,
-    state: RefCell<State>,
+    state: RefCell<ConnectionState>,
     /// Last answer to `hello`, which is kept when the connection is lost.
     hello: RefCell<Option<Hello>>,
     /// True if a call timed out here and nothing has arrived since.
@@ -57,7 +57,7 @@ pub(super) struct Endpoint {
     probe: Notify,
 }
 
-enum State {
+enum ConnectionState {
     Down { why: String, tried: bool },
     Ready(Connection),
 }
@@ -66,7 +66,7 @@ impl Endpoint {
     fn new(address: Address) -> Endpoint {
         Endpoint {
             address,
-            state: RefCell::new(State::Down { why: String::new(), tried: false }),
+            state: RefCell::new(ConnectionState::Down { why: String::new(), tried: false }),
             hello: RefCell::new(None),
             suspect: Cell::new(false),
             used: Cell::new(false),
@@ -78,8 +78,8 @@ impl Endpoint {
     pub(super) fn connection(&self) -> Option<Connection> {
         self.used.set(true);
         match &*self.state.borrow() {
-            State::Ready(connection) => Some(connection.clone()),
-            State::Down { .. } => None,
+            ConnectionState::Ready(connection) => Some(connection.clone()),
+            ConnectionState::Down { .. } => None,
         }
     }
 
@@ -98,7 +98,7 @@ impl Endpoint {
     }
 
     fn is_ready(&self) -> bool {
-        matches!(*self.state.borrow(), State::Ready(_))
+        matches!(*self.state.borrow(), ConnectionState::Ready(_))
     }
 
     fn is_healthy(&self) -> bool {
@@ -106,14 +106,14 @@ impl Endpoint {
     }
 
     fn is_settled(&self) -> bool {
-        !matches!(*self.state.borrow(), State::Down { tried: false, .. })
+        !matches!(*self.state.borrow(), ConnectionState::Down { tried: false, .. })
     }
 
     pub(super) fn status(&self) -> EndpointStatus {
         let state = match &*self.state.borrow() {
-            State::Ready(_) if self.suspect.get() => EndpointState::Silent,
-            State::Ready(_) => EndpointState::Answering,
-            State::Down { why, .. } => EndpointState::Down(why.clone()),
+            ConnectionState::Ready(_) if self.suspect.get() => EndpointState::Silent,
+            ConnectionState::Ready(_) => EndpointState::Answering,
+            ConnectionState::Down { why, .. } => EndpointState::Down(why.clone()),
         };
         EndpointStatus { address: self.address.clone(), node: self.node(), state }
     }
@@ -315,7 +315,7 @@ impl Pool {
             if began.elapsed() > CONNECT_TIMEOUT {
                 backoff = BACKOFF.start; // it was connected for a while
             }
-            *endpoint.state.borrow_mut() = State::Down { why, tried: true };
+            *endpoint.state.borrow_mut() = ConnectionState::Down { why, tried: true };
             endpoint.suspect.set(false);
             if self.leader.get().is_some() && self.leader.get() == endpoint.node() {
                 self.leader.set(None);
@@ -356,7 +356,7 @@ impl Pool {
                 return why;
             }
             if std::mem::take(&mut first) {
-                *endpoint.state.borrow_mut() = State::Ready(connection.clone());
+                *endpoint.state.borrow_mut() = ConnectionState::Ready(connection.clone());
             }
             endpoint.suspect.set(false);
             endpoint.used.set(false);

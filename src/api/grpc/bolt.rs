@@ -44,13 +44,13 @@ pub struct Database<F> {
 }
 
 /// Entry of a leaf.
-struct Entry {
+struct BoltEntry {
     is_bucket: bool,
     key: Vec<u8>,
     value: Vec<u8>,
 }
 
-impl Entry {
+impl BoltEntry {
     fn bytes(&self) -> usize {
         ELEMENT_BYTES + self.key.len() + self.value.len()
     }
@@ -71,7 +71,7 @@ impl<F: Write + Seek> Database<F> {
     ) -> io::Result<()> {
         let (mut leaves, mut entries, mut bytes) = (Vec::new(), Vec::new(), PAGE_HEADER_BYTES);
         for (key, value) in pairs {
-            let entry = Entry { is_bucket: false, key, value };
+            let entry = BoltEntry { is_bucket: false, key, value };
             if !entries.is_empty() && bytes + entry.bytes() > PAGE_BYTES {
                 leaves.push(self.write_leaf(std::mem::take(&mut entries))?);
                 bytes = PAGE_HEADER_BYTES;
@@ -94,7 +94,7 @@ impl<F: Write + Seek> Database<F> {
         let bucket = |root: u64| [root.to_le_bytes(), [0; 8]].concat();
         let buckets = std::mem::take(&mut self.buckets).into_iter();
         let entries =
-            buckets.map(|(key, root)| Entry { is_bucket: true, key, value: bucket(root) });
+            buckets.map(|(key, root)| BoltEntry { is_bucket: true, key, value: bucket(root) });
         let (_, top) = self.write_leaf(entries.collect())?;
         let free_list = self.write_page(FREE_LIST, 0, &[])?;
         let pages = self.pages;
@@ -116,9 +116,9 @@ impl<F: Write + Seek> Database<F> {
     }
 
     /// Writes a leaf. Returns its first key and its page.
-    fn write_leaf(&mut self, entries: Vec<Entry>) -> io::Result<(Vec<u8>, u64)> {
+    fn write_leaf(&mut self, entries: Vec<BoltEntry>) -> io::Result<(Vec<u8>, u64)> {
         let (mut elements, mut data) = (Vec::new(), Vec::new());
-        for (at, Entry { is_bucket, key, value }) in entries.iter().enumerate() {
+        for (at, BoltEntry { is_bucket, key, value }) in entries.iter().enumerate() {
             let offset = (entries.len() - at) * ELEMENT_BYTES + data.len();
             for number in [usize::from(*is_bucket), offset, key.len(), value.len()] {
                 elements.extend((number as u32).to_le_bytes());

@@ -25,7 +25,7 @@ const EMPTY_BUCKETS: [&str; 7] =
 
 /// Lease in etcd's storage format.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct Lease {
+struct StoredLease {
     #[prost(int64, tag = "1")]
     id: i64,
     /// Granted duration in seconds.
@@ -58,7 +58,7 @@ pub fn write(machine: &StateMachine, file: &mut File) -> io::Result<u64> {
     let leases = machine.all_leases().map(|lease| {
         let (id, ttl, remaining_ttl) = (lease.id.0, lease.granted, lease.remaining);
         let [id, ttl, remaining_ttl] = [id, ttl, remaining_ttl].map(|it| it as i64);
-        (id.to_be_bytes().to_vec(), Lease { id, ttl, remaining_ttl }.encode_to_vec())
+        (id.to_be_bytes().to_vec(), StoredLease { id, ttl, remaining_ttl }.encode_to_vec())
     });
     database.add_bucket("lease", leases)?;
     let compacted = revision_key(answer.revision, 0);

@@ -164,7 +164,7 @@ impl AsyncWrite for Writer {
     }
 }
 
-struct Reader {
+struct SocketReader {
     stream: Rc<Stream>,
     outbox: Rc<RefCell<Outbox>>,
     /// True on the serving side, which does not read while the outbox is full.
@@ -174,12 +174,12 @@ struct Reader {
     filled: std::ops::Range<usize>,
 }
 
-impl Reader {
+impl SocketReader {
     /// Reads the available bytes, or arranges to be woken.
-    fn poll_stream(&mut self, cx: &mut Context<'_>, to: Target<'_>) -> Poll<io::Result<usize>> {
+    fn poll_stream(&mut self, cx: &mut Context<'_>, to: ReadTarget<'_>) -> Poll<io::Result<usize>> {
         let to = match to {
-            Target::Caller(to) => to,
-            Target::Buffer => &mut self.buffer,
+            ReadTarget::Caller(to) => to,
+            ReadTarget::Buffer => &mut self.buffer,
         };
         loop {
             if self.stream.poll_read_ready(cx)?.is_pending() {
@@ -212,12 +212,12 @@ impl Reader {
 }
 
 /// Destination of a read.
-enum Target<'t> {
+enum ReadTarget<'t> {
     Caller(&'t mut [u8]),
     Buffer,
 }
 
-impl AsyncRead for Reader {
+impl AsyncRead for SocketReader {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -229,9 +229,9 @@ impl AsyncRead for Reader {
                 return Poll::Pending;
             }
             if to.len() >= this.buffer.len() {
-                return this.poll_stream(cx, Target::Caller(to));
+                return this.poll_stream(cx, ReadTarget::Caller(to));
             }
-            let count = ready!(this.poll_stream(cx, Target::Buffer))?;
+            let count = ready!(this.poll_stream(cx, ReadTarget::Buffer))?;
             this.filled = 0..count;
         }
         let count = to.len().min(this.filled.len());
@@ -264,7 +264,7 @@ impl ConnectionDriver {
         let stream = Rc::new(stream);
         let outbox = Outbox { limit: limits.max_outbox_bytes, ..Outbox::default() };
         let outbox = Rc::new(RefCell::new(outbox));
-        let reader = Reader {
+        let reader = SocketReader {
             stream: stream.clone(),
             outbox: outbox.clone(),
             applies_backpressure: side == Side::Server,

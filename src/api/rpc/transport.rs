@@ -117,11 +117,11 @@ impl AsyncWrite for Stream {
 #[derive(Debug)]
 pub struct Listener {
     address: Address,
-    inner: Inner,
+    inner: ListenerSocket,
 }
 
 #[derive(Debug)]
-enum Inner {
+enum ListenerSocket {
     // The file comes first, because fields are dropped in order. As long as the listener is open,
     // no other file can have its inode.
     Unix { _file: SocketFile, listener: UnixListener },
@@ -137,16 +137,16 @@ impl Listener {
     /// Returns the system's own listener if it listens on TCP.
     pub fn into_tcp(self) -> Option<TcpListener> {
         match self.inner {
-            Inner::Tcp(listener) => Some(listener),
-            Inner::Unix { .. } => None,
+            ListenerSocket::Tcp(listener) => Some(listener),
+            ListenerSocket::Unix { .. } => None,
         }
     }
 
     /// Waits for the next connection.
     pub async fn accept(&self) -> io::Result<Stream> {
         match &self.inner {
-            Inner::Unix { listener, .. } => Ok(Stream::Unix(listener.accept().await?.0)),
-            Inner::Tcp(listener) => {
+            ListenerSocket::Unix { listener, .. } => Ok(Stream::Unix(listener.accept().await?.0)),
+            ListenerSocket::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
                 stream.set_nodelay(true)?;
                 Ok(Stream::Tcp(stream))
@@ -164,7 +164,7 @@ pub fn listen(address: &Address) -> Result<Listener, TransportError> {
             Address::Unix(path) => {
                 let (listener, file) = unix::listen(path)?;
                 let listener = UnixListener::from_std(listener)?;
-                let inner = Inner::Unix { _file: file, listener };
+                let inner = ListenerSocket::Unix { _file: file, listener };
                 Listener { address: address.clone(), inner }
             }
             Address::Tcp(at) => {
@@ -175,7 +175,7 @@ pub fn listen(address: &Address) -> Result<Listener, TransportError> {
                 socket.bind(*at)?;
                 let listener = socket.listen(BACKLOG)?;
                 let address = Address::Tcp(listener.local_addr()?);
-                Listener { address, inner: Inner::Tcp(listener) }
+                Listener { address, inner: ListenerSocket::Tcp(listener) }
             }
         })
     };

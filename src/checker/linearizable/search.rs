@@ -19,7 +19,7 @@ const MAX_CANDIDATES: usize = 20_000_000;
 const NONE: usize = usize::MAX;
 
 /// Operation with the model's hints and its neighbours in the list of remaining operations.
-struct Node {
+struct ListNode {
     index: usize,
     looks: bool,
     grows: bool,
@@ -53,7 +53,7 @@ pub(super) struct Search<'a, M: Model> {
     model: &'a M,
     history: &'a [Operation<M::Action, M::Result>],
     /// Operations in the order of their calls.
-    nodes: Vec<Node>,
+    nodes: Vec<ListNode>,
     /// First remaining operation.
     first: usize,
     known: Vec<KnownState<M::State>>,
@@ -114,7 +114,7 @@ impl<'a, M: Model> Search<'a, M> {
             let looks = model.only_looks(action, result);
             let needs = result.and_then(|result| model.needs(action, result));
             let makes = if looks { None } else { model.makes(action) };
-            let node = Node {
+            let node = ListNode {
                 index,
                 looks,
                 grows: !looks && makes.is_none(),
@@ -186,7 +186,7 @@ impl<'a, M: Model> Search<'a, M> {
     pub fn never_possible(&self) -> Option<usize> {
         let initial = self.model.initial();
         let lost =
-            |node: &&Node| node.needs.is_some_and(|needs| self.is_unreachable(needs, initial));
+            |node: &&ListNode| node.needs.is_some_and(|needs| self.is_unreachable(needs, initial));
         self.nodes.iter().find(lost).map(|node| node.index)
     }
 
@@ -304,7 +304,7 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Applies rules 5 and 6. Returns true if an unknown operation makes something that a remaining
     /// operation looks for, and if it may have to come before one of the called operations.
-    fn is_timely(&self, node: &Node, (sought, spoilt): &(Vec<usize>, Vec<usize>)) -> bool {
+    fn is_timely(&self, node: &ListNode, (sought, spoilt): &(Vec<usize>, Vec<usize>)) -> bool {
         let count = |facet: &usize| {
             let first = spoilt.partition_point(|it| it < facet);
             spoilt[first..].iter().take_while(|it| *it == facet).take(2).count()
@@ -354,7 +354,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     /// Iterates over the remaining operations, in the order of their calls.
-    fn rest(&self) -> impl Iterator<Item = (usize, &Node)> {
+    fn rest(&self) -> impl Iterator<Item = (usize, &ListNode)> {
         let node = |at: usize| Some((at, self.nodes.get(at)?));
         std::iter::successors(node(self.first), move |(_, last)| node(last.after))
     }
@@ -372,7 +372,7 @@ impl<'a, M: Model> Search<'a, M> {
         if gone.is_none() && self.growing == 0 {
             return false;
         }
-        let is_stuck = |node: &&Node| match gone {
+        let is_stuck = |node: &&ListNode| match gone {
             Some(_) => node.needs == gone,
             None => node.needs.is_some_and(|needs| self.is_unreachable(needs, state)),
         };
@@ -399,7 +399,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn take(&mut self, at: usize) {
-        let Node { before, after, .. } = self.nodes[at];
+        let ListNode { before, after, .. } = self.nodes[at];
         match self.nodes.get_mut(before) {
             Some(node) => node.after = after,
             None => self.first = after,
@@ -412,7 +412,7 @@ impl<'a, M: Model> Search<'a, M> {
 
     /// Undoes [`Self::take`]. The last operation taken must be given back first.
     fn undo_take(&mut self, at: usize) {
-        let Node { before, after, .. } = self.nodes[at];
+        let ListNode { before, after, .. } = self.nodes[at];
         match self.nodes.get_mut(before) {
             Some(node) => node.after = at,
             None => self.first = at,

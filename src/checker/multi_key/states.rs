@@ -17,14 +17,14 @@ const MAX_NODES: usize = 10_000_000;
 pub struct State(u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Node {
+enum TrieNode {
     Leaf(Cell),
     Pair(u32, u32),
 }
 
 pub struct States {
-    nodes: Vec<Node>,
-    indexes: BTreeMap<Node, u32>,
+    nodes: Vec<TrieNode>,
+    indexes: BTreeMap<TrieNode, u32>,
     /// Depth of the trees.
     depth: u32,
     /// True if the maximum number of nodes was reached, so that states are missing.
@@ -39,9 +39,9 @@ impl States {
 
     /// Returns the state in which all cells have this content.
     pub fn all(&mut self, cell: Cell) -> State {
-        let mut node = self.intern(Node::Leaf(cell));
+        let mut node = self.intern(TrieNode::Leaf(cell));
         for _ in 0..self.depth {
-            node = self.intern(Node::Pair(node, node));
+            node = self.intern(TrieNode::Pair(node, node));
         }
         State(node)
     }
@@ -49,13 +49,13 @@ impl States {
     pub fn get(&self, state: State, cell: usize) -> Cell {
         let mut node = state.0;
         for level in (0..self.depth).rev() {
-            if let Node::Pair(left, right) = self.nodes[node as usize] {
+            if let TrieNode::Pair(left, right) = self.nodes[node as usize] {
                 node = if cell >> level & 1 == 0 { left } else { right };
             }
         }
         match self.nodes[node as usize] {
-            Node::Leaf(cell) => cell,
-            Node::Pair(..) => unreachable!("all leaves are equally deep"),
+            TrieNode::Leaf(cell) => cell,
+            TrieNode::Pair(..) => unreachable!("all leaves are equally deep"),
         }
     }
 
@@ -64,17 +64,17 @@ impl States {
     }
 
     fn changed(&mut self, node: u32, depth: u32, cell: usize, to: Cell) -> u32 {
-        let Node::Pair(left, right) = self.nodes[node as usize] else {
-            return self.intern(Node::Leaf(to));
+        let TrieNode::Pair(left, right) = self.nodes[node as usize] else {
+            return self.intern(TrieNode::Leaf(to));
         };
         let pair = match cell >> (depth - 1) & 1 {
-            0 => Node::Pair(self.changed(left, depth - 1, cell, to), right),
-            _ => Node::Pair(left, self.changed(right, depth - 1, cell, to)),
+            0 => TrieNode::Pair(self.changed(left, depth - 1, cell, to), right),
+            _ => TrieNode::Pair(left, self.changed(right, depth - 1, cell, to)),
         };
         self.intern(pair)
     }
 
-    fn intern(&mut self, node: Node) -> u32 {
+    fn intern(&mut self, node: TrieNode) -> u32 {
         let next = self.nodes.len();
         if let Some(index) = self.indexes.get(&node) {
             return *index;
@@ -84,8 +84,8 @@ impl States {
             // Any existing node will do, because callers check `is_full` before they rely on the
             // result.
             return match node {
-                Node::Leaf(_) => 0,
-                Node::Pair(left, _) => left,
+                TrieNode::Leaf(_) => 0,
+                TrieNode::Pair(left, _) => left,
             };
         }
         self.nodes.push(node);

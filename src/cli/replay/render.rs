@@ -26,7 +26,7 @@ struct ReplayJson<'a> {
     open: bool,
     died: Option<&'a str>,
     missing: Vec<Missing>,
-    gaps: Vec<Gap>,
+    gaps: Vec<GapJson>,
     not_recorded: Vec<UnrecordedTime>,
     divergence: Option<Divergence>,
     damaged: Vec<FileProblem>,
@@ -42,7 +42,7 @@ struct Missing {
 }
 
 #[derive(Serialize)]
-struct Gap {
+struct GapJson {
     from_millis: u64,
     to_millis: u64,
     why: &'static str,
@@ -150,7 +150,7 @@ fn to_json<'a>(
         gaps: found
             .gaps()
             .iter()
-            .map(|gap| Gap {
+            .map(|gap| GapJson {
                 from_millis: millis(gap.from),
                 to_millis: millis(gap.to),
                 why: gap.why,

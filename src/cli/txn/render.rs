@@ -13,7 +13,7 @@ use kvraft_engine::kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct TxnOutput<'a> {
     succeeded: bool,
     revision: Revision,
     responses: Vec<OperationOutput<'a>>,
@@ -44,7 +44,7 @@ pub fn print(
         Format::Json => {
             let responses = both().map(|(request, it)| response(&request.operation, it));
             let responses = responses.collect::<Result<_, _>>()?;
-            output::json(&JsonOutput { succeeded, revision, responses })
+            output::json(&TxnOutput { succeeded, revision, responses })
         }
         Format::Name => output::line(if succeeded { "success" } else { "failure" }),
         Format::Table => {

@@ -52,10 +52,10 @@ pub enum Crash {
 }
 
 /// Handle to an in-memory disk; see the [module](self).
-pub struct MemoryDisk(Rc<RefCell<State>>);
+pub struct MemoryDisk(Rc<RefCell<MemoryDiskState>>);
 
 #[derive(Clone, Default)]
-struct State {
+struct MemoryDiskState {
     files: BTreeMap<u64, File>,
     /// Names in the directory as they are read.
     names: BTreeMap<FileName, u64>,
@@ -304,7 +304,7 @@ impl File {
     }
 }
 
-impl State {
+impl MemoryDiskState {
     fn perform_next(&mut self) -> bool {
         if self.is_off() {
             return false;

@@ -25,11 +25,11 @@ struct ApiResponse<T> {
 /// Data of `/api/v1/rules`.
 #[derive(Deserialize)]
 struct Rules {
-    groups: Vec<Group>,
+    groups: Vec<RuleGroup>,
 }
 
 #[derive(Deserialize)]
-struct Group {
+struct RuleGroup {
     rules: Vec<Rule>,
 }
 

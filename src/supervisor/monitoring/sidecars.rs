@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use super::files::{Labels, MonitoringPaths, Target, Targets};
 use super::{MonitoringSettings, Sidecar, SidecarRecord, alerts, load_check, probe};
-use crate::daemon::{Inner, Phase, Supervisor};
+use crate::daemon::{DaemonState, Phase, Supervisor};
 use crate::lifecycle::Signal;
 use crate::process::{self, Process};
 use crate::spawn::{detached, last_lines_from};
@@ -460,7 +460,7 @@ fn grafana_home(program: &Path) -> Option<PathBuf> {
     beside.chain(usual).find(|home| home.join("conf/defaults.ini").is_file())
 }
 
-fn is_wanted(inner: &Inner, sidecar: Sidecar) -> bool {
+fn is_wanted(inner: &DaemonState, sidecar: Sidecar) -> bool {
     let ops = inner.state.ops.as_ref();
     inner.phase == Phase::Up && ops.is_some_and(|ops| ops.record(sidecar).is_some())
 }

@@ -75,7 +75,7 @@ pub struct HubStats {
 pub struct Hub {
     source: Rc<dyn Source>,
     options: HubOptions,
-    state: RefCell<State>,
+    state: RefCell<HubState>,
     /// Revision of the machine when its last change was reported.
     last_revision: Cell<Revision>,
     wakeup: Notify,
@@ -88,7 +88,7 @@ pub struct Hub {
 }
 
 #[derive(Default)]
-struct State {
+struct HubState {
     /// Synced watches.
     index: Index<Watcher>,
     watches: usize,
@@ -187,7 +187,7 @@ impl Hub {
     }
 
     /// Examines changes until a revision that concerns some watch is complete.
-    fn scan(&self, state: &mut State, budget: &mut usize) -> ScanResult {
+    fn scan(&self, state: &mut HubState, budget: &mut usize) -> ScanResult {
         let mut result = ScanResult::End;
         self.source.look(&mut |machine| result = self.scan_machine(machine, state, budget));
         result
@@ -196,7 +196,7 @@ impl Hub {
     fn scan_machine(
         &self,
         machine: &StateMachine,
-        state: &mut State,
+        state: &mut HubState,
         budget: &mut usize,
     ) -> ScanResult {
         let now = machine.watchable_revision();
@@ -236,7 +236,7 @@ impl Hub {
     /// history, or the hub is slower than compaction by thousands of entries. Each watch then
     /// checks by itself how much of its history is left. This is a single step for all watches, but
     /// it happens very rarely.
-    fn handle_compacted(&self, state: &mut State, now: Revision) {
+    fn handle_compacted(&self, state: &mut HubState, now: Revision) {
         state.gathered.clear();
         state.gathered_bytes = 0;
         for watch in state.index.take() {
@@ -245,8 +245,8 @@ impl Hub {
         state.advance_to(now);
     }
 
-    fn deliver(&self, state: &mut State, budget: &mut usize) {
-        let State { delivery, index, done, .. } = state;
+    fn deliver(&self, state: &mut HubState, budget: &mut usize) {
+        let HubState { delivery, index, done, .. } = state;
         let Some(Delivery { revision, bytes, groups, last_watch }) = delivery else { return };
         while let Some((group, changes)) = groups.front() {
             if *budget == 0 {
@@ -396,7 +396,7 @@ impl Hub {
     }
 }
 
-impl State {
+impl HubState {
     /// Records that everything up to `now` is delivered or concerns no watch.
     fn advance_to(&mut self, now: Revision) {
         self.at = (Revision(now.0 + 1), 0);
@@ -418,7 +418,7 @@ impl State {
     fn gather(&mut self, change: Change) -> usize {
         let change = Rc::new(change);
         let mut concerned = 0;
-        let State { index, gathered, .. } = self;
+        let HubState { index, gathered, .. } = self;
         index.find(&change.item.key, |group| {
             if group.event_filter.accepts(&change) {
                 let fresh = || GroupChanges { group: Rc::clone(group), changes: Vec::new() };

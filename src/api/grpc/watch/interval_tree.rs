@@ -17,9 +17,9 @@ pub struct IntervalTree<V> {
     root: Tree<V>,
 }
 
-type Tree<V> = Option<Box<Node<V>>>;
+type Tree<V> = Option<Box<IntervalNode<V>>>;
 
-struct Node<V> {
+struct IntervalNode<V> {
     range: KeyRange,
     value: V,
     priority: u64,
@@ -50,7 +50,7 @@ impl<V> IntervalTree<V> {
 
     /// Inserts a value for a range that has none.
     pub fn insert(&mut self, range: &KeyRange, value: V) {
-        let node = Box::new(Node {
+        let node = Box::new(IntervalNode {
             range: range.clone(),
             value,
             priority: rand::random(),
@@ -83,7 +83,7 @@ impl<V> IntervalTree<V> {
     }
 }
 
-impl<V> Node<V> {
+impl<V> IntervalNode<V> {
     /// Computes the last end again after a change of the subtrees.
     fn refresh(&mut self) {
         let below = [&self.left, &self.right].into_iter().flatten().map(|node| &node.max_end);
@@ -131,7 +131,7 @@ fn remove<V>(tree: &mut Tree<V>, range: &KeyRange) -> Option<V> {
         std::cmp::Ordering::Less => remove(&mut node.left, range),
         std::cmp::Ordering::Greater => remove(&mut node.right, range),
         std::cmp::Ordering::Equal => {
-            let Node { value, left, right, .. } = *tree.take()?;
+            let IntervalNode { value, left, right, .. } = *tree.take()?;
             *tree = merge(left, right);
             return Some(value);
         }

@@ -31,10 +31,10 @@ use kvraft_consensus::types::LeaseId;
 /// Transaction whose branches have been chosen.
 struct TransactionPlan {
     succeeded: bool,
-    steps: Vec<Step>,
+    steps: Vec<TransactionStep>,
 }
 
-enum Step {
+enum TransactionStep {
     Range(RangeRequest),
     Put(PutRequest),
     DeleteRange(DeleteRangeRequest),
@@ -149,10 +149,12 @@ impl Store {
         let mut steps = Vec::with_capacity(chosen.len());
         for operation in chosen {
             steps.push(match operation {
-                RequestOp::Range(range) => Step::Range(range),
-                RequestOp::Put(put) => Step::Put(put),
-                RequestOp::DeleteRange(delete) => Step::DeleteRange(delete),
-                RequestOp::Transaction(inner) => Step::Transaction(self.decide(inner, visits)?),
+                RequestOp::Range(range) => TransactionStep::Range(range),
+                RequestOp::Put(put) => TransactionStep::Put(put),
+                RequestOp::DeleteRange(delete) => TransactionStep::DeleteRange(delete),
+                RequestOp::Transaction(inner) => {
+                    TransactionStep::Transaction(self.decide(inner, visits)?)
+                }
             });
         }
         Ok(TransactionPlan { succeeded, steps })
@@ -178,17 +180,17 @@ impl Store {
     /// gets.
     fn check_puts(&self, plan: &TransactionPlan) -> Result<(), Refusal> {
         plan.steps.iter().try_for_each(|step| match step {
-            Step::Put(put) => self.check_put(put),
-            Step::Range(_) | Step::DeleteRange(_) => Ok(()),
-            Step::Transaction(inner) => self.check_puts(inner),
+            TransactionStep::Put(put) => self.check_put(put),
+            TransactionStep::Range(_) | TransactionStep::DeleteRange(_) => Ok(()),
+            TransactionStep::Transaction(inner) => self.check_puts(inner),
         })
     }
 
     fn check_ranges(&self, plan: &TransactionPlan) -> Result<(), Refusal> {
         plan.steps.iter().try_for_each(|step| match step {
-            Step::Range(range) => self.check_revision(range.revision),
-            Step::Put(_) | Step::DeleteRange(_) => Ok(()),
-            Step::Transaction(inner) => self.check_ranges(inner),
+            TransactionStep::Range(range) => self.check_revision(range.revision),
+            TransactionStep::Put(_) | TransactionStep::DeleteRange(_) => Ok(()),
+            TransactionStep::Transaction(inner) => self.check_ranges(inner),
         })
     }
 
@@ -211,10 +213,12 @@ impl Store {
         for step in plan.steps {
             run.add_payload(RESPONSE_OVERHEAD_BYTES)?;
             responses.push(match step {
-                Step::Range(range) => self.run_range(&range, run)?,
-                Step::Put(put) => self.run_put(put, run)?,
-                Step::DeleteRange(delete) => self.run_delete(&delete, run)?,
-                Step::Transaction(inner) => ResponseOp::Transaction(self.run(inner, run)?),
+                TransactionStep::Range(range) => self.run_range(&range, run)?,
+                TransactionStep::Put(put) => self.run_put(put, run)?,
+                TransactionStep::DeleteRange(delete) => self.run_delete(&delete, run)?,
+                TransactionStep::Transaction(inner) => {
+                    ResponseOp::Transaction(self.run(inner, run)?)
+                }
             });
         }
         Ok(TransactionResult { succeeded: plan.succeeded, responses })
@@ -278,8 +282,10 @@ impl TransactionPlan {
     /// the limit, and they visit no key but their own.
     fn may_be_refused(&self) -> bool {
         match &self.steps[..] {
-            [Step::Put(_)] => false,
-            steps => steps.iter().any(|step| !matches!(step, Step::Put(put) if !put.prev_kv)),
+            [TransactionStep::Put(_)] => false,
+            steps => {
+                steps.iter().any(|step| !matches!(step, TransactionStep::Put(put) if !put.prev_kv))
+            }
         }
     }
 }

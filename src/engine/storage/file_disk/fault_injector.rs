@@ -19,12 +19,12 @@ pub struct DiskFaultInjector(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     active: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<InjectorState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct InjectorState {
     policy: DiskFaultPolicy,
     /// True if the single sync that must fail has failed.
     sync_failed: bool,
@@ -50,7 +50,7 @@ impl DiskFaultInjector {
 
     /// Locks the state. Its value is consistent after every step, so a panic of another holder is
     /// harmless.
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, InjectorState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
