@@ -211,7 +211,7 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     // A write through a follower, which relays it.
     let put = r#"{"key": "aw==", "value": "dg=="}"#;
     post(node(other), "/v3/kv/put", &trace_parent(5, "01"), put);
-    wait_until("not both nodes say what they did", || {
+    wait_until("a report from one of the two nodes is missing", || {
         named(&of_trace(&collected, 5), "kvraft.write").len() == 2
     });
     let spans = of_trace(&collected, 5);
@@ -226,7 +226,7 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     assert!(second.number("kvraft.index") > Some(1) && second.number("kvraft.term") > Some(1));
     for name in ["append", "disk", "replicate", "commit", "apply"] {
         let parts = named(&spans, &format!("kvraft.{name}"));
-        assert!(!parts.is_empty(), "nothing of {name}: {spans:#?}");
+        assert!(!parts.is_empty(), "no span is named {name}: {spans:#?}");
         for part in parts {
             assert_eq!(part.parent, second.id, "{name}");
             assert!(second.from <= part.from && part.from <= part.to && part.to <= second.to);
@@ -241,7 +241,7 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
 
     // A read, for which a majority confirms the leader.
     post(node(other), "/v3/kv/range", &trace_parent(6, "01"), r#"{"key": "aw=="}"#);
-    wait_until("nothing is told of a read", || {
+    wait_until("the read is not reported", || {
         !named(&of_trace(&collected, 6), "kvraft.read").is_empty()
     });
     let spans = of_trace(&collected, 6);

@@ -85,7 +85,7 @@ fn readiness_from_before_a_kill_does_not_count() {
     let steps = "[[step]]\nwhen = \"ready\"\nwait = \"1s\"\ndo = \"node kill all\"\n\
                  expect = \"ready within 1ms\"\n";
     let report = simulate(&Arc::new(small("at-once", steps)), 0);
-    let (broken, _) = report.broken.expect("nobody is ready within a millisecond");
+    let (broken, _) = report.broken.expect("no node is ready within a millisecond");
     assert!(broken.how.contains("all members had caught up after"), "{}", broken.how);
 }
 

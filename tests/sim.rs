@@ -59,7 +59,7 @@ fn runs_with_random_faults_violate_no_property() {
         coverage += &report.coverage;
     }
     let is_rare = runs_with.iter().any(|runs| *runs < 3);
-    assert!(!is_rare, "of 100 lives, {runs_with:?} have {COMBINATIONS:?}");
+    assert!(!is_rare, "of 100 runs, {runs_with:?} have {COMBINATIONS:?}");
     // Short runs rarely produce a torn tail or keep a disk full for long enough. `make soak` covers
     // those.
     let is_exempt = |seen: &CoverageEvent| {
@@ -67,7 +67,7 @@ fn runs_with_random_faults_violate_no_property() {
     };
     let never: Vec<_> =
         coverage.iter().filter(|(seen, count)| *count == 0 && !is_exempt(seen)).collect();
-    assert!(never.is_empty(), "a quiet world proves nothing: {never:?} never happened");
+    assert!(never.is_empty(), "the runs did not cover {never:?}");
 }
 
 /// A follower drops an entry for which it has no room, and receives it again only after an election
@@ -125,14 +125,17 @@ fn a_seed_determines_the_run() {
         assert_eq!((one.digest, one.steps), (other.digest, other.steps), "seed {seed}");
     }
     let digests: Vec<_> = (0..5).map(|seed| sim::run(seed, &short()).digest).collect();
-    assert!(digests.windows(2).all(|pair| pair[0] != pair[1]), "and another seed, another");
+    assert!(
+        digests.windows(2).all(|pair| pair[0] != pair[1]),
+        "different seeds give different results"
+    );
 }
 
 #[test]
 fn disks_that_ignore_syncs_are_detected() {
     let plan = SimulationOptions { lying_disks: true, ..short() };
     let caught = (0..30).find(|seed| sim::run(*seed, &plan).broken.is_some());
-    assert!(caught.is_some(), "thirty lives without a single sync, and nothing was missed");
+    assert!(caught.is_some(), "thirty runs without any sync lost no data");
 }
 
 /// Each of these known bugs must be caught within its stated number of seeds. `make soak` searches
@@ -168,7 +171,7 @@ fn a_failure_is_shrunk() {
     let rule = |report: &Report| report.broken.as_ref().map(|(broken, _)| broken.rule.name);
     let first = rule(&sim::run_schedule(schedule.clone(), false));
     let (small, report) = sim::shrink(schedule.clone(), &mut |_| {}).expect("it fails again");
-    assert_eq!(rule(&report), first, "another failure would be another story");
+    assert_eq!(rule(&report), first, "the same property must be violated");
     assert!(small.faults.len() < schedule.faults.len(), "{} faults", small.faults.len());
     assert!(report.story.last().is_some_and(|line| line.contains('✗')), "the story ends there");
 }

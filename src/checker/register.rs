@@ -297,7 +297,10 @@ mod tests {
             (6, 7, Action::Put(value("b")), OLD),
             read(8, found("u")),
         ]);
-        assert!(matches!(twice, SearchVerdict::Violated { .. }), "it takes effect once: {twice:?}");
+        assert!(
+            matches!(twice, SearchVerdict::Violated { .. }),
+            "the write takes effect once: {twice:?}"
+        );
     }
 
     #[test]

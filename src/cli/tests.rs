@@ -36,7 +36,7 @@ fn every_command_has_a_description_and_examples() {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
         assert!(help.starts_with("Examples:\n"), "{words} has no examples");
         let example = help.lines().any(|line| line.contains(&words));
-        assert!(example, "{words} has no example of itself");
+        assert!(example, "{words} has no example that uses it");
         for argument in command.get_arguments() {
             assert!(
                 argument.get_help().is_some(),

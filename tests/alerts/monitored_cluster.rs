@@ -28,7 +28,9 @@ impl MonitoredCluster {
     pub fn cluster(home: Home, nodes: usize) -> MonitoredCluster {
         home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
         let prometheus = Prometheus::of_cluster(&home);
-        wait_until("Prometheus does not ask everybody", || prometheus.healthy().len() > nodes);
+        wait_until("Prometheus does not scrape every target", || {
+            prometheus.healthy().len() > nodes
+        });
         MonitoredCluster { home, prometheus }
     }
 

@@ -63,7 +63,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
         };
         events.any(|event| event["kind"] == kind && about(event))
     };
-    wait_until("the history does not tell of the alert", || has_event("alert-fires"));
+    wait_until("the alert is missing from the events", || has_event("alert-fires"));
 
     let status = it.home.json(&["cluster", "status"]);
     let other = status["nodes"][1]["client"].as_str().unwrap();
@@ -76,7 +76,7 @@ fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     };
     wait_until("the first does not give up", || roles() == ["follower", "leader"]);
     it.wait_until_clear();
-    wait_until("the history does not tell that the alert is over", || has_event("alert-over"));
+    wait_until("the end of the alert is missing from the events", || has_event("alert-over"));
 
     // With three nodes, the one in the minority would exit. Two cannot tell which is right.
     it.ok("member remove 3");

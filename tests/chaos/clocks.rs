@@ -44,7 +44,7 @@ fn forward_clock_jumps_cause_an_election() {
     // A single jump may come just after all followers have answered; a strobe cannot miss.
     let strobe = ClockFault::Strobe { millis: 5_000, every_millis: 60 };
     cluster.inject(clock(NodeSelector::All, strobe)).unwrap();
-    until("somebody stands for election", || term(&cluster) > before);
+    until("a node starts an election", || term(&cluster) > before);
     cluster.heal(&[]).unwrap();
     assert_fully_healed(&cluster);
     cluster.down().unwrap();
@@ -58,7 +58,7 @@ fn a_clock_jump_is_not_repeated_after_a_restart() {
     };
     // After the jump, each follower believes that its leader has been silent for a minute.
     let before = term(&cluster);
-    until("somebody stands for election", || {
+    until("a node starts an election", || {
         jumps(&cluster);
         term(&cluster) > before
     });

@@ -50,12 +50,12 @@ fn slow_disks_make_writes_slow_and_full_ones_refuse_them() {
     let options = Options { timeout: Duration::from_millis(700), ..Options::default() };
     let client = cluster.block_on(Client::connect(&endpoints, options)).unwrap();
     cluster.block_on(client.put("a", "no room")).unwrap_err();
-    until("it is seen that they are full", || {
+    until("the status shows the full disks", || {
         let status = cluster.status().unwrap();
         status.nodes.iter().any(|it| it.report.as_ref().is_some_and(|report| report.disk_full))
     });
     cluster.heal(&[]).unwrap();
-    until("they are seen to have room again", || {
+    until("the status shows free space again", || {
         let status = cluster.status().unwrap();
         status.nodes.iter().all(|it| it.report.as_ref().is_some_and(|report| !report.disk_full))
     });
@@ -99,7 +99,7 @@ fn one_failed_sync_crashes_a_node_once() {
     cluster
         .inject(disk(NodeSelector::Leader, DiskFaultPolicy { sync_error: true, ..healthy() }))
         .unwrap();
-    until("it has ended and runs again", || {
+    until("the process has exited and restarted", || {
         cluster.put("a", "b").unwrap();
         restart_count() > before && state(&cluster, leader) == State::Running
     });
@@ -135,7 +135,7 @@ fn killed_before_the_sync(
     cluster.put("a", "on the others' disks").unwrap();
     until("the leader says that it has it", || reported(leader).last_index > before.last_index);
     let had = reported(leader).last_index;
-    until("its file has what it must", || {
+    until("the file has the required content", || {
         inspect_log(&cluster, leader).recovered.is_ok_and(|(recovered, _)| written(&recovered, had))
     });
     cluster.inject(node_fault(NodeSelector::Node(leader), NodeFault::Kill)).unwrap();

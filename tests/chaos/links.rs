@@ -145,7 +145,7 @@ fn degraded_links_delay_drop_duplicate_and_reorder_messages() {
         let before = Metrics::of(&cluster).affected_messages(effect);
         cluster.inject(on_all_links(policy)).unwrap();
         let mut number = 0;
-        until("the fault meets messages", || {
+        until("the fault affects messages", || {
             number += 1;
             put(&format!("{effect}/{number}"), 10);
             Metrics::of(&cluster).affected_messages(effect) >= before + 5
@@ -239,7 +239,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
             })
             .collect::<Vec<_>>()
     };
-    assert_eq!(count(), [2, 2, 2, 2, 2], "everybody is on some link of both");
+    assert_eq!(count(), [2, 2, 2, 2, 2], "the two faults together affect every node");
     until("the short one is over", || count() == [1, 1, 1, 1, 1]);
     let left: Vec<_> = cluster.faults().unwrap().iter().map(|fault| fault.id).collect();
     assert_eq!(left, [lasting.id], "a new supervisor remembers it");

@@ -38,7 +38,7 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     until("it goes on", || state(&cluster) == State::Running);
     cluster.inject(pause(vec![NodeSelector::Node(leader)])).unwrap();
     cluster.resume(leader).unwrap();
-    until("it is seen that it goes on", || cluster.faults().unwrap().is_empty());
+    until("the status shows that the node has resumed", || cluster.faults().unwrap().is_empty());
     assert_fully_healed(&cluster);
 
     // If one of the nodes is down, none is paused and no guard remains.

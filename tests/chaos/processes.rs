@@ -54,7 +54,7 @@ fn a_killed_or_terminated_node_stays_down_until_healed() {
     // Starting the node manually ends the fault.
     cluster.inject(node_fault(NodeSelector::Node(victim), NodeFault::Kill)).unwrap();
     cluster.start_node(victim).unwrap();
-    until("it is seen that it runs", || cluster.faults().unwrap().is_empty());
+    until("the status shows that the node is running", || cluster.faults().unwrap().is_empty());
 
     // A fault neither kills nor starts a node that an operator has stopped.
     cluster.stop(victim).unwrap();
@@ -87,13 +87,13 @@ fn the_supervisor_keeps_restarting_a_node_in_an_injected_crash_loop() {
     let fault = NodeFault::CrashLoop { every_millis: 100 };
     cluster.inject(node_fault(NodeSelector::Node(victim), fault)).unwrap();
     let mut pids = BTreeSet::new();
-    until("it has had eight lives", || {
+    until("the node has started eight times", || {
         pids.extend(pid(&cluster, victim));
         pids.len() >= 8
     });
     cluster.kill_supervisor().unwrap();
     let so_far = pids.len();
-    until("the next supervisor goes on with it", || {
+    until("the next supervisor continues it", || {
         pids.extend(pid(&cluster, victim));
         pids.len() >= so_far + 2
     });

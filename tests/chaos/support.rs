@@ -81,7 +81,7 @@ pub fn assert_fully_healed(cluster: &Cluster) {
     let client = cluster.client().unwrap();
     let written = cluster.block_on(client.put("after", "all")).unwrap().revision;
     cluster
-        .wait_until("everybody has applied the same, and has it on disk", |status| {
+        .wait_until("all nodes have applied and stored the same entries", |status| {
             let reports: Vec<_> = status.nodes.iter().filter_map(|it| it.report.as_ref()).collect();
             let first = reports.first().map(|it| (it.applied_index, it.state_hash.clone()));
             let is_level = |it: &&kvraft::control::NodeStatus| {

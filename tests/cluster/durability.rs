@@ -78,7 +78,7 @@ fn twenty_power_cuts_lose_no_acknowledged_write() {
             let writers = scope.spawn(|| write(&endpoints, number, &round));
             let deadline = Instant::now() + Duration::from_secs(20);
             while round.acknowledged.load(Ordering::Acquire) < after {
-                assert!(Instant::now() < deadline, "round {number}: nobody writes");
+                assert!(Instant::now() < deadline, "round {number}: no write succeeds");
                 std::thread::yield_now();
             }
             cluster.power_cut().unwrap();

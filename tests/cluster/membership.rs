@@ -73,7 +73,7 @@ impl Load {
         let before = self.revision(cluster).await;
         let end = Instant::now() + TIMEOUT;
         while self.revision(cluster).await < before + 20 {
-            assert!(Instant::now() < end, "no write gets through any more");
+            assert!(Instant::now() < end, "writes no longer succeed");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -207,7 +207,7 @@ fn a_follower_far_behind_catches_up_from_a_snapshot() {
     });
     cluster.start_node(follower).unwrap();
     cluster
-        .wait_until("the follower to have it all", |status| {
+        .wait_until("the follower to catch up", |status| {
             let report = |id| status.node(id).and_then(|node| node.report.as_ref());
             let (Some(leader), Some(it)) = (status.leader.and_then(report), report(follower))
             else {
@@ -233,7 +233,7 @@ fn adding_a_member_can_be_finished_after_a_supervisor_crash() {
     });
     cluster.kill_supervisor().unwrap();
     let added = cluster.add_voter().unwrap();
-    assert_eq!(added, NodeId(4), "the number that was taken is used, and no other");
+    assert_eq!(added, NodeId(4), "only the reserved number is used");
     let status = cluster.wait_ready().unwrap();
     assert_eq!(status.nodes.len(), 4);
     // The new node is now a regular member.

@@ -153,7 +153,7 @@ impl Cluster {
             if test(&status) {
                 return status;
             }
-            assert!(Instant::now() < end, "waited in vain for {what}: {status:#?}");
+            assert!(Instant::now() < end, "timed out waiting for {what}: {status:#?}");
             thread::sleep(Duration::from_millis(5));
         }
     }
@@ -195,7 +195,7 @@ fn send(pid: u32, signal: nix::sys::signal::Signal) {
 fn wait_for(what: &str, test: impl Fn() -> bool) {
     let end = Instant::now() + TIMEOUT;
     while !test() {
-        assert!(Instant::now() < end, "waited in vain for {what}");
+        assert!(Instant::now() < end, "timed out waiting for {what}");
         thread::sleep(Duration::from_millis(5));
     }
 }

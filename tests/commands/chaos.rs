@@ -106,7 +106,7 @@ fn a_protected_cluster_requires_confirmation() {
     assert!(message.contains("no majority") && message.contains("pass --yes"), "{message}");
     home.ok(&["chaos", "isolate", "1"]);
     let message = home.fails(1, &["chaos", "isolate", "2"]);
-    assert!(message.contains("pass --yes"), "with what is in force already: {message}");
+    assert!(message.contains("pass --yes"), "active faults count too: {message}");
     let (code, _, err) = shell(&home, "kvctl chaos isolate 2 --yes");
     assert!(code == 0 && err.contains("warning: this leaves no majority"), "{err}");
     home.ok(&["chaos", "heal"]);

@@ -49,7 +49,7 @@ fn substitute_variables(expression: &str) -> String {
     for (variable, value) in values {
         text = text.replace(variable, value);
     }
-    assert!(!text.contains('$'), "a variable that is not known: {text}");
+    assert!(!text.contains('$'), "unknown variable: {text}");
     text
 }
 
@@ -74,12 +74,15 @@ fn dashboards_are_portable_and_consistent() {
             let title = format!("{file}, {}", text(&panel["title"], &file));
             assert!(ids.insert(panel["id"].as_u64().unwrap()), "{title}: its id is used");
             let description = text(&panel["description"], &title);
-            assert!(description.contains("Good"), "{title} does not say what is good");
+            assert!(description.contains("Good"), "{title} does not describe a healthy value");
             assert_eq!(panel["datasource"]["uid"], "${datasource}", "{title}");
             for target in panel["targets"].as_array().unwrap() {
                 assert_eq!(target["datasource"]["uid"], "${datasource}", "{title}");
                 let expression = text(&target["expr"], &title);
-                assert!(expression.contains("$cluster"), "{title}: of which cluster? {expression}");
+                assert!(
+                    expression.contains("$cluster"),
+                    "{title} does not select a cluster: {expression}"
+                );
             }
         }
     }
@@ -101,7 +104,7 @@ fn monitored_cluster() -> (Home, Prometheus) {
     let home = Home::with(3);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
     let prometheus = Prometheus::of_cluster(&home);
-    wait_until("Prometheus does not ask everybody", || prometheus.healthy().len() == 4);
+    wait_until("Prometheus does not scrape every target", || prometheus.healthy().len() == 4);
     (home, prometheus)
 }
 

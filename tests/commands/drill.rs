@@ -49,7 +49,7 @@ fn the_score_reveals_the_fault_and_needless_actions() {
     let began = events.lines().find(|line| line.contains("fault-began")).unwrap();
     assert!(began.contains("something") && !began.contains("leader"), "{began}");
 
-    wait_until("it is seen who is dead", || nodes(&home, "stopped").len() == 1);
+    wait_until("the status shows which nodes are down", || nodes(&home, "stopped").len() == 1);
     let dead = nodes(&home, "stopped").remove(0);
     let healthy = nodes(&home, "running").remove(0);
     home.ok(&["node", "restart", &healthy]);

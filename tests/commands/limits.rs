@@ -52,7 +52,7 @@ fn a_large_key_that_is_overwritten_does_not_fill_the_disk() {
     home.ok(&["snapshot", "now"]);
     home.ok(&["defrag"]);
     // Only a snapshot with one large value and the retained log remain.
-    wait_until("what was overwritten stays on the disk", || has_at_most(5));
+    wait_until("overwritten values still occupy the disk", || has_at_most(5));
 }
 
 /// Returns the commands that the `next:` lines suggest, without their explanations.
@@ -76,7 +76,7 @@ fn the_suggested_commands_free_an_exhausted_quota() {
     assert!(home.ok(&suggested[0]).contains("--prefix"));
     home.ok(&["del", "--prefix", "large/"]);
     suggested[1..].iter().for_each(|command| drop(home.ok(command)));
-    assert_eq!(put_large(&home, "large").code, 0, "there is room again, and at once");
+    assert_eq!(put_large(&home, "large").code, 0, "room is available again immediately");
 }
 
 /// By default, the history is compacted enough to leave room for writes.

@@ -36,7 +36,7 @@ fn every_line_has_its_node_term_and_index() {
         let starts = all.iter().rposition(|line| line_matches(line, first, "is starting")).unwrap();
         all[starts..].iter().any(|line| line_matches(line, first, "following a leader"))
     };
-    wait_until("it does not say whom it follows", || followed(&home));
+    wait_until("the node does not log its leader", || followed(&home));
 
     let all = lines(&home, &[]);
     let times: Vec<&str> = all.iter().map(|line| line["time"].as_str().unwrap()).collect();
@@ -45,7 +45,7 @@ fn every_line_has_its_node_term_and_index() {
         let leads = all.iter().find(|line| line_matches(line, node, "became leader")).unwrap();
         let stands =
             all.iter().position(|line| line_matches(line, node, "started an election")).unwrap();
-        assert!(all[stands..].contains(leads), "it stands before it leads");
+        assert!(all[stands..].contains(leads), "a node campaigns before it leads");
         let fields = &leads["fields"];
         assert_eq!((&fields["node"], &leads["level"]), (&node.into(), &"INFO".into()));
         assert!(fields["term"].as_u64() >= Some(2), "{fields}");
@@ -53,7 +53,7 @@ fn every_line_has_its_node_term_and_index() {
         assert!(fields["target"].as_str().unwrap().starts_with("kvraft::node"), "{fields}");
     }
     let stopped = |line: &Value| line_matches(line, Value::Null, "node-stopped");
-    assert!(all.iter().any(stopped), "the supervisor's words are missing");
+    assert!(all.iter().any(stopped), "the supervisor's output is missing");
     // The file contains only JSON objects, but the command prints text.
     let file = home.path().join(format!("default/nodes/{second}/node.log"));
     for line in std::fs::read_to_string(file).unwrap().lines() {
@@ -146,7 +146,7 @@ fn truncation_of_conflicting_entries_is_logged() {
     wait_until("nobody else leads", || home.leader() != old);
     home.ok(&["put", "k", "kept", "--timeout", "20s"]);
     home.ok(&["chaos", "heal"]);
-    wait_until("it does not say what gave way", || {
+    wait_until("the message does not name the cause", || {
         let all = lines(&home, &["--node", &old.to_string(), "--level", "warn"]);
         all.iter().any(|line| line_matches(line, old, "removed uncommitted entries"))
     });

@@ -79,9 +79,9 @@ fn every_series_exists_before_its_first_event() {
     home.ok(&["cluster", "wait"]);
     for ((target, before), (_, after)) in before.iter().zip(shown(&home)) {
         let new: Vec<_> = after.difference(before).collect();
-        assert!(new.is_empty(), "{target} shows what it did not show before: {new:#?}");
+        assert!(new.is_empty(), "{target} exports new metrics: {new:#?}");
         let gone: Vec<_> = before.difference(&after).collect();
-        assert!(gone.is_empty(), "{target} shows no more: {gone:#?}");
+        assert!(gone.is_empty(), "{target} no longer exports {gone:#?}");
     }
 }
 

@@ -59,7 +59,7 @@ fn a_failed_expectation_exits_with_4() {
     assert_eq!(code, 4, "{out} {err}");
     let line = out.lines().find(|line| line.contains("no election")).unwrap_or_default();
     assert!(line.contains("NO") && line.contains("1 election"), "{out}");
-    assert!(out.contains(" s  isolate leader"), "steps are told as they happen: {out}");
+    assert!(out.contains(" s  isolate leader"), "steps are printed as they happen: {out}");
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn clock_drift_beyond_the_lease_bound_is_caught() {
     assert_eq!(code, 4, "{out} {err}");
     assert!(out.contains("linearizability of `scenario/"), "{out}");
     let read = out.lines().find(|line| line.contains("(at node 1) read")).unwrap_or_default();
-    assert!(read.contains("and received"), "the old leader's read is what is stale: {out}");
+    assert!(read.contains("and received"), "the old leader's read is the stale one: {out}");
     // The history outlives the cluster.
     let (code, out, _) = kvctl(&["check", &history]);
     assert_eq!(code, 4, "{out}");

@@ -28,7 +28,7 @@ fn interrupted(arguments: &[&str], line: &str, signal: Signal) -> Option<i32> {
     let lines = BufReader::new(child.stdout.take().unwrap()).lines();
     // Keep reading after that line, or the command would block on a full pipe.
     let mut lines = lines.map_while(Result::ok);
-    assert!(lines.any(|said| said.starts_with(line)), "{arguments:?} never says `{line}`");
+    assert!(lines.any(|said| said.starts_with(line)), "{arguments:?} never prints `{line}`");
     kill(Pid::from_raw(child.id() as i32), signal).unwrap();
     lines.for_each(drop);
     child.wait().unwrap().code()

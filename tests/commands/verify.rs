@@ -147,7 +147,7 @@ fn cluster_down_gives_an_unknown_verdict_and_leaves_no_fault() {
     assert_eq!(json["verdict"], "unknown", "{json:#}");
     assert!(home.fails(1, &["chaos", "status"]).contains("kvctl cluster up"));
     home.ok(&["cluster", "up"]);
-    wait_until("what was in force ends in its time", || active_faults(&home) == 0);
+    wait_until("the active fault ends on schedule", || active_faults(&home) == 0);
     home.ok(&["cluster", "wait", "--ready"]);
     home.ok(&["put", "a", "b"]);
     // The history of the operations before the shutdown must still be valid.

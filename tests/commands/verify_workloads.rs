@@ -86,7 +86,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
     let (large, node) = ("x".repeat(20 << 10), behind.to_string());
     let mut tries = 0;
     while index(behind, "snapshots_installed") == 0 {
-        assert!(tries < 20, "it is never sent a snapshot");
+        assert!(tries < 20, "the follower never receives a snapshot");
         tries += 1;
         home.ok(&["chaos", "pause", &node, "--for", "60s"]);
         // The data in the follower's socket buffers may let it catch up; the loop then repeats.

@@ -109,7 +109,7 @@ fn the_keyboard_reaches_everything_with_visible_focus() {
         {
             break;
         }
-        assert!(is_seen, "{what} has the focus, and nobody sees it");
+        assert!(is_seen, "{what} has the focus but no focus indicator");
         reached.push(what);
     }
     let wanted = [

@@ -168,13 +168,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Renews a lease at any node that answers. Returns the time of the request, and the client.
 async fn keep_alive_anywhere(addresses: &[String], lease: i64) -> (Instant, Client) {
-    until("somebody keeps it alive", async || {
+    until("a client keeps the lease alive", async || {
         for address in addresses {
             let Ok(client) = Client::try_connect(address).await else { continue };
             let asked = Instant::now();
             let kept = tokio::time::timeout(ATTEMPT_TIMEOUT, client.keep_alive(lease)).await;
             if let Ok(Ok(ttl)) = kept {
-                assert_eq!(ttl, 4, "it was kept alive all the time");
+                assert_eq!(ttl, 4, "the lease was kept alive throughout");
                 return Some((asked, client));
             }
         }

@@ -165,7 +165,7 @@ fn without_a_leader_only_watches_that_require_one_fail() {
     });
     home.ok(&["node", "start", "2"]);
     home.ok(&["node", "start", "3"]);
-    wait_until("there is a leader again", || home.run(&["put", "other", "v"]).code == 0);
+    wait_until("a leader is elected again", || home.run(&["put", "other", "v"]).code == 0);
     runtime.block_on(async {
         let revision = Client::connect(&addresses[0]).await.set("k", "v").await;
         assert_eq!(patient.revisions(1).await, [revision]);

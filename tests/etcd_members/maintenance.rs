@@ -54,7 +54,7 @@ fn writes_over_the_quota_are_refused_until_the_alarm_is_disarmed() {
     if let Err(error) = compacted {
         assert_eq!(error.message(), "etcdserver: mvcc: required revision has been compacted");
     }
-    wait_until("what was compacted is swept", || {
+    wait_until("compacted versions are swept", || {
         clients[leader].status().db_size_in_use < 64 << 10
     });
     wait_until("there is room again", || {

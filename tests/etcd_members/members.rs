@@ -177,7 +177,7 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     let _node = Process(kvnode(&["run"], &config).spawn().unwrap());
     wait_until("it is known", || clients[1].members(true)[3].name == "node-4");
     let own = Client::connect(&format!("127.0.0.1:{}", ports[2]));
-    wait_until("it knows that it is a learner", || own.status().is_learner);
+    wait_until("the node reports that it is a learner", || own.status().is_learner);
     let refused = "etcdserver: rpc not supported for learner";
     assert_error(own.put("", ""), Code::Unavailable, refused);
     assert_error(own.get("k", false), Code::Unavailable, refused);
@@ -193,7 +193,7 @@ fn a_learner_is_restricted_as_in_etcd_until_it_is_promoted() {
     home.ok(&["--name", "copy", "snapshot", "restore", backup, "-n", "1"]);
     assert_eq!(home.ok(&["--name", "copy", "get", "k"]).trim(), "of the voters");
     wait_until("it is promoted", || clients[1].promote(4).is_ok());
-    wait_until("it is a member like the others", || own.get("k", false).is_ok());
+    wait_until("the node is a full member", || own.get("k", false).is_ok());
     assert!(!own.status().is_learner);
 }
 
@@ -207,7 +207,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     home.ok(&["node", "stop", &(dead + 1).to_string()]);
     let other = &clients[leader];
     let url = "http://127.0.0.1:1";
-    wait_until("one is added beside a dead one", || other.add(url, false).is_ok());
+    wait_until("a member is added while another is down", || other.add(url, false).is_ok());
     // The supervisor can add a member too.
     assert_eq!(home.ok(&["member", "add", "-o", "name"]).trim(), "7");
     other.remove(dead as u64 + 1).unwrap();
@@ -219,7 +219,7 @@ fn a_dead_member_is_replaced_as_with_etcd() {
     wait_until("the cluster is healthy", || other.add(url, true).is_ok());
     other.remove(4).unwrap();
     home.ok(&["node", "stop", &(dead + 1).to_string()]);
-    wait_until("the dead member is missed", || match other.add(url, false) {
+    wait_until("the dead member is reported", || match other.add(url, false) {
         Ok(added) => {
             other.remove(added.member.unwrap().id).unwrap();
             false
@@ -239,7 +239,7 @@ fn the_supervisor_follows_membership_changes_by_clients() {
     let removed = (leader + 1) % 3;
     let id = removed as u64 + 1;
     let other = &clients[leader];
-    wait_until("one is added and removed", || other.add("http://127.0.0.1:1", true).is_ok());
+    wait_until("a member is added and removed", || other.add("http://127.0.0.1:1", true).is_ok());
     other.remove(4).unwrap();
     wait_until("it is removed", || other.remove(id).is_ok());
     wait_until("it is retired", || {

@@ -71,7 +71,7 @@ fn unanswered_reads_are_retried_but_writes_are_not() {
         first.close();
         first.open();
         second.stall();
-        assert_eq!(value(&client, "a").await.unwrap(), "1", "a read is asked elsewhere");
+        assert_eq!(value(&client, "a").await.unwrap(), "1", "a read is retried on another node");
         assert_eq!(client.endpoint(), first.address);
     });
 }

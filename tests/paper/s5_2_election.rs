@@ -81,8 +81,11 @@ fn a_server_votes_once_a_term() {
     let mut server = server();
     assert!(grants_vote(server.answer(2, request_vote(2, (1, 1)))));
     assert!(!grants_vote(server.answer(3, request_vote(2, (9, 1)))), "however good its log");
-    assert!(grants_vote(server.answer(2, request_vote(2, (1, 1)))), "the answer was lost, perhaps");
-    assert!(grants_vote(server.answer(3, request_vote(3, (1, 1)))), "another term, another vote");
+    assert!(
+        grants_vote(server.answer(2, request_vote(2, (1, 1)))),
+        "the answer may have been lost"
+    );
+    assert!(grants_vote(server.answer(3, request_vote(3, (1, 1)))), "a new term allows a new vote");
 }
 
 /// A candidate that hears from "another server claiming to be leader" whose "term is at least as

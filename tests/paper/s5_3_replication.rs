@@ -142,7 +142,7 @@ fn a_leader_only_appends() {
     server.win();
     let terms = server.terms();
     server.receive(2, append(server.term(), (1, 1), vec![entry(2, server.term())], 0));
-    assert_eq!(server.terms(), terms, "nobody else leads its term");
+    assert_eq!(server.terms(), terms, "a term has only one leader");
     server.propose("x=1");
     assert_eq!(server.terms()[..terms.len()], terms);
 }
@@ -159,5 +159,5 @@ fn a_leader_retries_indefinitely() {
         assert!(recipients(&sent, |m| matches!(m, Message::AppendEntries { .. })).contains(&3));
     }
     let sent = server.receive(3, matched(server.term(), 1));
-    assert_eq!(entries_to(&sent, 3).len(), 1, "what it lacks, at its first word");
+    assert_eq!(entries_to(&sent, 3).len(), 1, "the missing data follows its first message");
 }

@@ -38,7 +38,11 @@ fn an_election_needs_both_majorities() {
     let term = server.term();
     server.receive(4, vote(term));
     server.receive(5, vote(term));
-    assert_eq!(server.role(), Role::Candidate, "all of the new, and itself of the old");
+    assert_eq!(
+        server.role(),
+        Role::Candidate,
+        "all new voters, but only itself among the old voters"
+    );
     server.receive(2, vote(term));
     assert_eq!(server.role(), Role::Leader);
 }
@@ -60,7 +64,7 @@ fn a_joint_configuration_needs_both_majorities_to_commit() {
     assert_eq!(server.status().configuration.voters, voters([1, 2, 4]).voters);
     assert_eq!(server.status().configuration.outgoing, voters([1, 2, 3]).voters);
     server.receive(4, matched(term, 4));
-    assert_eq!(server.commit(), 3, "two of the new, one of the old");
+    assert_eq!(server.commit(), 3, "two new voters and one old voter");
     server.receive(3, matched(term, 4));
     assert_eq!(server.commit(), 4);
     let Payload::Configuration(end) = &server.log[4].payload else { panic!("C_new follows") };
@@ -76,7 +80,11 @@ fn a_learner_gets_entries_but_does_not_count_for_a_majority() {
     let term = server.term();
     server.change(&[MembershipChange::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
     let sent = server.receive(4, matched(term, 2));
-    assert_eq!(crate::server::entries_to(&sent, 4).len(), 1, "the leader sends it what it lacks");
+    assert_eq!(
+        crate::server::entries_to(&sent, 4).len(),
+        1,
+        "the leader sends the missing entries"
+    );
     server.receive(4, matched(term, 3));
     assert_eq!(server.commit(), 2);
     server.receive(3, matched(term, 3));

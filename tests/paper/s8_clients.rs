@@ -74,5 +74,5 @@ fn a_deposed_leader_serves_no_read() {
     server.receive(3, append(server.term() + 1, (1, 1), vec![], 0));
     assert!(server.served.is_empty());
     let refusal = server.refused.pop().map(|it| it.1);
-    assert!(matches!(refusal, Some(Refusal::NotLeader { .. })), "it is told so: {refusal:?}");
+    assert!(matches!(refusal, Some(Refusal::NotLeader { .. })), "unexpected refusal: {refusal:?}");
 }

@@ -161,7 +161,7 @@ impl Group {
         let configuration = log.members_at(index);
         let mark = SnapshotMetadata { index, term, configuration };
         let known = self.snapshots.entry(index).or_insert_with(|| mark.clone());
-        assert_eq!(*known, mark, "all take the same snapshot");
+        assert_eq!(*known, mark, "all nodes take the same snapshot");
         node.disk.snapshots.insert(index, mark);
         self.trace_line(format!("{id} takes a snapshot of {index}/{term}"));
         self.step(id, Input::SnapshotSaved { index })
@@ -287,7 +287,7 @@ impl Group {
         }
         if after.role == Role::Leader {
             let leader = *self.leaders.entry(after.term).or_insert(id);
-            assert_eq!(leader, id, "one leader a term (Election Safety)");
+            assert_eq!(leader, id, "one leader per term (Election Safety)");
             if before.role != Role::Leader {
                 self.assert_leader_completeness(id);
             }
@@ -342,7 +342,10 @@ impl Group {
                         self.changed += u64::from(configuration.outgoing.is_empty());
                     }
                     let known = self.applied.entry(entry.index).or_insert(entry.clone());
-                    assert_eq!(*known, entry, "all apply the same (State Machine Safety)");
+                    assert_eq!(
+                        *known, entry,
+                        "all nodes apply the same entries (State Machine Safety)"
+                    );
                 }
                 self.trace_line(format!("{id} applies {}", words.join(", ")));
                 self.step(id, Input::Applied { index })?;

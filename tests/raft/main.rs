@@ -152,7 +152,7 @@ macro_rules! stories {
         #[test]
         fn $name() {
             let path = concat!("tests/raft/scripts/", stringify!($name));
-            goldenscript::run(&mut Script::default(), path).expect("the script runs as told");
+            goldenscript::run(&mut Script::default(), path).expect("the script runs as written");
         }
     )*};
 }
@@ -238,7 +238,7 @@ fn every_script_is_run() {
     scripts.sort();
     let source = include_str!("main.rs");
     for script in scripts {
-        assert!(source.contains(&format!("    {script}\n")), "{script} is run by nobody");
+        assert!(source.contains(&format!("    {script}\n")), "no test runs {script}");
     }
 }
 
@@ -269,7 +269,7 @@ fn every_known_bug_of_the_core_has_a_script() {
 fn scripts_named_in_the_chapters_exist() {
     let beginnings = ["a_", "all_", "an_", "figure_8", "museum_", "reads_", "the_", "two_", "who_"];
     let mut named = 0;
-    for chapter in std::fs::read_dir("src/consensus/raft").expect("the chapters are there") {
+    for chapter in std::fs::read_dir("src/consensus/raft").expect("the chapters exist") {
         let path = chapter.expect("readable").path();
         let Ok(text) = std::fs::read_to_string(&path) else { continue };
         for line in text.lines().filter(|line| line.starts_with("//!")) {

@@ -210,6 +210,6 @@ fn random_runs_catch_known_bugs() {
             let run = std::panic::catch_unwind(|| run_seed(seed, EnabledBug::only(bug)).is_err());
             run.unwrap_or(true)
         });
-        assert!(caught, "{runs} lives with {bug}, and nothing was noticed");
+        assert!(caught, "{runs} runs did not detect {bug}");
     }
 }

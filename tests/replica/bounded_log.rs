@@ -43,7 +43,7 @@ fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> TestResult {
     }
     for id in world.ids() {
         let log = log(&world, id);
-        assert!(log.compacted_bytes > 2 * BOUND, "node {id} has forgotten nothing: {log:?}");
+        assert!(log.compacted_bytes > 2 * BOUND, "node {id} has not compacted its log: {log:?}");
         let ticket = world.order(id, AdminRequest::TakeSnapshot)?;
         let result = world.outcome(ticket)?;
         assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
@@ -81,6 +81,6 @@ fn a_follower_behind_the_compacted_log_needs_only_one_snapshot() -> TestResult {
         assert!(times <= 1, "seed {seed}: {times} snapshots");
         installed += times;
     }
-    assert!(installed >= 15, "only {installed} followers needed one");
+    assert!(installed >= 15, "only {installed} followers needed a snapshot");
     Ok(())
 }

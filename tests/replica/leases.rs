@@ -394,7 +394,7 @@ fn leases_with_the_same_deadline_expire_in_batches() -> TestResult {
         world.idle(5 * MILLI)?;
     }
     let first = world.now().since(began);
-    assert!(first > Duration::from_secs(59), "all of their time anew, not {first:?}");
+    assert!(first > Duration::from_secs(59), "expected the full time to live, not {first:?}");
     assert_eq!(left(&world), 900);
     world.idle(500 * MILLI)?;
     assert!((300..700).contains(&left(&world)), "{}", left(&world));

@@ -115,7 +115,7 @@ fn a_missing_sync_is_noticed() {
         .unwrap_or_else(|_| Err("an invariant broke".into()))
         .is_err()
     });
-    assert!(noticed, "sixty lives without a single sync, and nothing was missed");
+    assert!(noticed, "sixty runs without any sync lost no data");
 }
 
 /// On a full disk, writes are refused for lack of space, reads are served, and nothing is lost.
@@ -133,7 +133,7 @@ fn a_full_disk_refuses_writes_and_recovers() -> TestResult {
             Response::Refused { why: RefusalReason::Busy { .. }, .. } => {}
             other => break other,
         }
-        assert!(written < 1000, "a disk without space takes everything");
+        assert!(written < 1000, "a full disk accepted every write");
     };
     assert!(
         matches!(refused, Response::Refused { why: RefusalReason::NoSpace, .. }),
@@ -143,7 +143,7 @@ fn a_full_disk_refuses_writes_and_recovers() -> TestResult {
         panic!("a full disk does not keep anybody from reading");
     };
     let answer = kvraft::kv::Answer::decode(&answer).expect("our own answer");
-    assert_eq!(answer.items[0].version, written, "what was acknowledged is there");
+    assert_eq!(answer.items[0].version, written, "acknowledged writes survive");
     world.end_fault(full_disk)?;
     let again = (0..1000).find(|_| matches!(put(&mut world), Response::Written(_)));
     assert!(again.is_some(), "there is space again, and writes are still refused");

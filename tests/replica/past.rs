@@ -73,7 +73,7 @@ fn an_idle_cluster_keeps_sweeping() -> TestResult {
     let compacted = world.ask(leader, compact(now))?;
     assert!(is_compacted(&compacted), "{compacted:?}");
     world.idle(Duration::from_millis(500))?;
-    assert_eq!(with_rubbish(&world), 3, "what is left is more than a few entries sweep");
+    assert_eq!(with_rubbish(&world), 3, "the remainder takes more than a few entries to sweep");
     world.idle(Duration::from_secs(30))?;
     assert_eq!(with_rubbish(&world), 0);
     let quiet = last_index(&world, leader);
@@ -103,7 +103,7 @@ fn on_a_full_disk_nothing_is_swept() -> TestResult {
             let response = world.ask_alone(clients::put(&b"v".repeat(size)));
             matches!(response, Response::Refused { why: RefusalReason::NoSpace, .. })
         });
-        assert!(full, "a disk without space takes everything");
+        assert!(full, "a full disk accepted every write");
     }
     assert_eq!(with_rubbish(&world), 1, "there is more than that");
     let last = last_index(&world, alone).ok_or("it is up")?;

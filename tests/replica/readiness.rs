@@ -58,7 +58,7 @@ fn a_restarted_follower_never_underestimates_the_group_commit_index() -> TestRes
             );
             was_behind |= committed(&world, follower) < group;
         }
-        assert!(was_behind, "seed {seed}: it was told nothing on the way");
+        assert!(was_behind, "seed {seed}: no update arrived in between");
     }
     Ok(())
 }

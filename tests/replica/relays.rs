@@ -102,7 +102,10 @@ fn a_committed_write_succeeds_even_if_the_follower_cannot_apply_it() -> TestResu
     let revision = written(&world.receive(2 * LONG)?)?;
     assert!(world.status(follower).map(|status| status.revision) < Some(revision));
     let waited = world.now().since(began);
-    assert!(waited > LONG / 2 && waited < LONG, "in time for its client: {waited:?}");
+    assert!(
+        waited > LONG / 2 && waited < LONG,
+        "the answer arrives before the client's timeout: {waited:?}"
+    );
     world.script().lose_entries_to = None;
     world.heal()?;
     world.check()
@@ -138,7 +141,7 @@ fn a_restarted_and_reelected_leader_leaves_no_client_waiting() -> TestResult {
             }
         };
         let Response::Unknown(why) = response else { return Err(format!("{response:?}")) };
-        assert!(world.now().since(began) < LONG / 10, "sooner than its client gives up");
+        assert!(world.now().since(began) < LONG / 10, "before the client's timeout");
         // Other nodes win some of the elections.
         leads_again += u32::from(why.contains("has restarted"));
         world.heal()?;

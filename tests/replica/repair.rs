@@ -170,7 +170,7 @@ fn one_peer_without_the_entry_does_not_justify_truncation() -> TestResult {
     world.run(200)?;
     for id in both {
         let repair = world.status(id).and_then(|status| status.repair).ok_or("it repairs")?;
-        assert_eq!(repair.first, lost, "it was committed, and must not be cut");
+        assert_eq!(repair.first, lost, "a committed entry must not be truncated");
     }
     Ok(())
 }

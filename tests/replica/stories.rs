@@ -248,7 +248,7 @@ fn the_version_is_raised_only_when_all_nodes_support_it() -> TestResult {
     world.node(old).supports = 1;
     world.start(old)?;
     let raised = world.reaches(2000, |world| versions(world).contains(&2))?;
-    assert!(!raised, "ten seconds, and an old program is among them");
+    assert!(!raised, "an old version is still a member after ten seconds");
     world.crash(old)?;
     world.node(old).supports = 2;
     world.start(old)?;
@@ -297,6 +297,6 @@ fn known_bugs_are_detected() {
             let lived = std::panic::catch_unwind(life);
             lived.unwrap_or_else(|_| Err("an invariant broke".into())).is_err()
         });
-        assert!(noticed.is_some(), "sixty lives with {bug}, and nobody noticed");
+        assert!(noticed.is_some(), "sixty runs did not detect {bug}");
     }
 }

@@ -121,7 +121,10 @@ pub(super) fn assert_state(raft: &Raft) {
         for progress in leader.progress.values() {
             assert!(progress.match_index < progress.next_index);
             assert!(progress.next_index <= last.next());
-            assert!(progress.match_index <= last, "a follower has no more than its leader");
+            assert!(
+                progress.match_index <= last,
+                "a follower's log is no longer than its leader's"
+            );
         }
     }
 }
@@ -133,7 +136,7 @@ pub(super) fn assert_step(before: &Checkpoint, raft: &Raft) {
     assert!(raft.commit_index >= before.commit_index, "the commit index never decreases");
     assert!(raft.applying.applied >= before.applied_index);
     if term == before.term && before.voted_for.is_some() {
-        assert_eq!(vote, before.voted_for, "one vote a term (Election Safety, figure 3)");
+        assert_eq!(vote, before.voted_for, "one vote per term (Election Safety, figure 3)");
     }
     if term == before.term && before.role != Role::Leader {
         assert!(

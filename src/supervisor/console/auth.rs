@@ -159,6 +159,6 @@ mod tests {
         assert!(!shows("Bearer ".to_owned()));
         assert!(!token.is_presented_in(&HeaderMap::new()));
         fs::write(&path, "short").unwrap();
-        assert!(Token::read_or_make(&path).is_err(), "a damaged one is not silently replaced");
+        assert!(Token::read_or_make(&path).is_err(), "a damaged file is not silently replaced");
     }
 }

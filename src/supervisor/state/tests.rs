@@ -80,7 +80,7 @@ fn ids_are_not_reused_and_nodes_get_the_addresses_of_their_peers() {
     assert_eq!(state.nodes[&NodeId(4)].standing, MembershipIntent::Joining);
     let join = toml(&state, NodeId(4)).join_addresses();
     assert_eq!(join.into_keys().collect::<Vec<_>>(), [1, 2, 3].map(NodeId));
-    assert_eq!(state.check(&config, &directory), Ok(()), "three founders, as was asked for");
+    assert_eq!(state.check(&config, &directory), Ok(()), "three initial members, as requested");
     let retired = Retirement { since_millis: 1, purged: true };
     state.nodes.get_mut(&NodeId(4)).unwrap().retired = Some(retired);
     assert_eq!(state.describe_nodes(), "the nodes are 1 to 3");

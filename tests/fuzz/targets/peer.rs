@@ -13,7 +13,7 @@ use kvraft::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
 pub fn run(data: &[u8]) {
     let Some(first) = read(data) else { return };
     let again = read(&write(&first));
-    assert_eq!(again.as_ref(), Some(&first), "what was read can be written, and read again");
+    assert_eq!(again.as_ref(), Some(&first), "decoded input survives a round trip");
 }
 
 fn read(data: &[u8]) -> Option<Batch> {

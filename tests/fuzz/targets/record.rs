@@ -24,7 +24,7 @@ pub fn run(data: &[u8]) {
     let records = read(data);
     let mut again = Vec::new();
     records.iter().for_each(|record| write_record(record, &mut again));
-    assert_eq!(read(&again), records, "what can be read can be written, and read again");
+    assert_eq!(read(&again), records, "decoded input survives a round trip");
     let file = file(data);
     let (_, reader) = Reader::<Raft>::open(&file).expect("its beginning is ours");
     replay(reader, &mut |_| {});

@@ -17,7 +17,7 @@ pub fn run(data: &[u8]) {
     }
     let whole = decode(bytes, bytes.len().max(1));
     let in_pieces = decode(bytes, usize::from(*pieces).max(1));
-    assert_eq!(whole, in_pieces, "it does not matter in what pieces a snapshot comes");
+    assert_eq!(whole, in_pieces, "the chunk size of a snapshot must not matter");
 }
 
 /// Returns the mark and the parts of a snapshot, if it is complete and undamaged.

@@ -221,7 +221,7 @@ impl FuzzedNode {
                 Effect::Send { message, after, .. } => {
                     let _ = Raft::log_bytes(&message);
                     let asked = self.disk.writing.back().map_or(after, |write| Some(write.seq));
-                    assert!(after <= asked, "a message waits for a write that nobody asked for");
+                    assert!(after <= asked, "a message waits for a write that was never requested");
                 }
                 Effect::Apply { ref entries, .. } => {
                     for entry in entries {

@@ -41,7 +41,7 @@ impl Group {
             _ => None,
         });
         let logged = newest.unwrap_or(&log.snapshot.configuration);
-        assert!(members == logged, "the members in force are those of the log (section 6)");
+        assert!(members == logged, "the log determines the current members (section 6)");
     }
 
     /// Checks that the entries that a server considers committed are those that were applied (State

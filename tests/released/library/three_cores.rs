@@ -50,7 +50,7 @@ impl Group {
     /// Lets time pass until something wants to happen, and everything happen that follows.
     fn tick(&mut self) {
         let next = self.servers.iter().filter_map(|(id, s)| Some((s.core.next_deadline()?, *id)));
-        let (deadline, id) = next.min().expect("somebody always waits for something");
+        let (deadline, id) = next.min().expect("some node always has a deadline");
         self.now = self.now.max(deadline);
         self.tell(id, Input::Elapsed);
     }

@@ -176,7 +176,7 @@ fn a_client_that_sends_a_byte_at_a_time_is_disconnected() {
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        assert!(cut, "four seconds of dribbling were tolerated");
+        assert!(cut, "a slow sender kept its connection for four seconds");
         server.stop().await;
     });
 }

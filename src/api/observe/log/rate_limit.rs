@@ -79,7 +79,7 @@ mod tests {
         let later = start + REFILL * 1000;
         assert_eq!(limit.acquire(one.clone(), later), Some(1));
         let logged = (0..100).filter(|_| limit.acquire(one.clone(), later).is_some()).count();
-        assert_eq!(logged, BURST as usize - 1, "silence saves no more than a burst");
+        assert_eq!(logged, BURST as usize - 1, "idle time earns at most one burst");
     }
 
     /// Returns two distinct log statements.

@@ -81,7 +81,7 @@ fn a_crash_while_the_disk_is_full_loses_nothing_that_was_durable() {
     drop(log);
     disk.crash(Crash::LoseUnsynced);
     let (mut log, recovered) = opened(&disk);
-    assert_eq!(recovered.last_index, LogIndex(durable + 1), "and it starts on a full disk");
+    assert_eq!(recovered.last_index, LogIndex(durable + 1), "the node starts on a full disk");
     assert_eq!(read_all(&mut log, at(0), 1000).unwrap().len() as u64, durable + 1);
 }
 

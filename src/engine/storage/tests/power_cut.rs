@@ -123,7 +123,11 @@ fn a_briefly_full_disk_only_delays_writes() {
         disk.set_stepped(true);
         let mut run = ModelRun::new(State::first());
         run.run(&mut log, &workload()).unwrap();
-        assert_eq!(run.durable as usize, run.states.len() - 1, "all was written: {requests}");
+        assert_eq!(
+            run.durable as usize,
+            run.states.len() - 1,
+            "every request was written: {requests}"
+        );
         seen.extend(run.seen.iter().copied());
         let done = disk.failure_is_due();
         drop(log);

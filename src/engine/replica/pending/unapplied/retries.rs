@@ -145,7 +145,7 @@ fn a_retry_waits_for_the_entry_of_an_earlier_leader() {
     };
     group.deliver(is_about_votes);
     let opened = group.last_index(2);
-    assert!(opened > appended, "it leads, and has appended its first entry");
+    assert!(opened > appended, "the node leads and has appended its first entry");
     for ticket in 2..=4 {
         group.ask(2, ticket, &command);
         assert_eq!(group.last_index(2), opened, "retry {ticket}");
