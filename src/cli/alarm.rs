@@ -49,7 +49,7 @@ pub struct Disarm {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct AlarmOutput {
     alarms: Vec<AlarmRow>,
 }
 
@@ -81,7 +81,7 @@ pub async fn run(global: &Global, command: Alarm) -> CommandResult {
         }
     }
     match global.output {
-        Format::Json => output::json(&JsonOutput { alarms })?,
+        Format::Json => output::json(&AlarmOutput { alarms })?,
         Format::Name => alarms.iter().try_for_each(|it| output::line(&it.alarm))?,
         Format::Table => {
             if alarms.is_empty() {

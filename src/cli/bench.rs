@@ -96,7 +96,7 @@ impl Op {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct BenchOutput {
     op: &'static str,
     clients: u16,
     connections: u16,
@@ -253,7 +253,7 @@ fn print(
     let at = |quantile| report.latency_at(quantile);
     if global.output == Format::Json {
         let mean = report.latency.mean();
-        return output::json(&JsonOutput {
+        return output::json(&BenchOutput {
             op: command.op.as_str(),
             clients: command.clients,
             connections,

@@ -52,7 +52,7 @@ pub struct Cas {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct CasOutput<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     swapped: bool,
@@ -81,7 +81,7 @@ pub async fn run(global: &Global, command: Cas) -> CommandResult {
     match global.output {
         Format::Json => {
             let found = found.map(|item| JsonItem { item, key_only: false });
-            output::json(&JsonOutput { key: JsonKey(&key), swapped, revision, found })?;
+            output::json(&CasOutput { key: JsonKey(&key), swapped, revision, found })?;
         }
         Format::Name if swapped => output::line(&shown)?,
         Format::Table if swapped => output::line(format!("ok, swapped at revision {revision}"))?,

@@ -32,7 +32,7 @@ pub struct Compact {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct CompactOutput {
     compacted: Revision,
     revision: Revision,
 }
@@ -58,7 +58,7 @@ pub async fn run(global: &Global, command: Compact) -> CommandResult {
         Err(error) => return Err(cluster.explain(error).await),
     };
     match global.output {
-        Format::Json => output::json(&JsonOutput { compacted, revision })?,
+        Format::Json => output::json(&CompactOutput { compacted, revision })?,
         Format::Name => output::line(compacted.to_string())?,
         Format::Table => {
             output::line(format!("ok, compacted history before revision {compacted}"))?

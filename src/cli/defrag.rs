@@ -26,7 +26,7 @@ pub struct Defrag {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct DefragOutput {
     endpoints: Vec<EndpointResult>,
 }
 
@@ -60,7 +60,7 @@ pub async fn run(global: &Global, command: Defrag) -> CommandResult {
     }
     let (all, bad) = (endpoints.len(), endpoints.iter().filter(|it| it.error.is_some()).count());
     if global.output == Format::Json {
-        output::json(&JsonOutput { endpoints })?;
+        output::json(&DefragOutput { endpoints })?;
     }
     match failed {
         None => Ok(0),

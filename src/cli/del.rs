@@ -47,7 +47,7 @@ pub struct Del {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct DelOutput<'a> {
     deleted: usize,
     keys: Vec<DeletedKey<'a>>,
 }
@@ -109,7 +109,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
     }
     let deleted = printed.iter().filter(|key| key.existed).count();
     if global.output == Format::Json {
-        output::json(&JsonOutput { deleted, keys: printed })?;
+        output::json(&DelOutput { deleted, keys: printed })?;
     }
     match (deleted, &keys[..]) {
         (0, [key]) => {

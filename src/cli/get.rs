@@ -56,7 +56,7 @@ pub struct Get {
 
 /// JSON output for one key.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct GetOutput<'a> {
     #[serde(flatten)]
     item: JsonItem<'a>,
     revision: Revision,
@@ -117,7 +117,7 @@ async fn get_one(
         }));
     };
     match global.output {
-        Format::Json => output::json(&JsonOutput {
+        Format::Json => output::json(&GetOutput {
             item: JsonItem { item, key_only: false },
             revision,
             stale,

@@ -46,7 +46,7 @@ pub struct Transfer {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct LeaderOutput {
     #[serde(flatten)]
     handover: LeaderTransfer,
 }
@@ -60,7 +60,7 @@ pub async fn run(global: &Global, command: Leader) -> CommandResult {
         .map_err(|failure| add_hints(global, failure))?;
     let LeaderTransfer { from, to, term, took_millis } = handover;
     match global.output {
-        Format::Json => output::json(&JsonOutput { handover })?,
+        Format::Json => output::json(&LeaderOutput { handover })?,
         Format::Name => output::line(to.to_string())?,
         Format::Table => output::line(format!(
             "node {from} transferred leadership to node {to} (term {term}) in {took_millis} ms"

@@ -264,7 +264,7 @@ fn add_hints(global: &Global, failure: Failure, retry_command: &str) -> Failure 
 
 /// JSON output for the list of members.
 #[derive(Serialize)]
-struct JsonOutput {
+struct MemberOutput {
     leader: Option<NodeId>,
     term: Term,
     change_under_way: bool,
@@ -291,7 +291,7 @@ async fn list(global: &Global) -> CommandResult {
     let members = rows(&status, view);
     let in_progress = view.is_some_and(|view| !view.outgoing.is_empty());
     match global.output {
-        Format::Json => output::json(&JsonOutput {
+        Format::Json => output::json(&MemberOutput {
             leader: status.leader,
             term: status.term,
             change_under_way: in_progress,

@@ -88,7 +88,7 @@ pub fn parse_target(text: &str) -> Result<NodeTarget, String> {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct NodeOutput {
     action: Action,
     nodes: Vec<NodeId>,
 }
@@ -128,7 +128,7 @@ pub async fn run(global: &Global, command: Node) -> CommandResult {
         }
     }
     if global.output == Format::Json {
-        output::json(&JsonOutput { action, nodes })?;
+        output::json(&NodeOutput { action, nodes })?;
     }
     Ok(0)
 }

@@ -82,7 +82,7 @@ pub struct Down {}
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'s> {
+struct OpsOutput<'s> {
     #[serde(flatten)]
     status: &'s MonitoringStatus,
 }
@@ -103,7 +103,7 @@ pub async fn run(global: &Global, command: Ops) -> CommandResult {
     drop(progress);
     let status = done?;
     match global.output {
-        Format::Json => output::json(&JsonOutput { status: &status })?,
+        Format::Json => output::json(&OpsOutput { status: &status })?,
         Format::Name => status.side_cars.iter().try_for_each(|it| output::line(&it.name))?,
         Format::Table => print(global, &command, &status)?,
     }

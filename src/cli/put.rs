@@ -79,7 +79,7 @@ impl PutOptions {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct PutOutput<'a> {
     #[serde(flatten)]
     key: JsonKey<'a>,
     revision: Revision,
@@ -119,7 +119,7 @@ pub async fn run(global: &Global, command: Put) -> CommandResult {
     match global.output {
         Format::Json => {
             let item = |item| JsonItem { item, key_only: false };
-            output::json(&JsonOutput {
+            output::json(&PutOutput {
                 key: JsonKey(&key),
                 revision: put.revision,
                 existed: put.existed,

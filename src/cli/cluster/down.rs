@@ -34,7 +34,7 @@ pub struct Down {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct ClusterDownOutput<'a> {
     #[serde(flatten)]
     receipt: &'a ShutdownReport,
     purged: bool,
@@ -75,7 +75,7 @@ pub fn print(
     let left = &receipt.left;
     let (purged, kept) = (removed.is_some(), removed.unwrap_or_default());
     match global.output {
-        Format::Json => output::json(&JsonOutput { receipt, purged, kept })?,
+        Format::Json => output::json(&ClusterDownOutput { receipt, purged, kept })?,
         Format::Name => {
             receipt.stopped.iter().try_for_each(|s| output::line(s.node.to_string()))?;
         }

@@ -39,7 +39,7 @@ pub struct Events {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct ClusterEventsOutput {
     events: Vec<Event>,
 }
 
@@ -48,7 +48,7 @@ pub async fn run(global: &Global, command: Events) -> CommandResult {
     let events = supervisor.events(0, command.lines, Duration::ZERO).await?;
     let mut last = events.last().map_or(0, |event| event.sequence);
     if global.output == Format::Json && !command.follow {
-        output::json(&JsonOutput { events })?;
+        output::json(&ClusterEventsOutput { events })?;
         return Ok(0);
     }
     events.iter().try_for_each(|event| print(global, event))?;

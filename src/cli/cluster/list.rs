@@ -27,7 +27,7 @@ pub struct List {}
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct ClusterListOutput {
     clusters: Vec<ClusterRow>,
 }
 
@@ -49,7 +49,7 @@ pub async fn run(global: &Global, _: List) -> CommandResult {
         clusters.push(row(name, &directory).await);
     }
     match global.output {
-        Format::Json => output::json(&JsonOutput { clusters })?,
+        Format::Json => output::json(&ClusterListOutput { clusters })?,
         Format::Name => clusters.iter().try_for_each(|c| output::line(c.name.as_str()))?,
         Format::Table if clusters.is_empty() => {
             output::note(format!("there is no cluster in {}", home.path().display()));

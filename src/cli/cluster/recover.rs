@@ -48,7 +48,7 @@ pub struct Recover {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct ClusterRecoverOutput<'a> {
     #[serde(flatten)]
     plan: &'a RecoveryPlan,
     done: bool,
@@ -164,7 +164,7 @@ fn confirm(global: &Global, command: &Recover) -> Result<(), Failure> {
 
 fn finish(global: &Global, plan: &RecoveryPlan, done: Option<&RecoveryResult>) -> CommandResult {
     match global.output {
-        Format::Json => output::json(&JsonOutput {
+        Format::Json => output::json(&ClusterRecoverOutput {
             plan,
             done: done.is_some(),
             backup: done.map(|done| done.backup.clone()),

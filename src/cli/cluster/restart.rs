@@ -36,7 +36,7 @@ pub struct Restart {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct ClusterRestartOutput {
     restarted: Vec<NodeId>,
     seconds: f64,
 }
@@ -63,7 +63,7 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
     }
     let seconds = began.elapsed().as_secs_f64();
     match global.output {
-        Format::Json => output::json(&JsonOutput { restarted, seconds })?,
+        Format::Json => output::json(&ClusterRestartOutput { restarted, seconds })?,
         Format::Name => restarted.iter().try_for_each(|node| output::line(node.to_string()))?,
         Format::Table => {}
     }

@@ -45,14 +45,16 @@ pub async fn run(global: &Global, _: Status) -> CommandResult {
 /// Prints the status in the selected output format.
 pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     match global.output {
-        Format::Json => output::json(&JsonOutput { status, health: status.health().as_str() }),
+        Format::Json => {
+            output::json(&ClusterStatusOutput { status, health: status.health().as_str() })
+        }
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
         Format::Table => print_table(global, status),
     }
 }
 
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct ClusterStatusOutput<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
     health: &'static str,

@@ -42,7 +42,7 @@ pub struct Convert {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct SnapshotConvertOutput<'a> {
     file: &'a Path,
     #[serde(flatten)]
     facts: ConversionSummary,
@@ -81,7 +81,7 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     persist(file, path, command.force)?;
     drop(progress);
     match global.output {
-        Format::Json => output::json(&JsonOutput { file: path, facts })?,
+        Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
         Format::Name => output::line(path.display().to_string())?,
         Format::Table => output::line(format!(
             "{}: {} with {} keys and {} leases at revision {}",

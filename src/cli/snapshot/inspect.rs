@@ -29,7 +29,7 @@ pub struct Inspect {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct SnapshotInspectOutput<'a> {
     file: &'a std::path::Path,
     #[serde(flatten)]
     facts: &'a BackupInfo,
@@ -38,7 +38,9 @@ struct JsonOutput<'a> {
 pub fn run(global: &Global, command: &Inspect) -> CommandResult {
     let facts = backup::inspect(&command.file)?;
     match global.output {
-        Format::Json => output::json(&JsonOutput { file: &command.file, facts: &facts })?,
+        Format::Json => {
+            output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?
+        }
         Format::Name => output::line(command.file.display().to_string())?,
         Format::Table => print(&facts)?,
     }

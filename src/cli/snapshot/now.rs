@@ -50,7 +50,7 @@ fn parse_target(text: &str) -> Result<SnapshotTarget, String> {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct SnapshotNowOutput {
     taken: Vec<SnapshotResult>,
 }
 
@@ -71,7 +71,7 @@ pub async fn run(global: &Global, command: Now) -> CommandResult {
         .map(|taken| format!("node {}: {}", taken.node, taken.message))
         .collect();
     match global.output {
-        Format::Json => output::json(&JsonOutput { taken })?,
+        Format::Json => output::json(&SnapshotNowOutput { taken })?,
         Format::Name => {
             let done = taken.iter().filter(|taken| taken.done);
             done.map(|taken| taken.node.to_string()).try_for_each(output::line)?;

@@ -51,7 +51,7 @@ pub struct Restore {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput<'a> {
+struct SnapshotRestoreOutput<'a> {
     file: &'a std::path::Path,
     name: &'a str,
     nodes: u32,
@@ -74,7 +74,7 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     }
     let name = config.name.as_str();
     match global.output {
-        Format::Json => output::json(&JsonOutput {
+        Format::Json => output::json(&SnapshotRestoreOutput {
             file: &command.file,
             name,
             nodes: config.nodes,

@@ -70,7 +70,7 @@ pub struct Save {
 
 /// JSON output of the command.
 #[derive(Serialize)]
-struct JsonOutput {
+struct SnapshotSaveOutput {
     file: PathBuf,
     node: NodeId,
     index: LogIndex,
@@ -115,7 +115,11 @@ pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failur
     Ok(())
 }
 
-async fn save(global: &Global, command: &Save, began: Instant) -> Result<JsonOutput, Failure> {
+async fn save(
+    global: &Global,
+    command: &Save,
+    began: Instant,
+) -> Result<SnapshotSaveOutput, Failure> {
     let deadline = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
     let mut file = temp_file_beside(&command.file)?;
@@ -143,7 +147,7 @@ async fn save(global: &Global, command: &Save, began: Instant) -> Result<JsonOut
     let SnapshotDescription { index, term, bytes } = facts;
     let seconds = began.elapsed().as_secs_f64();
     let file = command.file.clone();
-    Ok(JsonOutput { file, node: node.node, index, term, bytes, revision, seconds })
+    Ok(SnapshotSaveOutput { file, node: node.node, index, term, bytes, revision, seconds })
 }
 
 /// Reads the revision that the file must contain.

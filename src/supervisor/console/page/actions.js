@@ -165,7 +165,7 @@ export class Actions {
     const answer = await this.ask("/console/fault", { injection, yes: false });
     if (!answer) return;
     if (answer.warning) notice(answer.warning, "warning");
-    unheard(answer.unheard);
+    warnUnreachable(answer.unheard);
   }
 
   async heal(faults) {
@@ -174,7 +174,7 @@ export class Actions {
     const { healed, resumed } = answer;
     if (healed.length + resumed.length === 0) notice("there was nothing to heal", "done");
     for (const node of resumed) notice(`node ${node} was resumed`, "done");
-    unheard(answer.unheard);
+    warnUnreachable(answer.unheard);
   }
 
   // Sends a request. The user can override a refusal if the supervisor allows that.
@@ -183,7 +183,7 @@ export class Actions {
     if (status === 200) return body;
     const words = body.refused ?? failure(status);
     if (!body.may_insist) notice(words, "failed");
-    else if (await insists(words)) return this.ask(path, { ...order, yes: true });
+    else if (await confirmOverride(words)) return this.ask(path, { ...order, yes: true });
     return null;
   }
 }
@@ -209,7 +209,7 @@ function title(words, more = "") {
 }
 
 // Shows the server's refusal. Resolves to true if the user wants to proceed anyway.
-function insists(words) {
+function confirmOverride(words) {
   const dialog = byId("refused");
   byId("refused-words").textContent = words;
   return new Promise((answer) => {
@@ -225,7 +225,7 @@ function insists(words) {
   });
 }
 
-function unheard(nodes = []) {
+function warnUnreachable(nodes = []) {
   if (nodes.length === 0) return;
   const who = nodes.length === 1 ? `node ${nodes[0]} does` : `nodes ${nodes.join(", ")} do`;
   notice(`${who} not answer and will be notified later`, "warning");

@@ -57,7 +57,7 @@ export const EVENTS = {
 };
 
 // Ongoing conditions, most important first. Each returns `null` if it does not apply.
-const LASTING = [
+const STATE_CAPTIONS = [
   ["Election", ({ leader, nodes }) => {
     if (leader !== null) return null;
     const majority = Math.floor(nodes.length / 2) + 1;
@@ -111,7 +111,7 @@ const LASTING = [
 ];
 
 // Returns the caption and chapter of the first condition that applies.
-export function lasting(view) {
-  const said = LASTING.map(([chapter, words]) => ({ chapter, words: words(view) }));
+export function stateCaption(view) {
+  const said = STATE_CAPTIONS.map(([chapter, words]) => ({ chapter, words: words(view) }));
   return said.find(({ words }) => words !== null);
 }

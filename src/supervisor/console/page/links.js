@@ -1,7 +1,7 @@
 // Links between the nodes: one line per pair, with its traffic and its faults.
 
 import { Keyed, draw, millis, percent, rate, setAttribute, setAttributes, setText } from "./dom.js";
-import { linkKey, together } from "./model.js";
+import { combineFaults, linkKey } from "./model.js";
 
 // Up to this number of nodes, all links show their figures at once.
 const FEW = 3;
@@ -82,7 +82,7 @@ export class Links {
   updateLabel(element, key, [a, b], found, flows) {
     const looked = this.many <= FEW || this.looksAt(key);
     const lines = found.label === "" ? [] : [found.label];
-    if (looked) lines.push(flowWords(a, b, flows.there), flowWords(b, a, flows.back));
+    if (looked) lines.push(flowText(a, b, flows.there), flowText(b, a, flows.back));
     const { texts, box } = element.parts;
     texts.forEach((text, index) => {
       setText(text, lines[index] ?? "");
@@ -151,7 +151,7 @@ function label() {
 
 // Summarises a link's faults: the worst kind, a label, and whether only one direction is affected.
 function damage([a, b], faults) {
-  const [there, back] = [together(faults.there), together(faults.back)];
+  const [there, back] = [combineFaults(faults.there), combineFaults(faults.back)];
   const [onward, backward] = [words(there, faults.there), words(back, faults.back)];
   const kinds = [kindOf(there, faults.there), kindOf(back, faults.back)];
   const kind = ["cut", "delay", "loss", "other"].find((one) => kinds.includes(one)) ?? "none";
@@ -195,7 +195,7 @@ function flowsOf([a, b], rates, known) {
   };
 }
 
-function flowWords(from, to, flow) {
+function flowText(from, to, flow) {
   if (!flow) return `${from}→${to} unknown`;
   const time = flow.millis === null ? "" : ` ${millis(flow.millis)}`;
   return `${from}→${to} ${rate(flow.perSecond)}/s${time}`;

@@ -134,7 +134,7 @@ function faultsByLink(faults, now) {
 }
 
 // Returns the combined effect of several faults on one direction of a link.
-export function together(faults) {
+export function combineFaults(faults) {
   const policies = faults.map((fault) => fault.policy ?? {});
   const passes = policies.reduce((share, policy) => share * (1 - (policy.loss ?? 0)), 1);
   const sum = (name) => policies.reduce((total, policy) => total + (policy[name] ?? 0), 0);
@@ -167,7 +167,7 @@ export class Rates {
     if (newest?.at === at) return;
     const links = new Map((report.links ?? []).map((link) => [link.peer, link]));
     const reading = { at, pid: report.pid, served: report.served ?? {}, links };
-    if (newest && began(newest, reading)) seen.length = 0;
+    if (newest && hasRestarted(newest, reading)) seen.length = 0;
     seen.push(reading);
     while (seen.length > 2 && at - seen[1].at >= RATE_WINDOW) seen.shift();
   }
@@ -211,7 +211,7 @@ export class Rates {
 }
 
 // True if a node restarted between two readings, which resets its totals.
-function began(before, after) {
+function hasRestarted(before, after) {
   const fell = (name) => (after.served[name] ?? 0) < (before.served[name] ?? 0);
   return (
     before.pid !== after.pid ||

@@ -1,7 +1,7 @@
 // Text panels around the ring: the leader, each node's view, the injected faults, and a caption
 // that explains what is happening.
 
-import { EVENTS, chapterLabel, lasting, setChapter } from "./captions.js";
+import { EVENTS, chapterLabel, setChapter, stateCaption } from "./captions.js";
 import { Keyed, byId, clock, count, make, setAttribute, setClass, setHidden, setText, span }
   from "./dom.js";
 import { phaseOf } from "./model.js";
@@ -40,10 +40,10 @@ export class Panels {
     setText(byId("slow"), `slow motion ${cluster.slow}x`);
     setText(byId("leader"), view.offline ? "unknown" : (view.leader ?? "none"));
     setText(byId("term"), view.offline ? "–" : cluster.term);
-    setText(byId("status-line"), statusWords(view));
-    setText(byId("live"), leaderWords(view));
+    setText(byId("status-line"), statusText(view));
+    setText(byId("live"), leaderText(view));
     setClass(byId("truth"), "none", view.leader === null);
-    document.title = `${leaderWords(view)} – kvraft`;
+    document.title = `${leaderText(view)} – kvraft`;
   }
 
   beliefs(view) {
@@ -73,7 +73,7 @@ export class Panels {
     for (const fault of view.faults) {
       const { words, time } = this.chips.get(fault.id).parts;
       setText(words, faultText(fault));
-      setText(time, timeWords(fault, view.now));
+      setText(time, timeText(fault, view.now));
     }
   }
 
@@ -84,7 +84,7 @@ export class Panels {
       return { words: "The state is unknown: the supervisor does not answer.", chapter: null };
     }
     const news = this.news && view.now - this.news.time_millis < NEWS ? this.news : null;
-    if (!news || view.slow) return lasting(view);
+    if (!news || view.slow) return stateCaption(view);
     const [chapter, words] = EVENTS[news.kind];
     return { words: words(news, view), chapter };
   }
@@ -95,7 +95,7 @@ export function faultText(fault) {
   return fault.text ?? `fault ${fault.id}`;
 }
 
-function timeWords(fault, now) {
+function timeText(fault, now) {
   const seconds = (time) => span(Math.max(1000, Math.round(time / 1000) * 1000));
   const lasted = seconds(now - fault.since_millis);
   const { phase } = phaseOf(fault, now);
@@ -106,7 +106,7 @@ function timeWords(fault, now) {
   return `${seconds(fault.until_millis - now)} left${flaps}`;
 }
 
-function statusWords({ offline, cluster, nodes }) {
+function statusText({ offline, cluster, nodes }) {
   if (offline) return "state unknown";
   const running = nodes.filter((node) => node.state === "running").length;
   return `${running} of ${nodes.length} nodes running · ${health(cluster)} · ${cluster.transport}`;
@@ -125,7 +125,7 @@ function health({ leader, nodes }) {
   return ready === members.length ? "ready" : `degraded: ${ready} of ${members.length}`;
 }
 
-function leaderWords({ offline, leader, cluster }) {
+function leaderText({ offline, leader, cluster }) {
   if (offline) return "the supervisor does not answer";
   return leader === null ? "nobody leads" : `node ${leader} leads in term ${cluster.term}`;
 }

@@ -82,7 +82,7 @@ export class Ring {
     this.box.style.minHeight = narrow ? `${tall * unit}px` : "";
     const height = narrow ? tall : Math.max(300, this.box.clientHeight / unit);
     setAttribute(this.svg, "viewBox", `0 0 ${width} ${height}`);
-    const { scale, places } = fitting(ids.length, width, height, narrow);
+    const { scale, places } = fitCards(ids.length, width, height, narrow);
     // The style sheet derives font sizes from the scale.
     this.svg.style.setProperty("--scale", scale);
     this.letters = Math.floor((BAR.width * scale) / (LEAST_LETTER * LETTER_WIDTH));
@@ -97,19 +97,19 @@ export class Ring {
 
   updateCard(element, node, view) {
     const { parts } = element;
-    const pretends = node.role === "leader" && !node.leads;
+    const isStale = node.role === "leader" && !node.leads;
     const faults = view.faults.filter((fault) =>
       fault.nodes?.includes(node.id) && isInForce(fault, view.now)).map(faultWords);
     setAttributes(element, {
       "data-role": node.role,
       "data-state": node.state,
       "data-unknown": node.unknown,
-      "data-pretends": pretends,
-      "aria-label": [described(node), ...faults].join(", "),
+      "data-pretends": isStale,
+      "aria-label": [describeNode(node), ...faults].join(", "),
     });
     setAttribute(parts.badge, "d", SHAPES[node.role] ?? CIRCLE);
-    setText(parts.role, node.unknown ? silence(node, view) : roleWords(node, pretends));
-    setText(parts.term, node.unknown ? `since ${clock(node.since)}` : termWords(node));
+    setText(parts.role, node.unknown ? silenceText(node, view) : roleText(node, isStale));
+    setText(parts.term, node.unknown ? `since ${clock(node.since)}` : termText(node));
     updateLog(parts, node, view.scale, this.letters);
     setText(parts.fault, faults.join(", "));
     setAttribute(parts.fault, "visibility", faults.length > 0 ? "visible" : "hidden");
@@ -225,40 +225,40 @@ function updateLog(parts, node, { low, high, committed }, letters) {
   setAttribute(parts.last, "x", last.toFixed(1));
   const commit = node.log ? `commit ${count(node.log.committed)}` : "no report yet";
   setText(parts.commit, commit);
-  setText(parts.lag, lagWords(node, committed, letters - commit.length - 1));
+  setText(parts.lag, lagText(node, committed, letters - commit.length - 1));
   setClass(parts.lag, "behind", !node.unknown);
 }
 
 // Describes the node's lag behind the highest commit index, or the age of an outdated report.
-function lagWords(node, committed, letters) {
+function lagText(node, committed, letters) {
   if (!node.log) return "";
   const fitting = (long, short) => (long.length > letters ? short : long);
-  if (node.unknown) return fitting(`${ageWords(node.age)} old`, ageWords(node.age));
+  if (node.unknown) return fitting(`${ageText(node.age)} old`, ageText(node.age));
   const lag = committed - node.log.committed;
   return lag > 0 ? fitting(`${brief(lag)} behind`, `−${brief(lag)}`) : "";
 }
 
-const ageWords = (age) => (age < 60_000 ? span(age) : `${count(Math.floor(age / 60_000))} min`);
+const ageText = (age) => (age < 60_000 ? span(age) : `${count(Math.floor(age / 60_000))} min`);
 
 const WORDS = { "pre-candidate": "asks for votes", candidate: "wants votes" };
 
-function roleWords(node, pretends) {
-  if (pretends) return "believes it leads";
+function roleText(node, isStale) {
+  if (isStale) return "believes it leads";
   return WORDS[node.role] ?? node.role;
 }
 
-function silence(node, view) {
+function silenceText(node, view) {
   if (view.offline) return "?";
   return node.state === "running" ? "silent" : node.state;
 }
 
-function termWords(node) {
+function termText(node) {
   const more = node.state === "running" ? [] : [node.state];
   if (node.standing !== "member" && node.standing) more.push(node.standing);
   return [`term ${node.term}`, ...more].join(" · ");
 }
 
-function described(node) {
+function describeNode(node) {
   if (node.unknown) return `node ${node.id}, ${node.state}, unknown since ${clock(node.since)}`;
   const committed = `committed ${count(node.log.committed)}`;
   return `node ${node.id}, ${node.role}, term ${node.term}, ${node.state}, ${committed}`;
@@ -278,11 +278,11 @@ function faultWords(fault) {
 }
 
 // Returns the positions of `many` cards, and the largest scale at which they do not overlap.
-function fitting(many, width, height, narrow) {
+function fitCards(many, width, height, narrow) {
   const gap = narrow ? 10 : 36;
   for (let scale = 1.2; ; scale -= 0.04) {
     const places = along(many, width, height, scale, narrow);
-    if (scale < 0.5 || apart(places, scale, gap)) return { scale, places };
+    if (scale < 0.5 || areApart(places, scale, gap)) return { scale, places };
   }
 }
 
@@ -323,7 +323,7 @@ function ellipse(rx, ry) {
   return points;
 }
 
-function apart(places, scale, gap) {
+function areApart(places, scale, gap) {
   const [wide, high] = [(CARD.width + gap) * scale, (CARD.height + gap + 14) * scale];
   return places.every((one, index) => places.slice(index + 1).every((other) =>
     Math.abs(one.x - other.x) >= wide || Math.abs(one.y - other.y) >= high));

@@ -32,12 +32,12 @@ const grew = (node, name) => (node.is[name] ?? 0) > (node.was[name] ?? 0);
 const others = (nodes, leader) => nodes.filter(({ id }) => id !== leader.id);
 
 // Formats a list of nodes: "node 1", "nodes 1, 2 and 4".
-function who(ids) {
+function nodeList(ids) {
   if (ids.length === 1) return `node ${ids[0]}`;
   return `nodes ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
 }
 
-const Who = (ids) => `N${who(ids).slice(1)}`;
+const NodeList = (ids) => `N${nodeList(ids).slice(1)}`;
 
 const entries = (first, last) => (first >= last ? `entry ${last}` : `entries ${first} to ${last}`);
 
@@ -47,13 +47,13 @@ const are = (first, last) => (first >= last ? "is" : "are");
 
 // Groups the nodes by the result of `about` and returns one step per group. Skips nodes for which
 // it returns `null`.
-function together(nodes, about, tell) {
+function perGroup(nodes, about, describe) {
   const groups = new Map();
   for (const node of nodes) {
     const key = about(node);
     if (key !== null) groups.set(key, [...(groups.get(key) ?? []), node]);
   }
-  return [...groups].map(([key, members]) => tell(members, key));
+  return [...groups].map(([key, members]) => describe(members, key));
 }
 
 function elections(nodes) {
@@ -76,7 +76,7 @@ function elections(nodes) {
   });
 }
 
-function falls(nodes) {
+function stepsDown(nodes) {
   return nodes.filter(({ was, is }) => was.role === "leader" && is.role !== "leader")
     .map(({ id, was, is }) => (is.term > was.term
       ? step("steps-down", "State",
@@ -90,8 +90,8 @@ function votes(nodes) {
     const voted = is.voted_for ?? id;
     return voted !== id && (is.term > was.term || was.voted_for !== voted) ? voted : null;
   };
-  return together(nodes, votedFor, (members, candidate) => step("votes", "Election",
-    `${Who(members.map(({ id }) => id))} ${members.length === 1 ? "votes" : "vote"} for node ` +
+  return perGroup(nodes, votedFor, (members, candidate) => step("votes", "Election",
+    `${NodeList(members.map(({ id }) => id))} ${members.length === 1 ? "votes" : "vote"} for node ` +
     `${candidate} in term ${members[0].is.term}. Votes are saved before replying, to prevent a ` +
     "second vote in a term."));
 }
@@ -105,8 +105,8 @@ function wins(nodes) {
 function followers(nodes) {
   const heard = ({ id, was, is }) =>
     is.leader !== null && is.leader !== id && is.leader !== was.leader ? is.leader : null;
-  return together(nodes, heard, (members, leader) => step("follows", "Election",
-    `${Who(members.map(({ id }) => id))} ${members.length === 1 ? "hears" : "hear"} from node ` +
+  return perGroup(nodes, heard, (members, leader) => step("follows", "Election",
+    `${NodeList(members.map(({ id }) => id))} ${members.length === 1 ? "hears" : "hear"} from node ` +
     `${leader} that it leads term ${members[0].is.term}. Each heartbeat resets the timeout.`));
 }
 
@@ -128,12 +128,12 @@ function leaderStores(nodes, leader) {
   const [first, last] = [leader.was.durable_index + 1, leader.is.durable_index];
   return [step("stores", "Durability",
     `${Entries(first, last)} ${are(first, last)} on the leader’s own disk. ` +
-    needed(leader, last))];
+    quorumText(leader, last))];
 }
 
 // Describes how many voters have an entry on disk, as far as the leader knows, and whether that is
 // a majority.
-function needed(leader, index) {
+function quorumText(leader, index) {
   if (leader.is.commit_index >= index) return "";
   const peers = leader.is.peers ?? [];
   const stored = leader.voters.filter((id) => (id === leader.id
@@ -156,11 +156,11 @@ function stores(nodes, leader) {
   if (!leader) return [];
   const stored = (node) =>
     node.is.term === leader.is.term && grew(node, "durable_index") ? node.is.durable_index : null;
-  return together(others(nodes, leader), stored, (members, last) => {
+  return perGroup(others(nodes, leader), stored, (members, last) => {
     const first = Math.min(...members.map(({ was }) => was.durable_index)) + 1;
     return step("stores", "Replication",
       `${Entries(first, last)} ${are(first, last)} on the disk of ` +
-      `${who(members.map(({ id }) => id))}, and the answer is on its way.`);
+      `${nodeList(members.map(({ id }) => id))}, and the answer is on its way.`);
   });
 }
 
@@ -172,11 +172,11 @@ function answers(nodes, leader) {
     return now > match(leader.was, id) ? now : null;
   };
   const uncommitted = (index) => index > leader.was.commit_index;
-  return together(others(nodes, leader), answered, (members, index) => {
-    const from = who(members.map(({ id }) => id));
+  return perGroup(others(nodes, leader), answered, (members, index) => {
+    const from = nodeList(members.map(({ id }) => id));
     return uncommitted(index)
       ? step("answers", "Progress",
-        `The leader hears from ${from}: on disk up to entry ${index}. ${needed(leader, index)}`)
+        `The leader hears from ${from}: on disk up to entry ${index}. ${quorumText(leader, index)}`)
       : step("answers", "Progress",
         `The leader hears from ${from}, too: on disk up to entry ${index}.`);
   });
@@ -203,11 +203,11 @@ function commits(nodes, leader) {
 function learns(nodes, leader) {
   if (!leader) return [];
   const learnt = (node) => (grew(node, "commit_index") ? node.is.commit_index : null);
-  return together(others(nodes, leader), learnt, (members, last) => {
+  return perGroup(others(nodes, leader), learnt, (members, last) => {
     const first = Math.min(...members.map(({ was }) => was.commit_index)) + 1;
     const one = members.length === 1;
     return step("learns", "Replication",
-      `${Who(members.map(({ id }) => id))} ${one ? "learns" : "learn"} from the leader’s next ` +
+      `${NodeList(members.map(({ id }) => id))} ${one ? "learns" : "learn"} from the leader’s next ` +
       `message that ${entries(first, last)} ${are(first, last)} committed, and ` +
       `${one ? "applies" : "apply"} ${first >= last ? "it" : "them"}.`);
   });
@@ -227,8 +227,8 @@ function progress(nodes, leader) {
     const [was, is] = [state(leader.was), state(leader.is)];
     return was && is && was !== is ? is : null;
   };
-  return together(others(nodes, leader), changed, (members, state) => {
-    const ids = who(members.map(({ id }) => id));
+  return perGroup(others(nodes, leader), changed, (members, state) => {
+    const ids = nodeList(members.map(({ id }) => id));
     const [chapter, words] = {
       probe: ["Progress", `The leader does not know how far ${ids} got, and sends probes.`],
       replicate: ["Progress",
@@ -267,7 +267,7 @@ function members(nodes, leader) {
   }
   const learners = is.learners.filter((id) => !was.learners.includes(id));
   return learners.length === 0 ? [] : [step("learner", "Membership",
-    `${Who(learners)} ${learners.length === 1 ? "gets" : "get"} the log, without a vote.`)];
+    `${NodeList(learners)} ${learners.length === 1 ? "gets" : "get"} the log, without a vote.`)];
 }
 
 function transfers(nodes, leader) {
@@ -280,6 +280,6 @@ function transfers(nodes, leader) {
 }
 
 const SCENES = [
-  transfers, elections, falls, votes, wins, followers, removes, members, appends, leaderStores,
+  transfers, elections, stepsDown, votes, wins, followers, removes, members, appends, leaderStores,
   stores, answers, commits, learns, reads, progress, snapshots,
 ];

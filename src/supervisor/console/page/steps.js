@@ -30,7 +30,7 @@ export class Steps {
     const slow = isSlow(state.cluster);
     setHidden(byId("steps-box"), !slow);
     if (!slow || !before) return;
-    this.tell(stepsBetween(before.cluster, state.cluster), state.now);
+    this.addSteps(stepsBetween(before.cluster, state.cluster), state.now);
   }
 
   // Adds an action of the supervisor or an operator, unless it happened before the page opened.
@@ -39,10 +39,10 @@ export class Steps {
     if (!EVENTS[event.kind] || TOLD.has(event.kind)) return;
     const [chapter, words] = EVENTS[event.kind];
     const step = { kind: event.kind, chapter, words: words(event, this.state) };
-    this.tell([step], event.time_millis);
+    this.addSteps([step], event.time_millis);
   }
 
-  tell(steps, at) {
+  addSteps(steps, at) {
     for (const step of steps) this.list.prepend(line(step, at));
     while (this.list.childElementCount > MOST) this.list.lastElementChild.remove();
   }

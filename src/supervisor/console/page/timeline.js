@@ -87,7 +87,7 @@ export class Timeline {
     this.last = fresh.at(-1).sequence;
     this.bound();
     if (this.follows) this.toEnd();
-    else this.tell(fresh.length);
+    else this.addUnread(fresh.length);
     return fresh;
   }
 
@@ -99,10 +99,10 @@ export class Timeline {
 
   toEnd() {
     this.box.scrollTop = this.box.scrollHeight;
-    this.tell(-this.unread);
+    this.addUnread(-this.unread);
   }
 
-  tell(more) {
+  addUnread(more) {
     this.unread += more;
     setText(this.newer, `↓ ${this.unread} new`);
     setHidden(this.newer, this.unread === 0);
@@ -129,7 +129,7 @@ export class Timeline {
   scrolled() {
     const { scrollHeight, scrollTop, clientHeight } = this.box;
     this.follows = scrollHeight - scrollTop - clientHeight < NEAR;
-    if (this.follows && this.unread > 0) this.tell(-this.unread);
+    if (this.follows && this.unread > 0) this.addUnread(-this.unread);
     if (this.box.scrollTop < NEAR && !this.older.hidden) this.load();
   }
 
@@ -157,7 +157,7 @@ function line(event) {
   const icon = make("span", { class: "sign", "aria-hidden": true }, sign);
   const detail = make("span", { class: "detail" });
   if (event.node !== null) detail.append(make("span", { class: "chip" }, `node ${event.node}`));
-  detail.append(said(words, event));
+  detail.append(eventDetail(words, event));
   return make("li", named, time, icon, detail);
 }
 
@@ -165,7 +165,7 @@ const plain = (kind) => kind.replaceAll("-", " ");
 
 // Returns the text of an event. The supervisor's detail is often sufficient; that of a drill is
 // hidden.
-function said(words, event) {
+function eventDetail(words, event) {
   const detail = event.detail ?? "";
   if (event.fault?.wish?.kind === "hidden") return `a drill ${words}: find the fault`;
   if (words === "") return detail || plain(event.kind);
