@@ -164,6 +164,12 @@ pub fn run(global: &Global, command: Log) -> CommandResult {
         }
         error => Failure::failed(error.to_string()),
     })?;
+    if let Some(last) = records.get(MAX_RECORDS - 1) {
+        output::warn(format!(
+            "the list ends after {MAX_RECORDS} records, at index {}: continue with --from",
+            last.index
+        ));
+    }
     let printed = build_output(directory, inspection, range.is_some().then_some(records));
     match global.output {
         Format::Json => output::json(&printed)?,

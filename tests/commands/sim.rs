@@ -88,3 +88,12 @@ fn a_run_is_saved_to_a_file_and_replayed() {
     let refused = run(&["--save", file]);
     assert_eq!(refused.status.code(), Some(2), "which life?");
 }
+
+#[test]
+fn shrinking_prints_json_if_requested() {
+    let arguments = ["--seed", "1", "--duration", "2s", "--shrink", "-o", "json"];
+    let output = sim(&arguments).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let run: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(run["seed"], 1);
+}

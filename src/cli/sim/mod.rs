@@ -173,14 +173,20 @@ async fn run_one(
 ) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     if command.shrink {
-        let seed = schedule.seed;
-        let Some((schedule, report)) = pool::shrink(&mut interrupt, schedule).await? else {
+        let is_json = global.output == Format::Json;
+        if let Some((schedule, report)) = pool::shrink(&mut interrupt, schedule.clone()).await? {
+            command.save(&schedule, &report)?;
+            match is_json {
+                true => render::print_run(global, format!("{replay} --shrink"), &report)?,
+                false => render::print_shrunk(&schedule, &report, command.trace)?,
+            }
+            return Ok(Exit::Violated as u8);
+        }
+        if !is_json {
+            let seed = schedule.seed;
             render::line(&format!("seed {seed}: nothing breaks, so there is nothing to shrink"))?;
             return Ok(0);
-        };
-        command.save(&schedule, &report)?;
-        render::print_shrunk(&schedule, &report, command.trace)?;
-        return Ok(Exit::Violated as u8);
+        }
     }
     let trace = command.trace;
     if trace && global.output == Format::Table {
