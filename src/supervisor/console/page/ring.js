@@ -99,7 +99,7 @@ export class Ring {
     const { parts } = element;
     const isStale = node.role === "leader" && !node.leads;
     const faults = view.faults.filter((fault) =>
-      fault.nodes?.includes(node.id) && isInForce(fault, view.now)).map(faultWords);
+      fault.nodes?.includes(node.id) && isInForce(fault, view.now)).map(faultLabel);
     setAttributes(element, {
       "data-role": node.role,
       "data-state": node.state,
@@ -271,7 +271,7 @@ const FAULTS = {
 };
 
 // Returns a short label for a node's fault.
-function faultWords(fault) {
+function faultLabel(fault) {
   const what = fault.wish.fault ?? fault.wish.kind;
   const name = (typeof what === "string" ? what : Object.keys(what)[0] ?? "").replaceAll("_", "-");
   return FAULTS[name] ?? fault.text ?? name;

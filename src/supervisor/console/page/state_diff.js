@@ -37,7 +37,7 @@ function nodeList(ids) {
   return `nodes ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
 }
 
-const NodeList = (ids) => `N${nodeList(ids).slice(1)}`;
+const subject = (ids) => `N${nodeList(ids).slice(1)}`;
 
 const entries = (first, last) => (first >= last ? `entry ${last}` : `entries ${first} to ${last}`);
 
@@ -91,7 +91,7 @@ function votes(nodes) {
     return voted !== id && (is.term > was.term || was.voted_for !== voted) ? voted : null;
   };
   return perGroup(nodes, votedFor, (members, candidate) => step("votes", "Election",
-    `${NodeList(members.map(({ id }) => id))} ${members.length === 1 ? "votes" : "vote"} for node ` +
+    `${subject(members.map(({ id }) => id))} ${members.length === 1 ? "votes" : "vote"} for node ` +
     `${candidate} in term ${members[0].is.term}. Votes are saved before replying, to prevent a ` +
     "second vote in a term."));
 }
@@ -106,8 +106,8 @@ function followers(nodes) {
   const heard = ({ id, was, is }) =>
     is.leader !== null && is.leader !== id && is.leader !== was.leader ? is.leader : null;
   return perGroup(nodes, heard, (members, leader) => step("follows", "Election",
-    `${NodeList(members.map(({ id }) => id))} ${members.length === 1 ? "hears" : "hear"} from node ` +
-    `${leader} that it leads term ${members[0].is.term}. Each heartbeat resets the timeout.`));
+    `${subject(members.map(({ id }) => id))} ${members.length === 1 ? "hears" : "hear"} from ` +
+    `node ${leader} that it leads term ${members[0].is.term}. Each heartbeat resets the timeout.`));
 }
 
 function appends(nodes, leader) {
@@ -207,8 +207,8 @@ function learns(nodes, leader) {
     const first = Math.min(...members.map(({ was }) => was.commit_index)) + 1;
     const one = members.length === 1;
     return step("learns", "Replication",
-      `${NodeList(members.map(({ id }) => id))} ${one ? "learns" : "learn"} from the leader’s next ` +
-      `message that ${entries(first, last)} ${are(first, last)} committed, and ` +
+      `${subject(members.map(({ id }) => id))} ${one ? "learns" : "learn"} from the leader’s ` +
+      `next message that ${entries(first, last)} ${are(first, last)} committed, and ` +
       `${one ? "applies" : "apply"} ${first >= last ? "it" : "them"}.`);
   });
 }
@@ -267,7 +267,7 @@ function members(nodes, leader) {
   }
   const learners = is.learners.filter((id) => !was.learners.includes(id));
   return learners.length === 0 ? [] : [step("learner", "Membership",
-    `${NodeList(learners)} ${learners.length === 1 ? "gets" : "get"} the log, without a vote.`)];
+    `${subject(learners)} ${learners.length === 1 ? "gets" : "get"} the log, without a vote.`)];
 }
 
 function transfers(nodes, leader) {
