@@ -33,6 +33,7 @@ use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use capnp::capability::FromClientHook;
 use capnp::message::ReaderOptions;
@@ -44,10 +45,14 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use super::Stream;
+use super::until_idle::UntilIdle;
 use crate::connection_limit;
 
 /// Bytes read from a stream at once, unless a message needs more.
 const READ_BUFFER: usize = 16 << 10;
+
+/// Time after which a busy connection lets the other tasks run.
+const TIME_SLICE: Duration = Duration::from_micros(200);
 
 /// Capacity that an empty outbox keeps.
 const RETAINED_OUTBOX_BYTES: usize = 64 << 10;
@@ -244,7 +249,7 @@ impl AsyncRead for SocketReader {
 /// Running connection: a future that drives the connection and completes when it ends.
 #[must_use = "a connection makes no progress unless it is polled"]
 pub struct ConnectionDriver {
-    system: RpcSystem<Side>,
+    system: UntilIdle<RpcSystem<Side>>,
     disconnector: Disconnector<Side>,
     /// Ready when the owner has dropped the connection. Only set on the calling side.
     owner: Option<oneshot::Receiver<()>>,
@@ -275,6 +280,7 @@ impl ConnectionDriver {
         let network = VatNetwork::new(reader, writer, side, limits.reader_options());
         let system = RpcSystem::new(Box::new(network), bootstrap);
         let disconnector = system.get_disconnector();
+        let system = UntilIdle::new(system, TIME_SLICE);
         ConnectionDriver { system, disconnector, owner: None, stream, outbox, slot: None }
     }
 
@@ -355,7 +361,7 @@ impl Connection {
     /// run on a `LocalSet`.
     pub fn open<C: FromClientHook>(stream: Stream, limits: Limits) -> (C, Connection) {
         let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
-        let client = driver.system.bootstrap(Side::Server);
+        let client = driver.system.inner_mut().bootstrap(Side::Server);
         let (owner, gone) = oneshot::channel();
         driver.owner = Some(gone);
         (client, Connection { task: tokio::task::spawn_local(driver), _owner: owner })

@@ -38,6 +38,7 @@ mod repair_messages;
 mod server;
 mod transport;
 mod unix;
+mod until_idle;
 
 pub use connection::{Connection, ConnectionDriver, Limits, serve};
 pub use log_throttle::LogThrottle;

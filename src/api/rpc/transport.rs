@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tokio::io::Interest;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
@@ -58,11 +59,27 @@ impl Stream {
         }
     }
 
+    /// Reads the available bytes. A read that does not fill `buffer` has emptied the socket, so the
+    /// next one waits for readiness instead of making a system call that would fail.
     pub(super) fn try_read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Stream::Unix(stream) => stream.try_read(buffer),
-            Stream::Tcp(stream) => stream.try_read(buffer),
-        }
+        let mut count = None;
+        let read = || {
+            let read = match self {
+                Stream::Unix(stream) => stream.try_read(buffer)?,
+                Stream::Tcp(stream) => stream.try_read(buffer)?,
+            };
+            count = Some(read);
+            // This error makes `try_io` clear the readiness that it saw before the read.
+            match (1..buffer.len()).contains(&read) {
+                true => Err(io::ErrorKind::WouldBlock.into()),
+                false => Ok(read),
+            }
+        };
+        let result = match self {
+            Stream::Unix(stream) => stream.try_io(Interest::READABLE, read),
+            Stream::Tcp(stream) => stream.try_io(Interest::READABLE, read),
+        };
+        count.map_or(result, Ok)
     }
 
     pub(super) fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
