@@ -3,15 +3,18 @@
 //! The check queries the system rather than the supervisor: running processes (`/proc`), socket
 //! files in the directory, assigned ports that still accept connections, and the lock.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::launch::port_holder::pid_of_holder;
 use super::launch::removal::ignore_not_found;
 use super::monitoring::{Sidecar, files::MonitoringPaths};
 use super::process::{self, Identity};
@@ -28,7 +31,7 @@ pub struct LeakReport {
     /// Pids of running nodes, supervisors, and Prometheus and Grafana.
     pub processes: Vec<u32>,
     pub sockets: Vec<PathBuf>,
-    /// Ports of the cluster that accept connections.
+    /// Ports at which a process of the cluster accepts connections.
     pub ports: Vec<SocketAddr>,
     /// Directories that are still locked.
     pub locks: Vec<PathBuf>,
@@ -79,9 +82,19 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
             }
         }
         ports.retain(|port| TcpStream::connect_timeout(port, CONNECT_TIMEOUT).is_ok());
+        // Another program may take a port as soon as the cluster has released it.
+        let is_own = |pid| leaks.processes.contains(&pid) || has_argument_in(pid, directory.path());
+        ports.retain(|port| pid_of_holder(*port).is_some_and(is_own));
         leaks.ports = ports;
     }
     Ok(leaks)
+}
+
+/// True if the process was started with a path in `directory`, as a renamed `kvnode` would be.
+fn has_argument_in(pid: u32, directory: &Path) -> bool {
+    let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    let mut paths = arguments.split(|byte| *byte == 0).map(OsStr::from_bytes).map(Path::new);
+    paths.any(|path| path.starts_with(directory))
 }
 
 fn sockets(directory: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {

@@ -190,6 +190,8 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
         "{stderr}"
     );
     assert!(stderr.contains(&format!("process {}", std::process::id())), "{stderr}");
+    // That process is not a leftover of the cluster.
+    assert_eq!(home.json(&["cluster", "down", "--purge"])["purged"], true);
 }
 
 /// The path is also too long for a socket address.

@@ -20,16 +20,26 @@ struct Socket {
 
 /// Describes the process that holds the port of `address`: `process 4711 (etcd)`.
 pub fn holder(address: SocketAddr) -> String {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter();
-    let text: Vec<String> = tables.filter_map(|table| fs::read_to_string(table).ok()).collect();
-    let found = text.iter().flat_map(|text| sockets(text, address.port()));
-    let Some(socket) = found.max_by_key(|socket| socket.listens) else {
+    let Some(socket) = socket_at(address) else {
         return "another process".to_owned();
     };
     match process_with(socket.inode) {
         Some((pid, name)) => format!("process {pid} ({name})"),
         None => format!("a process of user {}", socket.user),
     }
+}
+
+/// Returns the pid of the process that holds the port of `address`, if the user may inspect it.
+pub fn pid_of_holder(address: SocketAddr) -> Option<u32> {
+    process_with(socket_at(address)?.inode).map(|(pid, _)| pid)
+}
+
+/// Returns a socket at the port of `address`, preferably one that listens.
+fn socket_at(address: SocketAddr) -> Option<Socket> {
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter();
+    let text: Vec<String> = tables.filter_map(|table| fs::read_to_string(table).ok()).collect();
+    let found = text.iter().flat_map(|text| sockets(text, address.port()));
+    found.max_by_key(|socket| socket.listens)
 }
 
 /// Returns the sockets of `table` at `port` with any address: one at `0.0.0.0` blocks the port too.
