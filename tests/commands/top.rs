@@ -47,6 +47,8 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
     terminal.press("?");
     terminal.until("no keys are shown", |it| it.contains("transfer leadership to it"));
     terminal.press("Escape");
+    // A key that is read together with Escape counts as one key with Alt.
+    terminal.until("the help stays open", |it| !it.contains("transfer leadership to it"));
     terminal.press("q");
     terminal.until("it does not end", |it| it.contains("ended with 0"));
 }

@@ -37,6 +37,7 @@ impl Browser {
         let program = std::env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into());
         let process = Command::new(program)
             .args(["--headless=new", "--no-sandbox", "--disable-gpu", "--no-first-run"])
+            .args(["--disable-background-networking", "--disable-component-update"])
             .args(["--disable-dev-shm-usage", "--remote-debugging-port=0", "--hide-scrollbars"])
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .arg(format!("--window-size={width},{height}"))
@@ -93,7 +94,7 @@ impl Browser {
         while self.evaluate(&look) != true {
             if Instant::now() >= end {
                 let page = self.evaluate("document.body.innerText");
-                panic!("in vain: {expression}; the page says:\n{}", page.as_str().unwrap_or(""));
+                panic!("timed out: {expression}; the page says:\n{}", page.as_str().unwrap_or(""));
             }
             std::thread::sleep(Duration::from_millis(20));
         }

@@ -152,7 +152,7 @@ fn leases() {
     both.same(&["get", "", "--from-key"]);
     // A lease outlives its time while a client renews it. Without renewals it ends, and its keys
     // are deleted at one revision.
-    both.same_and_alias("<brief>", granted, &["lease", "grant", "2"]);
+    both.same_and_alias("<brief>", granted, &["lease", "grant", "6"]);
     let kept = both.follow(&["lease", "keep-alive", "<brief>"]);
     both.same(&["put", "x", "1", "--lease=<brief>"]);
     both.same(&["put", "y", "1", "--lease=<brief>"]);

@@ -100,9 +100,9 @@ fn leases_are_granted_renewed_and_revoked(server: &TestServer) {
     server.fails(2, &["lease", "grant", "0"]);
     server.fails(2, &["lease", "ttl", "no lease"]);
 
-    let short = server.ok(&["lease", "grant", "3s", "--id", "1a", "-o", "name"]);
+    let short = server.ok(&["lease", "grant", "9s", "--id", "1a", "-o", "name"]);
     assert_eq!(short, "000000000000001a\n");
-    let err = server.fails(1, &["lease", "grant", "3s", "--id", "1a"]);
+    let err = server.fails(1, &["lease", "grant", "9s", "--id", "1a"]);
     assert!(err.contains("etcdserver: lease already exists"), "{err}");
     let kept = server.start(&["lease", "keep-alive", "1a"]);
     kept.line();
