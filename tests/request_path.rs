@@ -250,7 +250,9 @@ fn a_request_is_traced_from_its_client_to_the_disks_and_back() {
     // The first request is not sampled. Its spans would have arrived by the time of the second's.
     post(node(leader), "/v3/kv/put", &trace_parent(7, "00"), put);
     post(node(leader), "/v3/kv/put", &trace_parent(8, "01"), put);
-    wait_until("nothing is told", || !named(&of_trace(&collected, 8), "kvraft.write").is_empty());
+    wait_until("nothing is reported", || {
+        !named(&of_trace(&collected, 8), "kvraft.write").is_empty()
+    });
     assert!(of_trace(&collected, 7).is_empty());
 }
 

@@ -153,7 +153,7 @@ fn known_bugs_are_caught() {
     ] {
         let steering = search_for(bug);
         let caught = (0..steering.seeds).find_map(|seed| sim::run(seed, &steering.plan).broken);
-        assert!(caught.is_some(), "{bug}: {} seeds, and nobody noticed", steering.seeds);
+        assert!(caught.is_some(), "{bug}: {} seeds did not detect it", steering.seeds);
         // Without the bug, the biased search must find nothing.
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
         (0..2).for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));

@@ -24,7 +24,7 @@ fn repeated_elections_fire_an_alert() {
     for _ in 0..8 {
         let leader = it.leader();
         it.ok(&format!("chaos pause {leader}"));
-        wait_until("nobody else leads", || {
+        wait_until("no other node leads", || {
             let status = it.home.json(&["cluster", "status"]);
             status["leader"].as_u64().is_some_and(|id| id != leader)
         });

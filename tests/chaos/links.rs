@@ -179,7 +179,7 @@ fn a_stalled_link_holds_messages_until_it_is_healed() {
     let mark = cluster.status().unwrap().node(behind).unwrap().report.clone().unwrap();
     (0..20).for_each(|number| cluster.put(&format!("k{number}"), "v").unwrap());
     let metrics = Metrics::of(&cluster);
-    assert!(metrics.affected_messages("delayed") > before, "what is sent waits");
+    assert!(metrics.affected_messages("delayed") > before, "sent messages are queued");
     let report = cluster.status().unwrap().node(behind).unwrap().report.clone().unwrap();
     assert!(report.commit_index.0 < mark.commit_index.0 + 20, "it cannot know of all twenty");
     cluster.heal(&[]).unwrap();
@@ -244,7 +244,7 @@ fn without_a_supervisor_timed_faults_expire_and_others_persist() {
     let left: Vec<_> = cluster.faults().unwrap().iter().map(|fault| fault.id).collect();
     assert_eq!(left, [lasting.id], "a new supervisor remembers it");
     let ended = format!("fault {}: isolate 2, it expired", short.id);
-    until("it is written down", || {
+    until("it is recorded", || {
         cluster.events().unwrap().iter().any(|event| event.detail.starts_with(&ended))
     });
     cluster.heal(&[]).unwrap();
@@ -293,7 +293,7 @@ fn a_flapping_fault_comes_and_goes() {
     let is_cut = || scrape(first).contains("kvraft_link_fault_active{peer=\"2\"} 1");
     for _ in 0..2 {
         until("it is cut", is_cut);
-        until("it is whole", || !is_cut());
+        until("it is intact", || !is_cut());
     }
     cluster.heal(&[]).unwrap();
     assert_fully_healed(&cluster);

@@ -35,7 +35,7 @@ fn a_timed_pause_ends_in_time_even_without_the_supervisor() {
     // fault.
     cluster.inject_for(pause(vec![NodeSelector::Node(leader)]), Duration::from_secs(3600)).unwrap();
     assert_eq!(cluster.heal(&[]).unwrap().healed.len(), 1);
-    until("it goes on", || state(&cluster) == State::Running);
+    until("it continues", || state(&cluster) == State::Running);
     cluster.inject(pause(vec![NodeSelector::Node(leader)])).unwrap();
     cluster.resume(leader).unwrap();
     until("the status shows that the node has resumed", || cluster.faults().unwrap().is_empty());

@@ -140,7 +140,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
         let pid = pid(cluster, victim).unwrap();
         for _ in 0..3 {
             until("it stands still", || process_state(pid) == 'T');
-            until("it goes on", || process_state(pid) != 'T');
+            until("it continues", || process_state(pid) != 'T');
         }
     };
     comes_and_goes(&cluster);
@@ -164,7 +164,7 @@ fn a_slow_node_is_paused_part_of_the_time() {
     until("it stands still", || process_state(pid(&cluster, victim).unwrap()) == 'T');
     let number = nix::unistd::Pid::from_raw(guard.pid as i32);
     nix::sys::signal::kill(number, nix::sys::signal::Signal::SIGKILL).unwrap();
-    until("it goes on", || process_state(pid(&cluster, victim).unwrap()) != 'T');
+    until("it continues", || process_state(pid(&cluster, victim).unwrap()) != 'T');
 
     cluster.heal(&[]).unwrap();
     assert_eq!(guards(&cluster), []);
@@ -249,7 +249,7 @@ fn a_recorded_but_unapplied_fault_is_applied_later_or_ended() {
     let number = pid(&cluster, slow).unwrap();
     for _ in 0..3 {
         until("it stands still", || process_state(number) == 'T');
-        until("it goes on", || process_state(number) != 'T');
+        until("it continues", || process_state(number) != 'T');
     }
     cluster.heal(&[]).unwrap();
     assert_ne!(process_state(number), 'T');

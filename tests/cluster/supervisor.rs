@@ -418,7 +418,7 @@ fn stale_state_after_a_power_cut_harms_no_other_process() {
     assert!(!socket.exists(), "the stale socket is gone");
     assert!(cluster.events().iter().any(|event| event.kind == "stale-state"));
     cluster.down();
-    assert!(bystander.try_wait().unwrap().is_none(), "the bystander lives");
+    assert!(bystander.try_wait().unwrap().is_none(), "the unrelated process still runs");
     bystander.kill().unwrap();
     bystander.wait().unwrap();
 }

@@ -150,7 +150,7 @@ fn an_import_survives_its_leaders_and_every_node_exports_the_same() {
         .spawn()
         .unwrap();
     for loaded in [500, 1_500] {
-        wait_until("the import goes on", || {
+        wait_until("the import continues", || {
             home.run(&["scan", "--count-only"]).out.trim().parse().unwrap_or(0) > loaded
         });
         home.ok(&["node", "kill", "leader"]);

@@ -131,7 +131,7 @@ fn a_fault_on_the_leader_waits_for_an_election() {
     home.ok(&["node", "stop", "2"]);
     // The last running node may remain the leader until it notices the lost quorum.
     let nobody_leads = || home.json(&["cluster", "status"])["leader"].is_null();
-    wait_until("nobody leads", nobody_leads);
+    wait_until("no node leads", nobody_leads);
     let message = home.fails(1, &["chaos", "pause", "leader"]);
     assert!(message.contains("no leader is known"), "{message}");
 }

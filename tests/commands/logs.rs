@@ -143,7 +143,7 @@ fn truncation_of_conflicting_entries_is_logged() {
     home.ok(&["chaos", "isolate", "leader"]);
     let put = home.run(&["put", "k", "lost", "--endpoints", &address, "--timeout", "1s"]);
     assert_ne!(put.code, 0, "{}", put.out);
-    wait_until("nobody else leads", || home.leader() != old);
+    wait_until("no other node leads", || home.leader() != old);
     home.ok(&["put", "k", "kept", "--timeout", "20s"]);
     home.ok(&["chaos", "heal"]);
     wait_until("the message does not name the cause", || {

@@ -167,10 +167,10 @@ fn the_etcd_quota_alert_fires_and_clears() {
     home.up_with(1, &["quota = \"1MiB\""]);
     let put = home.run_with(&["put", "large", "-"], &vec![b'x'; 1000 << 10]);
     assert_eq!(put.code, 0, "{}", put.err);
-    wait_until("it does not fire", || percent_of_quota(&home) > 95.0);
+    wait_until("the alert does not fire", || percent_of_quota(&home) > 95.0);
     home.ok(&["del", "large"]);
     home.ok(&["compact"]);
-    wait_until("it does not clear", || percent_of_quota(&home) < 10.0);
+    wait_until("the alert does not clear", || percent_of_quota(&home) < 10.0);
 
     let unbounded = Home::new();
     unbounded.up_with(1, &["quota = \"off\""]);

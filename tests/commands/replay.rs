@@ -160,7 +160,7 @@ fn falsify(path: &Path, told: &[u8]) {
         forged.extend_from_slice(&block(&bytes));
         forged.extend_from_slice(&bytes);
     }
-    assert_eq!(found, 1, "the value was not told");
+    assert_eq!(found, 1, "the value was not delivered");
     std::fs::write(path, forged).unwrap();
 }
 

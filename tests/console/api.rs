@@ -18,7 +18,7 @@ fn a_leader_is_paused_and_healed_from_the_page() {
     let home = Home::with(3);
     let console = Console::of(&home);
     let mut page = console.stream();
-    page.until("nobody leads", |it| leader(it).is_some());
+    page.until("no node leads", |it| leader(it).is_some());
     let old = leader(&page).unwrap();
     page.until("the beginning is missing", |it| has_event(it, "leader-changed", old));
     home.ok(&["put", "k", "v"]);
@@ -35,15 +35,15 @@ fn a_leader_is_paused_and_healed_from_the_page() {
     assert_eq!(status, 200, "{begun}");
     assert_eq!(begun["fault"]["by"], "console");
     assert_eq!(begun["fault"]["text"], format!("pause {old}"));
-    page.until("it is not paused", |it| it.node(old)["state"] == "paused");
-    page.until("nobody else leads", |it| leader(it).is_some_and(|id| id != old));
+    page.until("the node is not paused", |it| it.node(old)["state"] == "paused");
+    page.until("no other node leads", |it| leader(it).is_some_and(|id| id != old));
     assert_eq!(page.state["faults"][0]["text"], format!("pause {old}"));
     let (status, healed) = console.post("/heal", &json!({ "faults": [] }));
     assert_eq!(status, 200, "{healed}");
     let words = healed["healed"][0]["text"].as_str().unwrap();
     assert!(words.contains(&format!("leader {old} to ")), "{words}");
-    page.until("it does not go on", |it| it.node(old)["state"] == "running");
-    page.until("the end is not told", |it| {
+    page.until("the node does not resume", |it| it.node(old)["state"] == "running");
+    page.until("the end is not reported", |it| {
         it.history.iter().any(|event| event["kind"] == "fault-ended")
     });
     assert_eq!(page.state["faults"], json!([]));
@@ -68,10 +68,10 @@ fn node_actions_work_and_impossible_ones_are_refused() {
     let home = Home::with(3);
     let console = Console::of(&home);
     let mut page = console.stream();
-    page.until("nobody leads", |it| leader(it).is_some());
+    page.until("no node leads", |it| leader(it).is_some());
     let (status, _) = console.post("/act", &json!({ "node": 2, "action": "stop" }));
     assert_eq!(status, 200);
-    page.until("it is not stopped", |it| it.node(2)["state"] == "stopped");
+    page.until("the node is not stopped", |it| it.node(2)["state"] == "stopped");
     let (status, _) = console.post("/act", &json!({ "node": 2, "action": "start" }));
     assert_eq!(status, 200);
     page.until("it does not run", |it| it.node(2)["state"] == "running");
@@ -95,7 +95,7 @@ fn overriding_the_quorum_guard_returns_a_warning() {
     home.up_with(3, &["protected = true"]);
     let console = Console::of(&home);
     let mut page = console.stream();
-    page.until("nobody leads", |it| leader(it).is_some());
+    page.until("no node leads", |it| leader(it).is_some());
     let both = json!({ "kind": "isolate", "nodes": ["1", "2"] });
     let act = |yes| json!({ "injection": { "wish": both, "by": "" }, "yes": yes });
     let (status, answer) = console.post("/fault", &act(false));

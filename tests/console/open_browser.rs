@@ -28,7 +28,7 @@ fn the_page_is_opened_without_the_token_in_process_arguments() {
     // The command does not wait for a browser that keeps running.
     let terminal =
         Terminal::run(&home, "console", &opener(directory.path(), "touch $0.done\nsleep 5"));
-    let screen = terminal.until("it does not end", |it| it.contains("ended with 0"));
+    let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
     assert!(screen.contains(&console.address) && !screen.contains("could"), "{screen}");
     let read = |name| fs::read_to_string(directory.path().join(name)).unwrap();
     wait_until("nothing is opened", || directory.path().join("xdg-open.done").exists());
@@ -46,7 +46,7 @@ fn a_failure_to_open_the_browser_is_reported_with_a_hint() {
     let home = Home::with(1);
     let directory = TempDir::new().unwrap();
     let terminal = Terminal::run(&home, "console", &opener(directory.path(), "exit 4"));
-    let screen = terminal.until("it does not end", |it| it.contains("ended with 0"));
+    let screen = terminal.until("the process does not exit", |it| it.contains("ended with 0"));
     let words = "xdg-open: exit status: 4): open the address yourself";
     assert!(screen.replace('\n', " ").contains(words), "{screen}");
 }

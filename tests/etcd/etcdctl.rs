@@ -177,12 +177,16 @@ fn locks_and_elections() {
     both.alias("<first>", first.line_of_each());
     both.same(&["get", "m/", "--prefix", "--keys-only"]);
     let second = both.follow(&["lock", "m"]);
-    both.until("two stand in line", |output| output.out.len() == 4, &["get", "m/", "--prefix"]);
+    both.until(
+        "two clients are queued",
+        |output| output.out.len() == 4,
+        &["get", "m/", "--prefix"],
+    );
     first.interrupt();
     both.alias("<second>", second.line_of_each());
     both.same(&["get", "m/", "--prefix", "--keys-only"]);
     second.interrupt();
-    both.until("nobody holds it", |output| output.out.is_empty(), &["get", "m/", "--prefix"]);
+    both.until("the lock is free", |output| output.out.is_empty(), &["get", "m/", "--prefix"]);
     let leads = both.follow(&["elect", "e", "one"]);
     let key = leads.line_of_each();
     both.alias("<one>", key);
@@ -190,7 +194,11 @@ fn locks_and_elections() {
     let listens = both.follow(&["elect", "-l", "e"]);
     assert_eq!(listens.lines(2), ["<one>", "one"]);
     let waits = both.follow(&["elect", "e", "two"]);
-    both.until("two stand", |output| output.out.len() == 4, &["get", "e/", "--prefix"]);
+    both.until(
+        "two candidates campaign",
+        |output| output.out.len() == 4,
+        &["get", "e/", "--prefix"],
+    );
     leads.interrupt();
     both.alias("<two>", waits.line_of_each());
     assert_eq!(waits.lines(1), ["two"]);

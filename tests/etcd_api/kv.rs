@@ -130,7 +130,7 @@ fn a_delete_returns_previous_values_of_any_size() {
             let path = "/etcdserverpb.KV/DeleteRange";
             let deleted: pb::DeleteRangeResponse = client.call(path, all.clone()).await.unwrap();
             assert_eq!((deleted.deleted, deleted.prev_kvs.len()), (4, 4));
-            assert!(deleted.prev_kvs == before.kvs, "it is what was there");
+            assert!(deleted.prev_kvs == before.kvs, "the content is unchanged");
             assert_eq!(deleted.header.unwrap().revision, before.header.unwrap().revision + 1);
             let deleted: pb::DeleteRangeResponse = client.call(path, all).await.unwrap();
             assert_eq!((deleted.deleted, deleted.prev_kvs.len()), (0, 0));

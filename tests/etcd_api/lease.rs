@@ -250,7 +250,7 @@ fn a_lock_is_handed_over_and_a_cancelled_waiter_leaves_no_key() {
             (clients[0].keys("m/").await.0 == ["m/1a2b", "m/d"]).then_some(())
         })
         .await;
-        assert_eq!(clients[0].time_to_live(0xc).await.granted_ttl, 60, "its lease lives on");
+        assert_eq!(clients[0].time_to_live(0xc).await.granted_ttl, 60, "its lease still exists");
         assert!(!third.is_finished());
 
         clients[0].unlock(held.key.clone()).await.unwrap();
@@ -288,8 +288,10 @@ fn a_retry_with_the_same_lease_keeps_its_queue_position() {
         until("it waits", async || (clients[0].keys("m/").await.0.len() == 2).then_some(())).await;
         let (_, before) = clients[0].keys("m/").await;
         let again = waiting(&clients[2], 2);
-        until("it is put anew", async || (clients[0].keys("m/").await.1 > before).then_some(()))
-            .await;
+        until("the key is put again", async || {
+            (clients[0].keys("m/").await.1 > before).then_some(())
+        })
+        .await;
         first.abort();
         // Wait until the call of another client, cancelled later, has been cleaned up.
         let other = waiting(&clients[1], 3);

@@ -135,7 +135,7 @@ fn a_progress_notification_follows_all_events_that_it_covers() {
                     break;
                 }
             }
-            assert_eq!(received, [last], "what was promised had not been told");
+            assert_eq!(received, [last], "promised events had not been delivered");
         }
     });
 }

@@ -115,6 +115,6 @@ pub fn leader_index(clients: &[Client]) -> usize {
         let status = client.status();
         status.leader == status.header.unwrap().member_id
     };
-    wait_until("somebody leads", || clients.iter().filter(|it| leads(it)).count() == 1);
+    wait_until("a node leads", || clients.iter().filter(|it| leads(it)).count() == 1);
     clients.iter().position(leads).unwrap()
 }

@@ -57,7 +57,11 @@ fn members_are_added_moved_promoted_and_removed_at_any_member() {
     });
     let members = other.members(true);
     let new = &members[3];
-    assert_eq!((new.id, new.name.as_str(), new.is_learner), (4, "", false), "it is to vote");
+    assert_eq!(
+        (new.id, new.name.as_str(), new.is_learner),
+        (4, "", false),
+        "the node must become a voter"
+    );
     assert_eq!((&new.peer_ur_ls[..], new.client_ur_ls.len()), (&[first.to_owned()][..], 0));
     // Three running members are a quorum of five, but not of six.
     let third = follower.add("http://127.0.0.1:3", false).unwrap().member.unwrap();

@@ -130,7 +130,7 @@ fn the_next_waiter_gets_the_lock_with_a_higher_token(server: &TestServer) {
     assert!(token(line.split(' ').next().unwrap()) > token(first_token), "{line} {first_token}");
     second.close_input();
     assert_eq!(second.wait_for_exit().code, Some(7));
-    assert_eq!(server.count("m/"), 0, "it is given up at once");
+    assert_eq!(server.count("m/"), 0, "the lock is released at once");
     assert_eq!(server.leases(), "");
 
     let held = server.start(&["lock", "m", "-o", "json"]);
@@ -186,7 +186,7 @@ fn listeners_see_each_elected_leader(server: &TestServer) {
     assert!(line.starts_with("elected as e/") && line.contains(", fencing token "), "{line}");
     assert!(listening.line().ends_with("\tone"));
     let second = server.start(&["elect", "e", "two", "-o", "json"]);
-    wait_until("both stand", || server.count("e/") == 2);
+    wait_until("both are candidates", || server.count("e/") == 2);
     let ended = first.interrupt();
     assert_eq!((ended.code, &ended.err[..]), (Some(0), ""));
     let output: Value = serde_json::from_str(&second.line()).unwrap();

@@ -78,7 +78,7 @@ impl BackgroundCommand {
             match self.lines.recv_timeout(DEADLINE) {
                 Ok(line) => rest.push(line),
                 Err(RecvTimeoutError::Disconnected) => break,
-                Err(RecvTimeoutError::Timeout) => panic!("it does not end: {rest:?}"),
+                Err(RecvTimeoutError::Timeout) => panic!("the process does not exit: {rest:?}"),
             }
         }
         let code = self.child.wait().unwrap().code();

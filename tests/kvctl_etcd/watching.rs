@@ -25,7 +25,7 @@ fn everything(start: Option<Revision>) -> WatchOptions {
 /// Returns the next message of the watch, which must arrive in time.
 async fn next(watcher: &mut Watcher) -> Result<WatchResponse, WatchError> {
     let received = tokio::time::timeout(Duration::from_secs(20), watcher.next()).await;
-    received.expect("something to be told")
+    received.expect("a report")
 }
 
 async fn wait_until_established(watcher: &mut Watcher) -> Revision {
@@ -82,7 +82,7 @@ fn reconnects_neither_skip_nor_repeat_events() {
                 }
                 WatchResponse::Interrupted { .. } => {}
                 WatchResponse::Standing { from, .. } => assert_eq!(from, next_revision),
-                WatchResponse::Progress(revision) => panic!("nobody asked for {revision}"),
+                WatchResponse::Progress(revision) => panic!("{revision} was not requested"),
             }
         }
         writing.await.unwrap();

@@ -110,7 +110,7 @@ impl Home {
     /// Waits for a leader and returns its id. On a busy machine an election may be in progress.
     pub fn leader(&self) -> u64 {
         let leader = || self.json(&["cluster", "status"])["leader"].as_u64();
-        wait_until("nobody leads", || leader().is_some());
+        wait_until("no node leads", || leader().is_some());
         leader().unwrap_or_else(|| self.leader())
     }
 

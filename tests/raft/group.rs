@@ -371,7 +371,7 @@ impl Group {
                 self.step(id, Input::SnapshotRead { to, index, offset, chunk })?;
             }
             Effect::WriteSnapshot { index, term, offset, chunk } => {
-                let mark = self.snapshots.get(&index).ok_or("nobody took that snapshot")?.clone();
+                let mark = self.snapshots.get(&index).ok_or("unknown snapshot")?.clone();
                 assert_eq!(mark.term, term);
                 let answer = match node.disk.receive(mark.clone(), offset, chunk) {
                     Received::Part { bytes } => Input::SnapshotWritten { index, bytes },

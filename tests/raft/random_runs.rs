@@ -156,7 +156,7 @@ impl RandomRun {
                 return Ok(());
             }
         }
-        Err("four seconds of peace, and nobody got on".into())
+        Err("no progress in four seconds without faults".into())
     }
 }
 

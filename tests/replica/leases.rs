@@ -322,7 +322,7 @@ fn no_lease_expires_early_under_random_faults() {
     let all = [kept_alive, ended, told_gone, leaderships];
     assert!(
         few || all.iter().all(|sum| *sum > 50),
-        "a quiet world proves nothing: kept alive, ended, told gone, leaderships: {all:?}"
+        "too few renewals, expiries, reported losses or leaderships: {all:?}"
     );
 }
 
@@ -433,7 +433,11 @@ fn a_long_lease_keeps_its_remaining_time_under_a_new_leader() -> TestResult {
     assert!(about >= 999, "{about}");
     world.idle(100 * MILLI)?;
     for id in world.ids() {
-        assert_eq!(noted(&world, id).map(|lease| lease.remaining), Some(0), "it is struck out");
+        assert_eq!(
+            noted(&world, id).map(|lease| lease.remaining),
+            Some(0),
+            "it is removed from the list"
+        );
     }
     Ok(())
 }

@@ -258,7 +258,7 @@ fn the_version_is_raised_only_when_all_nodes_support_it() -> TestResult {
     world.crash(old)?;
     world.node(old).supports = 1;
     let ends = world.start(old).and_then(|()| world.write(5));
-    let error = ends.expect_err("it must not go on");
+    let error = ends.expect_err("it must not continue");
     assert!(error.contains("version 2"), "{error}");
     Ok(())
 }

@@ -346,7 +346,7 @@ impl Step<'_> {
             }
             Effect::WriteSnapshot { index, term, chunk, .. } => {
                 let Some(snapshot) = self.library.snapshot(&chunk) else {
-                    panic!("a snapshot that nobody took")
+                    panic!("unknown snapshot")
                 };
                 let mark = snapshot.mark.clone();
                 assert_eq!((mark.index, mark.term), (index, term));

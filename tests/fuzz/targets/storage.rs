@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
     drop(log);
     let again = SegmentLog::open(disk, IDENTITY, options());
     let again = again.map(|(_, recovered)| recovered.last_index);
-    assert_eq!(again.ok(), Some(index), "what was taken is there");
+    assert_eq!(again.ok(), Some(index), "accepted writes are stored");
 }
 
 fn options() -> LogOptions {
