@@ -32,7 +32,7 @@ fn a_new_supervisor_adopts_nodes_without_interrupting_them() {
     let cluster = Cluster::builder(3).transport(Transport::Tcp).start().unwrap();
     let before = cluster.status().unwrap();
     cluster.kill_supervisor().unwrap();
-    cluster.put("while", "no watch is open").unwrap();
+    cluster.put("while", "unsupervised").unwrap();
     let after = cluster.wait_ready().unwrap();
     assert_ne!(after.supervisor_pid, before.supervisor_pid);
     assert_eq!((after.leader, after.term), (before.leader, before.term));

@@ -189,7 +189,11 @@ impl LogModel {
         let hard = self.durable.hard.clone();
         self.durable = Log { start: tail, start_chain: chain, hard, ..Log::default() };
         self.held = self.durable.clone();
-        self.pending.clear();
+        // The repair keeps the term and the vote, which may come from a pending write.
+        for change in &mut self.pending {
+            (change.replaced_by, change.truncate_from) = (None, None);
+            change.entries.clear();
+        }
     }
 
     /// Cuts the log to `tail`, after a repair. Pending writes are cut too, because they may have
