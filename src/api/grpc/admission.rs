@@ -1,5 +1,7 @@
 //! Limits on the resources that calls hold, from their first byte until their answer is taken.
 //!
+//! `node/in_flight.rs` has a further limit, which covers the native protocol too.
+//!
 //! # The problem
 //! A client can send requests and never read the answers. Each answer then stays in memory for as
 //! long as the client is connected, and a single answer may contain the whole store.

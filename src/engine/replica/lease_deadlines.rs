@@ -1,5 +1,7 @@
 //! Deadlines of leases, on the clock of a leader that may have been suspended.
 //!
+//! The [`lessor`](super::lessor) revokes the leases that have expired here.
+//!
 //! # The problem
 //! A leader cannot trust its clock. When a process was stopped, or a machine suspended, it finds on
 //! waking that seconds have passed. During that time no client could reach it to keep a lease
