@@ -194,6 +194,16 @@ impl Raft {
 
 /// Pre-vote.
 impl Raft {
+    /// Tries again after an election without a winner, unless a snapshot that was installed in the
+    /// meantime has removed this server's vote.
+    pub(super) fn election_timed_out(&mut self, now: Instant) {
+        if self.may_campaign() {
+            self.start_pre_vote(now);
+        } else {
+            self.become_follower(now, self.term(), None);
+        }
+    }
+
     /// Begins a pre-vote.
     pub(super) fn start_pre_vote(&mut self, now: Instant) {
         if !self.may_campaign() || self.leading().is_some() {

@@ -338,12 +338,7 @@ impl Raft {
             RoleState::PreCandidate { deadline, .. } | RoleState::Candidate { deadline, .. }
                 if now >= *deadline =>
             {
-                // A snapshot that was installed during the election may have removed its vote.
-                if self.may_campaign() {
-                    self.start_pre_vote(now);
-                } else {
-                    self.become_follower(now, self.term(), None);
-                }
+                self.election_timed_out(now);
             }
             RoleState::PreCandidate { retry, .. } | RoleState::Candidate { retry, .. }
                 if now >= *retry =>
