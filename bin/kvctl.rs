@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Memory allocator. With the system's, `bench` and `sim` spend an eighth of their time in it.
+/// Memory allocator. With the system's, the simulator spends an eighth of its time allocating.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
