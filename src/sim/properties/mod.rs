@@ -142,7 +142,8 @@ impl Properties {
             // A snapshot has replaced the log.
             model.replace(tail, chain);
             self.durability.forget(status.id);
-        } else if repaired && model.held.tail().index > tail.index {
+        } else if repaired {
+            // The disk may have held a longer log than the node did, if a truncation was pending.
             self.committed.is_not_cut(status.id, model, tail)?;
             self.durability.repaired(status.id, model, tail);
         }
