@@ -177,6 +177,7 @@ impl Simulation {
             Some(share) => node.damaged = node.flip_bit(share),
             None => {
                 node.wipe();
+                node.disk.set_ignore_syncs(self.schedule.setting.lying_disks);
                 node.damaged = true;
                 self.coverage.count(CoverageEvent::Wiped);
                 if bug && self.nodes[node_index].create_log(None).is_ok() {
