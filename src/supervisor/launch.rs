@@ -116,8 +116,8 @@ fn name_of(directory: &ClusterDirectory) -> String {
 pub async fn connect(directory: &ClusterDirectory) -> Result<SupervisorClient, LaunchError> {
     directory.check_owner()?;
     match SupervisorClient::connect(&directory.supervisor_address()).await {
-        Ok(client) => Ok(client),
-        Err(ControlError::Unreachable { .. }) => {
+        Ok(client) if !is_abandoned(directory, &client).await => Ok(client),
+        Ok(_) | Err(ControlError::Unreachable { .. }) => {
             let name = name_of(directory);
             Err(match directory.cluster_toml().exists() {
                 true => LaunchError::NotRunning { name },
@@ -126,6 +126,15 @@ pub async fn connect(directory: &ClusterDirectory) -> Result<SupervisorClient, L
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// True if `client` reached the socket of a dead supervisor. A child that the supervisor has just
+/// forked keeps that socket open until it executes its program, which resets the connection.
+async fn is_abandoned(directory: &ClusterDirectory, client: &SupervisorClient) -> bool {
+    let recorded = StateFile::read(directory).ok().flatten().and_then(|state| state.supervisor);
+    // A supervisor in another PID namespace looks dead too, but it answers.
+    recorded.is_some_and(|supervisor| matches!(supervisor.is_alive(), Ok(false)))
+        && matches!(client.status().await, Err(ControlError::Broken { .. }))
 }
 
 /// Connects to the supervisor. If there is none but nodes of the cluster still run, starts a new

@@ -120,3 +120,19 @@ fn a_corrupt_segment_is_named_and_repaired_from_the_others() {
     assert_eq!(cluster.get("key-20").unwrap().unwrap(), "value");
     cluster.down().unwrap();
 }
+
+#[test]
+fn a_supervisor_is_replaced_although_its_socket_outlived_it() {
+    let cluster = Cluster::start(1).unwrap();
+    let socket = cluster.status().unwrap().directory.join("supervisor.sock");
+    cluster.kill_supervisor().unwrap();
+    // This listener acts as a child between fork and exec: it closes without an answer.
+    std::fs::remove_file(&socket).unwrap();
+    let listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
+    let child = std::thread::spawn(move || {
+        let connection = listener.accept().unwrap();
+        drop((listener, connection));
+    });
+    assert_eq!(cluster.status().unwrap().nodes.len(), 1);
+    child.join().unwrap();
+}
