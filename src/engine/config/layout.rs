@@ -130,9 +130,12 @@ impl LayoutError {
 pub struct Home(PathBuf);
 
 impl Home {
-    /// Returns the directory that the environment variables specify.
+    /// Returns the directory that the environment variables specify. Fails if another user could
+    /// replace the clusters in it.
     pub fn from_environment() -> Result<Home, LayoutError> {
-        Home::resolve(|variable| std::env::var_os(variable))
+        let home = Home::resolve(|variable| std::env::var_os(variable))?;
+        private::check_home(&home.0, std::env::var_os("HOME").as_deref().map(Path::new))?;
+        Ok(home)
     }
 
     fn resolve(variable: impl Fn(&str) -> Option<OsString>) -> Result<Home, LayoutError> {

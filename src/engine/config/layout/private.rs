@@ -89,9 +89,52 @@ pub(super) fn check_owner(path: &Path) -> Result<(), LayoutError> {
     Ok(())
 }
 
+/// Refuses a home in which another user could replace a cluster's directory after its check. Root
+/// trusts the owner of `user_home`, who ran `sudo -E`.
+pub(super) fn check_home(path: &Path, user_home: Option<&Path>) -> Result<(), LayoutError> {
+    // Creating or opening a cluster reports a home that is missing or inaccessible.
+    let Ok(metadata) = fs::metadata(path) else { return Ok(()) };
+    let (owner, user) = (metadata.uid(), nix::unistd::geteuid().as_raw());
+    let user_home = user_home.filter(|_| user == 0).and_then(|home| fs::metadata(home).ok());
+    if owner != user && owner != 0 && user_home.as_ref().is_none_or(|home| home.uid() != owner) {
+        return Err(LayoutError::ForeignOwner { path: path.to_owned(), owner, user });
+    }
+    // Many distributions give each user a group of their own, and a umask that lets it write.
+    let is_own_group = metadata.gid() == nix::unistd::getegid().as_raw()
+        || user_home.is_some_and(|home| home.gid() == metadata.gid());
+    let others_write = if is_own_group { 0o002 } else { 0o022 };
+    let is_sticky = metadata.mode() & 0o1000 != 0;
+    if metadata.mode() & others_write != 0 && !is_sticky {
+        let why = "other users can replace its contents: run `chmod go-w` or `chmod +t` on it, or \
+                   set KVRAFT_HOME to a directory of your own";
+        return Err(LayoutError::io("keep clusters in", path)(io::Error::other(why)));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_home_that_other_users_can_change_is_refused() {
+        let home = tempfile::tempdir().unwrap();
+        let check = |mode| {
+            fs::set_permissions(&home, fs::Permissions::from_mode(mode)).unwrap();
+            check_home(home.path(), None).map_err(|error| error.to_string())
+        };
+        for mode in [0o700, 0o775, 0o1777] {
+            assert_eq!(check(mode), Ok(()), "{mode:o}");
+        }
+        assert!(check(0o777).unwrap_err().contains("chmod go-w"));
+        if nix::unistd::geteuid().is_root() {
+            lchown(&home, None, Some(65534)).unwrap();
+            assert!(check(0o770).unwrap_err().contains("chmod go-w"));
+            lchown(&home, Some(65534), None).unwrap();
+            assert!(check(0o770).unwrap_err().contains("belongs to user 65534"));
+            check_home(home.path(), Some(home.path())).unwrap();
+        }
+    }
 
     #[test]
     fn parent_directories_belong_to_the_owner_of_the_home() {
