@@ -171,6 +171,28 @@ while (my $guest = $door->accept) {
 }
 "#;
 
+#[test]
+fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
+    use std::io::Write;
+    let home = Home::with(1);
+    let program = home.path().join("grafana-server");
+    fs::write(&program, FAKE_GRAFANA).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ini = fs::read_to_string(home.path().join("default/ops/grafana/grafana.ini")).unwrap();
+    for setting in ["org_role = Viewer", "[auth.basic]\nenabled = false", "enforce_domain = true"] {
+        assert!(ini.contains(setting), "{ini}");
+    }
+
+    let status = home.json(&["ops", "status"]);
+    let address = status["side_cars"][0]["address"].as_str().unwrap().trim_start_matches("http://");
+    let mut stream = std::net::TcpStream::connect(address).unwrap();
+    stream.write_all(b"GET /api/v1/targets HTTP/1.0\r\nOrigin: http://x.example\r\n\r\n").unwrap();
+    let response = std::io::read_to_string(stream).unwrap().to_lowercase();
+    assert!(response.starts_with("http/1.0 200"), "{response}");
+    assert!(!response.contains("access-control-allow-origin"), "{response}");
+}
+
 /// Since version 13, Grafana is one program with subcommands. Its assets are next to its `bin`.
 #[test]
 fn grafana_is_found_and_started_under_either_name() {

@@ -156,12 +156,14 @@ impl MonitoringPaths {
         replace_file(&provisioning.join("dashboards/kvraft.yaml"), dashboards.as_bytes())?;
         let Some(grafana) = &ops.grafana else { return Ok(()) };
         let data = self.data(Sidecar::Grafana);
-        // Any user of this machine may view the dashboards and change what they show.
+        // Any user of this machine may view the dashboards. Basic authentication would accept
+        // Grafana's default account, admin:admin. The fixed domain prevents DNS rebinding.
         let ini = format!(
             "[paths]\ndata = {data}\nlogs = {logs}\nplugins = {plugins}\n\
              provisioning = {provisioning}\n\
-             [server]\nhttp_addr = {ip}\nhttp_port = {port}\n\
-             [auth.anonymous]\nenabled = true\norg_role = Editor\n\
+             [server]\nhttp_addr = {ip}\nhttp_port = {port}\ndomain = {ip}\nenforce_domain = true\n\
+             [auth.anonymous]\nenabled = true\norg_role = Viewer\n\
+             [auth.basic]\nenabled = false\n\
              [auth]\ndisable_login_form = true\n\
              [analytics]\nreporting_enabled = false\ncheck_for_updates = false\n\
              check_for_plugin_updates = false\n\

@@ -367,6 +367,8 @@ impl Supervisor {
                     .arg("--storage.tsdb.path")
                     .arg(paths.data(sidecar))
                     .arg(format!("--web.listen-address={}", record.at))
+                    // By default, pages of every origin may read the metrics.
+                    .arg("--web.cors.origin=none")
                     .args(["--storage.tsdb.retention.time=7d"])
                     // Every target is scraped once per second, so a value that is older than this
                     // is outdated. With the default, old values would count for five minutes after
