@@ -37,7 +37,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connection_limit"],
+            &["connection_limit", "origin_policy"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],

@@ -15,6 +15,7 @@ pub mod etcd_client;
 pub mod grpc;
 mod key_value;
 pub mod observe;
+pub mod origin_policy;
 pub mod rpc;
 
 pub use key_value::KeyValueClient;

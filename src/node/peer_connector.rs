@@ -7,6 +7,10 @@
 //! The system's resolver blocks, and takes many seconds if the name server is silent. So it runs on
 //! a thread of its own, at most one per URL. (The runtime would wait for its own threads when the
 //! node stops.)
+//!
+//! Any client can add a member at any address, and the leader would send the store there without
+//! encryption. So a node that only this machine can reach connects only to this machine. A remote
+//! peer could not answer it anyway.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
@@ -28,6 +32,7 @@ pub struct PeerConnector {
     current: usize,
     /// Number of URLs that have failed since one worked, or since all had failed.
     failed: usize,
+    local_only: bool,
 }
 
 /// One URL of the peer.
@@ -39,16 +44,23 @@ struct Route {
 }
 
 impl PeerConnector {
-    pub fn new(urls: &PeerUrls) -> PeerConnector {
+    pub fn new(urls: &PeerUrls, local_only: bool) -> PeerConnector {
         let route = |endpoint: &PeerEndpoint| Route { endpoint: endpoint.clone(), lookup: None };
         let routes = urls.iter().map(|url| route(&url.place)).collect();
-        PeerConnector { routes, current: 0, failed: 0 }
+        PeerConnector { routes, current: 0, failed: 0, local_only }
     }
 
     /// Connects to the current URL, or returns the reason for the failure.
     pub async fn connect(&mut self) -> Result<Stream, String> {
         let mut last_error = String::new();
         for address in self.routes[self.current].addresses().await? {
+            if self.local_only && !is_local(&address) {
+                last_error = format!(
+                    "will not connect to {address}: this node accepts peers only from its own \
+                     machine; give the member a loopback address, or remove it"
+                );
+                continue;
+            }
             match timeout(TIMEOUT, connect(&address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => last_error = error.to_string(),
@@ -94,6 +106,14 @@ impl Route {
     }
 }
 
+/// True if only programs on this machine can use `address`.
+pub fn is_local(address: &Address) -> bool {
+    match address {
+        Address::Unix(_) => true,
+        Address::Tcp(at) => at.ip().to_canonical().is_loopback(),
+    }
+}
+
 fn resolve(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<Vec<SocketAddr>>>> {
     let (answer, receiver) = oneshot::channel();
     thread::Builder::new().name("look-up".into()).spawn(move || {
@@ -102,4 +122,24 @@ fn resolve(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<V
         let _ = answer.send(found.map(Iterator::collect));
     })?;
     Ok(receiver)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_local_node_connects_only_to_loopback_addresses() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let connect = async |ip: &str, local_only| {
+            let address = Address::Tcp(SocketAddr::new(ip.parse().unwrap(), port));
+            PeerConnector::new(&address.into(), local_only).connect().await
+        };
+        connect("127.0.0.1", true).await.unwrap();
+        // This is not a loopback address, but Linux routes it to 127.0.0.1.
+        connect("0.0.0.0", false).await.unwrap();
+        let refusal = connect("0.0.0.0", true).await.unwrap_err();
+        assert!(refusal.starts_with("will not connect to tcp:0.0.0.0:"), "{refusal}");
+    }
 }

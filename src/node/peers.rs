@@ -20,6 +20,7 @@ use std::time::Duration;
 use prometheus::HistogramVec;
 use tokio::task::AbortHandle;
 
+use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
 use kvraft_api::control::LinkTraffic;
@@ -91,6 +92,7 @@ pub struct Peers {
     delivery: HistogramVec,
     /// Additional delay of each message in slow motion.
     delay: Duration,
+    local_only: bool,
 }
 
 impl Peers {
@@ -115,12 +117,18 @@ impl Peers {
             unroutable: 0,
             delivery,
             delay,
+            local_only: false,
         }
     }
 
     /// Delays every message by `delay` in addition to its normal delivery time, for slow motion.
     pub fn with_delay(self, delay: Duration) -> Peers {
         Peers { delay, ..self }
+    }
+
+    /// Restricts connections to this machine if no other machine can reach `own_address`.
+    pub fn with_own_address(self, own_address: &Address) -> Peers {
+        Peers { local_only: is_local(own_address), ..self }
     }
 
     /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
@@ -162,6 +170,7 @@ impl Peers {
             from: self.own,
             to,
             urls: urls.clone(),
+            local_only: self.local_only,
         };
         let task = tokio::task::spawn_local(sender.run()).abort_handle();
         let mut faults = Link::new(Random::from_seed(self.random.bits()));

@@ -40,6 +40,7 @@ use kvraft_api::observe::trace;
 use kvraft_api::observe::{
     self, ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, VERSION,
 };
+use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::{Limits, Server, ServerCounters, ServerOptions, listen_within};
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::Random;
@@ -225,8 +226,9 @@ fn open(
     metrics.found_corrupt(report.damaged.len());
     let (addresses, delivery) = (config.join_addresses(), metrics.delivery().clone());
     let delay = Duration::from_millis(config.link_delay_millis);
-    let peers =
-        Peers::new(config.cluster, config.node, random, addresses, delivery).with_delay(delay);
+    let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
+        .with_delay(delay)
+        .with_own_address(&config.peer);
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
@@ -410,8 +412,8 @@ async fn serve_grpc<D: Disk + 'static>(
     });
     let registry = node.registry.clone();
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
-    let server =
-        Rc::new(grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone()));
+    let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
+    let server = Rc::new(server.with_policy(OriginPolicy::new(&node.config.clients)));
     Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
 }
 
@@ -426,7 +428,8 @@ async fn serve_http<D: Disk>(
     loop {
         let (registry, probe) = (node.registry.clone(), probe.clone());
         let (address, limits) = (node.config.http, HttpLimits::default());
-        match HttpServer::start(address, limits, registry, probe, routes.clone()) {
+        let (routes, policy) = (routes.clone(), OriginPolicy::new(&node.config.clients));
+        match HttpServer::start_with_policy(address, limits, registry, probe, routes, policy) {
             Err(HttpError::Listen { source, .. })
                 if source.kind() == std::io::ErrorKind::AddrInUse
                     && tokio::time::Instant::now() + RETRY < end =>

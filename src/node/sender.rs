@@ -122,6 +122,8 @@ pub struct PeerSender {
     pub from: NodeId,
     pub to: NodeId,
     pub urls: PeerUrls,
+    /// Refuses to connect to other machines.
+    pub local_only: bool,
 }
 
 impl PeerSender {
@@ -129,7 +131,7 @@ impl PeerSender {
     /// `LocalSet`.
     pub async fn run(self) {
         let throttle = LogThrottle::new(LOG_INTERVAL);
-        let mut connector = PeerConnector::new(&self.urls);
+        let mut connector = PeerConnector::new(&self.urls, self.local_only);
         let mut backoff = MIN_BACKOFF;
         loop {
             let ended = match connector.connect().await {

@@ -105,6 +105,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
+            local_only: true,
         };
         tokio::task::spawn_local(sender.run());
         let deaf = fixture.listener.accept().await.unwrap();
@@ -143,6 +144,7 @@ fn queued_messages_are_delivered_in_order() {
             from: US,
             to: THEM,
             urls: fixture.address.clone().into(),
+            local_only: true,
         };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());
@@ -158,7 +160,14 @@ fn a_connection_begins_with_an_empty_batch() {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
         let urls = fixture.address.clone().into();
-        let sender = PeerSender { link: link.clone(), cluster: CLUSTER, from: US, to: THEM, urls };
+        let sender = PeerSender {
+            link: link.clone(),
+            cluster: CLUSTER,
+            from: US,
+            to: THEM,
+            urls,
+            local_only: true,
+        };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);

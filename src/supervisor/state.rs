@@ -449,7 +449,7 @@ impl StateFile {
             quota: settings.quota,
             record: config.record,
             log_format: config.log_format,
-            clients: config.clients,
+            clients: config.clients.clone(),
             join: self.join_addresses_for(node),
         })
     }

@@ -10,6 +10,7 @@ mod reference;
 mod against_etcd;
 mod cases;
 mod client;
+mod origins;
 mod websocket;
 
 use std::net::TcpStream;

@@ -14,7 +14,7 @@ const ALL: [u64; 3] = [1, 2, 3];
 
 async fn http(cluster: &Cluster, id: u64, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(cluster.config(id).http).await.unwrap();
-    let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();

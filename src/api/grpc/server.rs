@@ -38,6 +38,7 @@ use super::startup_grace::StartupGrace;
 use super::unvectored::Unvectored;
 use crate::connection_limit::{Connection, Connections};
 use crate::observe::{ExtraRoutes, RouteBody, trace};
+use crate::origin_policy::OriginPolicy;
 
 const LOG_TARGET: &str = "kvraft::grpc::server";
 
@@ -124,6 +125,7 @@ pub struct Server {
     call_metrics: Rc<CallMetrics>,
     startup_grace: Rc<StartupGrace>,
     offloader: Rc<QueryOffloader>,
+    policy: OriginPolicy,
 }
 
 impl Server {
@@ -135,7 +137,21 @@ impl Server {
     ) -> Server {
         let admission = Arc::new(AdmissionControl::new(limits.all_streams, limits.unread));
         let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
-        Server { limits, backends, admission, metrics, call_metrics, startup_grace, offloader }
+        Server {
+            limits,
+            backends,
+            admission,
+            metrics,
+            call_metrics,
+            startup_grace,
+            offloader,
+            policy: OriginPolicy::default(),
+        }
+    }
+
+    /// Makes [`Server::serve`] also accept the origins and host names in `policy`.
+    pub fn with_policy(self, policy: OriginPolicy) -> Server {
+        Server { policy, ..self }
     }
 
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
@@ -284,7 +300,10 @@ impl Server {
             let (gateway, stall_detector, upgrade_task) =
                 (&gateway, &stall_detector, &upgrade_task);
             async move {
-                let answer = gateway.answer_or_upgrade(request, upgrade_task).await;
+                let answer = match self.policy.refusal(request.headers()) {
+                    Some(refusal) => refusal.map(Body::new),
+                    None => gateway.answer_or_upgrade(request, upgrade_task).await,
+                };
                 Ok::<_, Infallible>(
                     answer.map(|body| TrackedBody::new(body, None, stall_detector, guard)),
                 )

@@ -38,6 +38,7 @@ use tokio_io_timeout::TimeoutWriter;
 
 use super::Registry;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
+use crate::origin_policy::OriginPolicy;
 
 const LOG_TARGET: &str = "kvraft::observe::http";
 
@@ -124,6 +125,19 @@ impl HttpServer {
         probe: Rc<dyn ProbeSource>,
         routes: Option<Rc<dyn ExtraRoutes>>,
     ) -> Result<HttpServer, HttpError> {
+        let policy = OriginPolicy::default();
+        HttpServer::start_with_policy(address, limits, registry, probe, routes, policy)
+    }
+
+    /// Like [`HttpServer::start`], but also accepts the origins and host names in `policy`.
+    pub fn start_with_policy(
+        address: SocketAddr,
+        limits: HttpLimits,
+        registry: Rc<Registry>,
+        probe: Rc<dyn ProbeSource>,
+        routes: Option<Rc<dyn ExtraRoutes>>,
+        policy: OriginPolicy,
+    ) -> Result<HttpServer, HttpError> {
         if !address.ip().is_loopback() {
             return Err(HttpError::NotLoopback(address));
         }
@@ -134,7 +148,7 @@ impl HttpServer {
         let task = tokio::task::spawn_local(serve(
             listener,
             limits,
-            Rc::new(Handlers { registry, probe, routes }),
+            Rc::new(Handlers { registry, probe, routes, policy }),
             stopped,
         ));
         Ok(HttpServer { address, stop: Some(stop), task })
@@ -242,6 +256,9 @@ async fn handle_connection(
     let service = hyper::service::service_fn(|request: Request<Incoming>| {
         let (handlers, permits, held_permit) = (&handlers, &permits, &held_permit);
         async move {
+            if let Some(refusal) = handlers.policy.refusal(request.headers()) {
+                return Ok(refusal.map(boxed_body));
+            }
             let routes = handlers.routes.as_ref().filter(|routes| routes.has(request.uri().path()));
             let Some(routes) = routes else {
                 return Ok::<_, Infallible>(handlers.respond(&request).map(boxed_body));
@@ -298,6 +315,7 @@ struct Handlers {
     registry: Rc<Registry>,
     probe: Rc<dyn ProbeSource>,
     routes: Option<Rc<dyn ExtraRoutes>>,
+    policy: OriginPolicy,
 }
 
 impl Handlers {

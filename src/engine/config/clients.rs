@@ -2,8 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::peer_urls::{ip, is_name};
+
 /// The section `[clients]` of `cluster.toml` and `node.toml`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Clients {
     /// Maximum number of open connections to the etcd API. `None` derives it from the limit on file
@@ -13,6 +15,12 @@ pub struct Clients {
     /// Approximate interval between progress notifications on an idle etcd watch that asked for
     /// them.
     pub watch_progress_millis: u64,
+    /// Origins of the web pages that may send requests, such as `http://localhost:3000`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allowed_origins: Vec<String>,
+    /// Host names that HTTP requests may name, besides `localhost` and IP addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allowed_hosts: Vec<String>,
 }
 
 /// Minimum of `watch_progress_millis`, the same as etcd's.
@@ -20,7 +28,12 @@ const MIN_PROGRESS_MILLIS: u64 = 100;
 
 impl Default for Clients {
     fn default() -> Clients {
-        Clients { max_connections: None, watch_progress_millis: 600_000 }
+        Clients {
+            max_connections: None,
+            watch_progress_millis: 600_000,
+            allowed_origins: Vec::new(),
+            allowed_hosts: Vec::new(),
+        }
     }
 }
 
@@ -40,11 +53,23 @@ impl Clients {
                 self.watch_progress_millis
             ));
         }
+        if let Some(origin) = self.allowed_origins.iter().find(|it| !is_origin(it)) {
+            return Err(format!(
+                "`allowed_origins` contains {origin:?}: write a scheme, a host and optionally a \
+                 port, without a path or wildcard, such as \"http://localhost:3000\""
+            ));
+        }
+        if let Some(host) = self.allowed_hosts.iter().find(|it| !is_name(it)) {
+            return Err(format!(
+                "`allowed_hosts` contains {host:?}: write a host name without a scheme, port or \
+                 wildcard, such as \"kv.example.org\""
+            ));
+        }
         Ok(())
     }
 
     /// Returns the section as TOML, with comments that explain it.
-    pub(super) fn to_commented_toml(self) -> String {
+    pub(super) fn to_commented_toml(&self) -> String {
         let connections = match self.max_connections {
             Some(most) => format!("max_connections = {most}"),
             None => "# max_connections = 10000".to_owned(),
@@ -56,10 +81,26 @@ impl Clients {
              {connections}\n\
              # Interval between progress notifications on idle etcd watches that request them.\n\
              # Kubernetes needs 5000.\n\
-             watch_progress_millis = {}\n",
-            self.watch_progress_millis
+             watch_progress_millis = {}\n\
+             # Web pages that may read and change the store, such as \"http://localhost:3000\".\n\
+             allowed_origins = {:?}\n\
+             # Host names that HTTP requests may use, besides localhost and IP addresses.\n\
+             allowed_hosts = {:?}\n",
+            self.watch_progress_millis, self.allowed_origins, self.allowed_hosts
         )
     }
+}
+
+/// True if `text` has the form `scheme://host[:port]`. A final slash is accepted, because browsers
+/// add one to a copied address.
+fn is_origin(text: &str) -> bool {
+    let Some((scheme, rest)) = text.split_once("://") else { return false };
+    let authority = rest.strip_suffix('/').unwrap_or(rest);
+    let host = match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => host,
+        _ => authority,
+    };
+    is_name(scheme) && (is_name(host) || ip(host).is_some())
 }
 
 #[cfg(test)]
@@ -68,16 +109,28 @@ mod tests {
 
     #[test]
     fn the_section_round_trips_and_invalid_values_are_refused() {
-        for clients in
-            [Clients::default(), Clients { max_connections: Some(7), watch_progress_millis: 5000 }]
-        {
+        let custom = Clients {
+            max_connections: Some(7),
+            watch_progress_millis: 5000,
+            allowed_origins: vec!["http://[::1]:3000".into(), "https://app.example/".into()],
+            allowed_hosts: vec!["kv.example".into()],
+        };
+        for clients in [Clients::default(), custom] {
             let text = clients.to_commented_toml();
             let read: Clients = toml::from_str(text.trim_start_matches("[clients]\n")).unwrap();
-            assert_eq!((read, read.validate()), (clients, Ok(())));
+            assert_eq!((read.validate(), read), (Ok(()), clients));
         }
         let none = Clients { max_connections: Some(0), ..Clients::default() };
         let restless = Clients { watch_progress_millis: 99, ..Clients::default() };
         assert!(none.validate().unwrap_err().contains("max_connections"));
         assert!(restless.validate().unwrap_err().contains("at least 100"));
+        for origin in ["*", "null", "localhost:3000", "http://a/b", "http://*.a", "http://a:x"] {
+            let clients = Clients { allowed_origins: vec![origin.into()], ..Clients::default() };
+            assert!(clients.validate().unwrap_err().contains("allowed_origins"), "{origin}");
+        }
+        for host in ["*", "", "http://a", "a:80"] {
+            let clients = Clients { allowed_hosts: vec![host.into()], ..Clients::default() };
+            assert!(clients.validate().unwrap_err().contains("allowed_hosts"), "{host}");
+        }
     }
 }

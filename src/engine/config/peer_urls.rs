@@ -111,7 +111,7 @@ impl PeerUrl {
     }
 }
 
-fn ip(host: &str) -> Option<IpAddr> {
+pub(super) fn ip(host: &str) -> Option<IpAddr> {
     match host.strip_prefix('[').and_then(|it| it.strip_suffix(']')) {
         Some(host) => host.parse().ok().map(IpAddr::V6),
         None => host.parse().ok().map(IpAddr::V4),
@@ -119,7 +119,7 @@ fn ip(host: &str) -> Option<IpAddr> {
 }
 
 /// True if `host` is a valid host name. If its last label is a number, it is a misspelt IP address.
-fn is_name(host: &str) -> bool {
+pub(super) fn is_name(host: &str) -> bool {
     let labels: Vec<&str> = host.strip_suffix('.').unwrap_or(host).split('.').collect();
     let is_label = |label: &&str| {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';

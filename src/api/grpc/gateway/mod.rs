@@ -50,7 +50,8 @@ pub use websocket::UpgradeTask;
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Headers that allow pages of any origin to read the answers. Same as etcd's default.
+/// Headers that allow a page to read the answers, the same as etcd's. Only pages that the server's
+/// [origin policy](crate::origin_policy) accepts reach the gateway.
 const CORS_HEADERS: [(&str, &str); 3] = [
     ("access-control-allow-headers", "accept, content-type, authorization"),
     ("access-control-allow-methods", "POST, GET, OPTIONS, PUT, DELETE"),

@@ -399,9 +399,9 @@ fn one_connection_takes_many_requests() {
     locally(async {
         let mut stream = TcpStream::connect(listen(GrpcLimits::default()).await).await.unwrap();
         let mut answers = String::new();
-        let request = "POST /v3/lease/leases HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n";
+        let request = "POST /v3/lease/leases HTTP/1.1\r\nHost: [::1]\r\nContent-Length: 0\r\n\r\n";
         // Begins like HTTP/2, byte by byte.
-        for piece in ["P", "R", "I /version HTTP/1.1\r\nHost: x\r\n\r\n", request, request] {
+        for piece in ["P", "R", "I /version HTTP/1.1\r\nHost: [::1]\r\n\r\n", request, request] {
             stream.write_all(piece.as_bytes()).await.unwrap();
             tokio::task::yield_now().await;
         }
@@ -429,7 +429,7 @@ fn silent_and_stalled_clients_are_disconnected() {
             assert!(ended.is_ok(), "the connection stayed open after {begun:?}");
         }
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: [::1]\r\n\r\n").await.unwrap();
         // After the connection is cut, the next byte from the client is answered with a reset.
         let cut = async {
             while stream.write_all(b" ").await.is_ok() {

@@ -59,7 +59,7 @@ async fn until_closed(stream: &mut TcpStream) -> String {
 }
 
 async fn get(address: SocketAddr, path: &str) -> String {
-    ask(address, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n")).await
+    ask(address, &format!("GET {path} HTTP/1.1\r\nHost: [::1]\r\n\r\n")).await
 }
 
 /// Runs a test on a single-threaded event loop, as a node does.
@@ -110,10 +110,11 @@ fn invalid_requests_get_the_right_status() {
         assert!(missing.starts_with("HTTP/1.1 404 "), "{missing}");
         assert!(missing.contains("/ready"), "the response lists the paths: {missing}");
         let post =
-            ask(address, "POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n").await;
+            ask(address, "POST /metrics HTTP/1.1\r\nHost: [::1]\r\nContent-Length: 0\r\n\r\n")
+                .await;
         assert!(post.starts_with("HTTP/1.1 405 "), "{post}");
         assert!(post.to_lowercase().contains("allow: get, head"), "{post}");
-        let head = ask(address, "HEAD /health HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        let head = ask(address, "HEAD /health HTTP/1.1\r\nHost: [::1]\r\n\r\n").await;
         assert!(head.starts_with("HTTP/1.1 200 ") && head.ends_with("\r\n\r\n"), "{head}");
         let nonsense = ask(address, "\u{0}\u{1}what?\r\n\r\n").await;
         assert!(nonsense.starts_with("HTTP/1.1 400 "), "{nonsense}");
@@ -169,7 +170,7 @@ fn a_client_that_sends_a_byte_at_a_time_is_disconnected() {
         let (server, _program) = start(limits);
         let mut slow = TcpStream::connect(server.address()).await.unwrap();
         let mut cut = false;
-        for byte in b"GET /health HTTP/1.1\r\nHost: x".iter().cycle().take(400) {
+        for byte in b"GET /health HTTP/1.1\r\nHost: [::1]".iter().cycle().take(400) {
             cut = slow.write_all(&[*byte]).await.is_err();
             if cut {
                 break;
@@ -281,7 +282,7 @@ fn a_client_that_does_not_read_an_extra_route_is_disconnected() {
         routes.notify.notify_one();
         let (server, _program) = start_with(limits, Some(Rc::new(routes)));
         let mut stream = TcpStream::connect(server.address()).await.unwrap();
-        stream.write_all(b"GET /slow HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+        stream.write_all(b"GET /slow HTTP/1.1\r\nHost: [::1]\r\n\r\n").await.unwrap();
         let cut = async {
             while stream.write_all(b" ").await.is_ok() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
