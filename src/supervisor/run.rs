@@ -43,6 +43,7 @@ use super::spawn::{ProgramNotFound, program};
 use super::state::{Mode, StateError, StateFile};
 use super::status::SupervisorProbe;
 use kvraft_api::observe::{HttpError, HttpLimits, HttpServer, MetricError, Registry};
+use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::{Limits, Server, ServerOptions, TransportError, listen};
 use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, ConfigError, LayoutError, create_file,
@@ -160,15 +161,18 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     }
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
-    let http = HttpServer::start(
+    let console = Rc::new(Console::new(supervisor.clone(), token));
+    let http = HttpServer::start_with_policy(
         http,
         HttpLimits::default(),
         registry,
         Rc::new(SupervisorProbe(supervisor.clone())),
-        Some(Rc::new(Console::new(supervisor.clone(), token))),
+        Some(console.clone()),
+        OriginPolicy::new(&supervisor.config.clients),
     )?;
     bring_up(&supervisor, found);
     let mut tasks = tokio::task::JoinSet::new();
+    tasks.spawn_local(console.renew_token());
     tasks.spawn_local(supervisor.clone().run_timers());
     tasks.spawn_local(supervisor.clone().persist_state());
     tasks.spawn_local(supervisor.clone().expire_faults());

@@ -79,3 +79,20 @@ fn the_token_is_private_and_outlives_the_supervisor() {
     let after = Console::of(&home);
     assert_eq!((before.address, before.token), (after.address, after.token));
 }
+
+#[test]
+fn an_expired_token_is_replaced() {
+    use std::time::{Duration, SystemTime};
+    let home = Home::with(1);
+    let before = Console::of(&home);
+    home.ok(&["cluster", "down"]);
+    let file = std::fs::File::open(home.path().join("default/console.token")).unwrap();
+    file.set_modified(SystemTime::now() - Duration::from_hours(8 * 24)).unwrap();
+    home.ok(&["cluster", "up"]);
+    let after = Console::of(&home);
+    let status = |token: &str| {
+        let headers = [("Host", "localhost"), ("Authorization", &format!("Bearer {token}"))];
+        after.request("GET /console/throughput", &headers, "").0
+    };
+    assert_eq!([status(&before.token), status(&after.token)], [401, 200]);
+}

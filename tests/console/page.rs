@@ -1,8 +1,11 @@
 //! The page in a real browser, on a running cluster.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::time::Instant;
 
 use crate::browser::Browser;
+use crate::http::Console;
 use crate::kvctl_home::Home;
 
 fn url(home: &Home) -> String {
@@ -145,4 +148,33 @@ fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
     page.until("document.querySelector('#node-1').dataset.unknown === 'true'");
     home.ok(&["cluster", "up"]);
     page.until("document.querySelector('#node-1').dataset.unknown === 'false'");
+}
+
+#[test]
+fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
+    let home = Home::with(1);
+    let console = Console::of(&home);
+    let mut page = Browser::open(&url(&home), (400, 800));
+    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    home.ok(&["cluster", "down"]);
+    let impostor = TcpListener::bind(&console.address).unwrap();
+    // The supervisor returns on another port, so the impostor can relay its valid answers.
+    home.ok(&["cluster", "up"]);
+    let moved = Console::of(&home);
+    let (seen, requests) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        for mut stream in impostor.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
+            let Some((request, _)) = head.split_once(" HTTP/") else { continue };
+            let (status, body) = moved.request(request, &[("Host", "localhost")], "");
+            seen.send(head).unwrap();
+            // The page may have given up on this request.
+            let _ = write!(stream, "HTTP/1.1 {status} Relayed\r\nConnection: close\r\n\r\n{body}");
+        }
+    });
+    page.until("!document.querySelector('#locked').hidden");
+    let requests: String = requests.try_iter().collect();
+    assert!(!requests.is_empty() && !requests.contains(&console.token), "{requests}");
+    assert_eq!(page.evaluate("sessionStorage.length"), 0);
 }

@@ -4,14 +4,22 @@ use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use hmac::digest::Key;
+use hmac::{Hmac, Mac};
 use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, HOST, HeaderName, ORIGIN};
+use sha2::Sha256;
 
-use kvraft_engine::config::create_file;
+use kvraft_api::origin_policy::host_name;
+use kvraft_engine::config::{create_file, replace_file};
 
 /// Number of random bytes in a token.
 const TOKEN_BYTES: usize = 16;
+
+/// Age at which a token is replaced.
+const TOKEN_LIFETIME: Duration = Duration::from_hours(7 * 24);
 
 /// Header in which browsers state the relation between the requesting page's site and ours.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -30,11 +38,14 @@ pub struct TokenError {
 }
 
 impl Token {
-    /// Reads the token from the file at `path`, or creates it. The token stays the same for the
-    /// cluster's lifetime, so that an open page keeps working after a restart of the supervisor.
+    fn random() -> Token {
+        Token(hex::encode(rand::random::<[u8; TOKEN_BYTES]>()))
+    }
+
+    /// Reads the token from the file at `path`, or creates it. The file lets an open page keep
+    /// working after a restart of the supervisor.
     pub fn read_or_make(path: &Path) -> Result<Token, TokenError> {
-        let new: [u8; TOKEN_BYTES] = rand::random();
-        match create_file(path, hex::encode(new).as_bytes()) {
+        match create_file(path, Token::random().0.as_bytes()) {
             Err(source) if source.kind() != io::ErrorKind::AlreadyExists => {
                 Err(TokenError { what: "create", path: path.to_owned(), source })
             }
@@ -50,6 +61,27 @@ impl Token {
             Ok(bytes) if bytes.len() == TOKEN_BYTES => Ok(Token(text.trim().to_owned())),
             _ => Err(failed(io::Error::new(io::ErrorKind::InvalidData, "it is damaged"))),
         }
+    }
+
+    /// Replaces the token, also in the file at `path`, if that file has expired.
+    pub(super) fn renew(&mut self, path: &Path) -> Result<(), TokenError> {
+        let failed = |source| TokenError { what: "renew", path: path.to_owned(), source };
+        let created = fs::metadata(path).and_then(|file| file.modified()).map_err(failed)?;
+        if created.elapsed().is_ok_and(|age| age >= TOKEN_LIFETIME) {
+            let new = Token::random();
+            replace_file(path, new.0.as_bytes()).map_err(failed)?;
+            *self = new;
+        }
+        Ok(())
+    }
+
+    /// Proves knowledge of the token without revealing it. The proof covers the server's `port`,
+    /// so that a program on the supervisor's former port cannot relay it.
+    pub(super) fn proof(&self, port: u16, challenge: &str) -> String {
+        let mut key = Key::<Hmac<Sha256>>::default();
+        key[..self.0.len()].copy_from_slice(self.0.as_bytes());
+        let mac = Hmac::<Sha256>::new(&key).chain_update(format!("{port} {challenge}"));
+        hex::encode(mac.finalize().into_bytes())
     }
 
     pub fn as_str(&self) -> &str {
@@ -94,11 +126,7 @@ pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), &'static str> {
 
 /// True if `host` is `localhost` or a loopback address.
 fn is_loopback_host(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let name = name.trim_start_matches('[').trim_end_matches(']');
+    let name = host_name(host);
     name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 

@@ -16,6 +16,9 @@
 //! from another origin (`auth`). The token is in the cluster's directory. `kvctl console` puts it
 //! after the `#` of the URL, where it appears in no log and no `Referer`.
 //!
+//! While the supervisor is down, another user can take its port. So the page sends the token only
+//! after the server has proved that it knows it (`/proof`).
+//!
 //! # Requests and updates
 //!
 //! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed
@@ -27,7 +30,9 @@ mod auth;
 mod page;
 mod stream;
 
+use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -46,6 +51,11 @@ use kvraft_api::observe::{ExtraRoutes, RouteBody};
 
 pub use auth::{Token, TokenError};
 
+const LOG_TARGET: &str = "kvraft::supervisor::console";
+
+/// Interval between checks of the token's age.
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
+
 /// Path prefix of the console.
 const PREFIX: &str = "/console";
 
@@ -61,12 +71,24 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
 pub(super) struct Console {
     supervisor: Rc<Supervisor>,
     states: Rc<stream::StatePublisher>,
-    token: Token,
+    token: RefCell<Token>,
 }
 
 impl Console {
     pub fn new(supervisor: Rc<Supervisor>, token: Token) -> Console {
+        let token = RefCell::new(token);
         Console { states: stream::StatePublisher::new(supervisor.clone()), supervisor, token }
+    }
+
+    /// Replaces the token whenever it has expired.
+    pub async fn renew_token(self: Rc<Self>) {
+        let path = self.supervisor.directory.console_token();
+        loop {
+            if let Err(error) = self.token.borrow_mut().renew(&path) {
+                tracing::warn!(target: LOG_TARGET, "{error}; the old token remains valid");
+            }
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+        }
     }
 
     async fn handle(
@@ -88,6 +110,11 @@ impl Console {
         }
         if let Err(refusal) = auth::check_origin(request.headers()) {
             return error_response(StatusCode::FORBIDDEN, refusal);
+        }
+        if path == "/proof" && method == Method::GET {
+            let port = supervisor.inner.borrow().state.http.port();
+            let proof = token.proof(port, request.uri().query().unwrap_or_default());
+            return json(StatusCode::OK, &serde_json::json!({ "port": port, "proof": proof }));
         }
         if !token.is_presented_in(request.headers()) {
             let how = "the console's token is required: open the page with `kvctl console`";
@@ -116,7 +143,7 @@ impl ExtraRoutes for Console {
 
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
         let (supervisor, states) = (self.supervisor.clone(), self.states.clone());
-        Console::handle(supervisor, states, self.token.clone(), request).boxed_local()
+        Console::handle(supervisor, states, self.token.borrow().clone(), request).boxed_local()
     }
 }
 

@@ -9,6 +9,12 @@ const SILENCE = 6000;
 
 let token = null;
 
+// True from the server's proof until the stream ends. Another program may have the port after that.
+let verified = false;
+
+// The supervisor's own port at the first proof. Behind a tunnel it differs from the page's port.
+let serverPort = null;
+
 // Takes the token out of the URL, so that neither a bookmark nor a shared screen shows it.
 export function takeToken() {
   const given = new URLSearchParams(location.hash.slice(1)).get("token");
@@ -20,7 +26,24 @@ export function takeToken() {
   return token !== null;
 }
 
+const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+
+// Returns true if the server proves that it knows the token.
+async function serverKnowsToken(signal) {
+  const challenge = hex(crypto.getRandomValues(new Uint8Array(16)));
+  const response = await fetch(`/console/proof?${challenge}`, { signal });
+  if (!response.ok) throw new Error(`the server returned ${response.status}`);
+  const { port, proof } = await json(response);
+  serverPort ??= port;
+  const encode = (text) => new TextEncoder().encode(text);
+  const hmac = { name: "HMAC", hash: "SHA-256" };
+  const key = await crypto.subtle.importKey("raw", encode(token), hmac, false, ["sign"]);
+  const expected = await crypto.subtle.sign(hmac, key, encode(`${serverPort} ${challenge}`));
+  return proof === hex(new Uint8Array(expected));
+}
+
 function authorised(more = {}) {
+  if (!verified) throw new Error("the supervisor is not connected");
   return { Authorization: `Bearer ${token}`, ...more };
 }
 
@@ -80,6 +103,11 @@ async function listen(on, heard) {
   const watch = new Watchdog();
   try {
     const { signal } = watch;
+    // A reload must not give the token to a page that another program serves on this port.
+    if (serverPort !== null) sessionStorage.removeItem(KEPT_AS);
+    verified = await serverKnowsToken(signal);
+    if (!verified) return 401;
+    sessionStorage.setItem(KEPT_AS, token);
     const response = await fetch("/console/stream", { headers: authorised(), signal });
     if (!response.ok) return response.status;
     on.connected();
@@ -91,6 +119,7 @@ async function listen(on, heard) {
     await pump(response.body.getReader(), frames, watch);
     return response.status;
   } finally {
+    verified = false;
     watch.stop();
   }
 }
