@@ -20,7 +20,7 @@ use kvraft_supervisor::console::Token;
 /// The supervisor serves the console only on this machine. It shows the nodes in a ring, their
 /// replication, active faults and their effects, and past events. Nodes and links can be broken and
 /// healed from the picture. The address contains the access token for these actions: anyone who has
-/// it can do everything you can.
+/// it can do everything you can. The token changes every seven days.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -32,7 +32,7 @@ Each line: {\"key\": …, \"value\": …}, or key_b64 and value_b64 in base64, a
 it. With --leases, a key that is attached to a lease has two more fields: lease (its id) and
 ttl_seconds (its remaining time; with --stale, as of its last checkpoint).")]
 pub struct Export {
-    /// File to write instead of standard output; it appears only when it is complete
+    /// File to write instead of standard output; it appears when complete, readable only by you
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
     /// Prefix of the keys to export
@@ -94,7 +94,7 @@ enum Sink {
 impl Sink {
     fn open(path: Option<PathBuf>) -> Result<Sink, Failure> {
         let Some(path) = path else { return Ok(Sink::Stdout) };
-        Ok(Sink::File { file: save::temporary_with_mode(&path, 0o666)?, path })
+        Ok(Sink::File { file: save::temp_file_beside(&path)?, path })
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -120,8 +120,20 @@ fn write_failure(path: &std::path::Path, error: &std::io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::os::unix::fs::{MetadataExt, symlink};
 
     use super::*;
+
+    #[test]
+    fn an_export_is_private_and_does_not_follow_a_link() {
+        let directory = tempfile::tempdir().unwrap();
+        let [path, target] = ["all", "target"].map(|name| directory.path().join(name));
+        fs::write(&target, "kept").unwrap();
+        symlink(&target, &path).unwrap();
+        Sink::open(Some(path.clone())).unwrap().finish().unwrap();
+        assert_eq!(fs::symlink_metadata(path).unwrap().mode() & 0o777, 0o600);
+        assert_eq!(fs::read_to_string(target).unwrap(), "kept");
+    }
 
     #[test]
     fn an_export_touches_no_other_file() {

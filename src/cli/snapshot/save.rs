@@ -192,13 +192,9 @@ async fn wait_for_revision(
     }
 }
 
-/// Creates a file in the same directory. It is deleted unless it gets its final name.
-pub(super) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
-    temporary_with_mode(path, 0o600)
-}
-
-/// Like [`temp_file_beside`], with the permissions `mode` less the umask.
-pub(crate) fn temporary_with_mode(path: &Path, mode: u32) -> Result<NamedTempFile, Failure> {
+/// Creates a file in the same directory that only its owner can read. It is deleted unless it gets
+/// its final name.
+pub(crate) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
@@ -210,7 +206,7 @@ pub(crate) fn temporary_with_mode(path: &Path, mode: u32) -> Result<NamedTempFil
     let made = tempfile::Builder::new()
         .prefix(&prefix)
         .suffix(".tmp")
-        .permissions(PermissionsExt::from_mode(mode))
+        .permissions(PermissionsExt::from_mode(0o600))
         .tempfile_in(directory);
     made.map_err(|error| {
         Failure::failed(format!("cannot write into {}: {error}", directory.display()))
