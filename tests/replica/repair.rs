@@ -224,3 +224,53 @@ fn a_snapshot_repairs_entries_that_peers_have_compacted() -> TestResult {
     assert!(tried > 10, "{tried}");
     Ok(())
 }
+
+/// Overwrites a part of `node`'s log so that several entries lose their terms. Returns false
+/// if it finds no such part after which the log still reaches `keep`.
+fn erase_terms(world: &mut World, node: NodeId, keep: LogIndex) -> bool {
+    const GARBAGE: [u8; 512] = [0x55; 512];
+    let disk = world.node(node).disk.handle();
+    let segments: Vec<_> = disk.files().into_iter().filter(|it| it.0.ends_with(".seg")).collect();
+    for _ in 0..300 {
+        let (name, bytes) = &segments[world.random.below(segments.len() as u64) as usize];
+        let (copy, at) = (disk.fork(), world.random.below(bytes.len() as u64));
+        copy.set_stepped(false);
+        copy.overwrite(name, at, &GARBAGE);
+        let identity = Identity { cluster: CLUSTER, node };
+        if let Ok((log, recovered, _)) =
+            SegmentLog::open_damaged(copy, identity, LogOptions::default())
+            && recovered.last_index >= keep
+            && !recovered.configurations.is_empty()
+            && log.damaged().iter().filter(|entry| entry.term.is_none()).count() >= 2
+        {
+            world.node(node).damaged = true;
+            return disk.overwrite(name, at, &GARBAGE);
+        }
+    }
+    false
+}
+
+#[test]
+fn committed_entries_of_unknown_terms_are_restored_and_never_cut() -> TestResult {
+    let mut erased = 0;
+    for seed in 0..100 {
+        let mut world = cluster(3 + 2 * (seed % 2), seed, 2)?;
+        for _ in 0..8 {
+            restart(&mut world, |_| ())?;
+            world.leader()?;
+            world.write(1)?;
+        }
+        world.heal()?;
+        world.run(100)?;
+        let node = NodeId(1);
+        let committed = world.status(node).unwrap().consensus.commit_index;
+        restart(&mut world, |world| erased += usize::from(erase_terms(world, node, committed)))?;
+        world.run_until(1_000, |world| world.status(node).is_some_and(|it| it.repair.is_none()))?;
+        let last = world.status(node).unwrap().consensus.last_index;
+        assert!(last >= committed, "seed {seed}: cut to {last}, but {committed} was committed");
+        world.heal()?;
+        world.check()?;
+    }
+    assert!(erased >= 50, "only {erased} logs lost terms");
+    Ok(())
+}

@@ -42,6 +42,7 @@ pub mod quota;
 mod recorder;
 pub mod relay;
 pub mod repair;
+mod repair_decision;
 pub mod repair_responder;
 mod request;
 mod serve;

@@ -29,14 +29,14 @@
 //!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch)
 //!   the snapshot, which replaces the entry.
 //!
-//! An old answer is still valid. A majority holds a committed entry from then on, possibly
-//! including this node, so a majority of others can never lack it later. And the entry cannot be
-//! committed with the help of this node in the meantime, because the node takes no part.
+//! A majority holds a committed entry from then on, possibly including this node, so a majority of
+//! others can never lack it later. And the node acknowledges nothing while it collects answers.
 //!
 //! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
 //! be another leader's entry. Then a majority of the voters must have the same entry there, and
 //! must also have the same entry before it as this log. So the entry continues this log. If a
-//! different entry was here before, that one was not committed.
+//! different entry was here before, that one was not committed. A voter lacks the entry if it lacks
+//! the one before it, or if the term of its own entry does not fit between the terms in this log.
 //!
 //! The very first entry has no members before it. It is the configuration with which the cluster
 //! was founded, and every founder has had it in its log from the beginning. So it was committed at
@@ -47,12 +47,20 @@
 //! # Caveats
 //! If too many members are damaged at the same place, no decision is possible. The node reports
 //! this and waits. An operator may bring it back without its data, under a new ID.
+//!
+//! The answers do not cover two cases:
+//!
+//! - With four or more voters, a leader that this node cannot reach may still count an
+//!   acknowledgement from before the damage, and commit the entry after a majority has lacked it.
+//! - If the term is unknown and the next entry has a later one, the majority's entry may not be the
+//!   one that the next entry followed (figure 8).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::active::ActiveReplica;
+use super::repair_decision::{Gap, RepairAction};
 use super::repair_responder::{
     EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
 };
@@ -63,7 +71,7 @@ use super::{
 };
 use crate::storage::{DamagedEntry, Disk, LogError, LogEvent, Recovered, SegmentLog};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
-use kvraft_consensus::{Configuration, Consensus, Entry, SnapshotMetadata};
+use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata};
 
 /// Interval between two rounds of requests to all members.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
@@ -92,13 +100,6 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) outputs: Vec<Output<C::Message>>,
     failure: Option<Fatal>,
     core: PhantomData<C>,
-}
-
-/// Action that is possible for the first damaged entry.
-enum RepairAction {
-    Repair(Entry),
-    Truncate,
-    Wait,
 }
 
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
@@ -166,6 +167,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     /// Returns the term of an entry that is undamaged or repaired.
     fn term_at(&self, index: LogIndex) -> Option<Term> {
+        if index == self.snapshot.index {
+            return Some(self.snapshot.term);
+        }
         if index == self.log_start.0 {
             return Some(self.log_start.1);
         }
@@ -269,12 +273,12 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     fn send_requests(&mut self, now: Instant) {
         self.next_request = now + REQUEST_INTERVAL;
-        let mut requests = Vec::new();
-        for DamagedEntry { index, term, .. } in self.log.damaged().into_iter().take(REQUEST_BATCH) {
-            requests.push((index, term));
-            if term.is_none() {
-                requests.push((index.previous(), self.term_at(index.previous())));
-            }
+        let batch = self.log.damaged().into_iter().take(REQUEST_BATCH);
+        let mut requests: Vec<_> = batch.map(|entry| (entry.index, entry.term)).collect();
+        // A request never names a term that is only assumed: peers with the right entry would
+        // answer that they lack it.
+        if let Some(&(first, None)) = requests.first() {
+            requests.push((first.previous(), None));
         }
         self.fetch_snapshot_if_compacted();
         for to in self.peers() {
@@ -420,10 +424,19 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     fn repair_entry(&mut self, entry: Entry) {
         let (index, term) = (entry.index, entry.term);
-        match self.log.repair(entry) {
+        match self.log.repair(entry.clone()) {
             Ok(()) => {
                 self.repaired.insert(index, term);
-                self.replies.remove(&index);
+                let Some(next) = self.log.damaged().first().map(|it| it.index) else { return };
+                // The next decision needs the answers about the entry before it.
+                self.replies = self.replies.split_off(&next.previous());
+                // These voters decide on the later entries.
+                if let Payload::Configuration(configuration) = entry.payload
+                    && let Err(at) = self.configurations.binary_search_by_key(&index, |it| it.0)
+                {
+                    self.configurations.insert(at, (index, configuration));
+                    self.outputs.push(Output::Configuration(self.newest_configuration().clone()));
+                }
             }
             Err(why) => {
                 // The next round of requests includes this entry again.
@@ -455,42 +468,19 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     fn decision(&self, first: &DamagedEntry) -> RepairAction {
         let index = first.index;
-        let Some(replies) = self.replies.get(&index) else { return RepairAction::Wait };
         let before = &self.configuration_before(index).voters;
         let is_founding = before.is_empty();
         let founders = self.configurations.first().map(|(_, founding)| &founding.voters);
         let voters = founders.filter(|_| is_founding).unwrap_or(before);
-        let majority = voters.len() / 2 + 1;
-        let of_voters = || replies.iter().filter(|(peer, _)| voters.contains(peer));
-        let lacking = of_voters().filter(|(_, v)| **v == RepairVerdict::Lacks).count();
-        if lacking >= majority && !is_founding {
-            return RepairAction::Truncate;
-        }
-        if first.term.is_some() {
-            return RepairAction::Wait;
-        }
-        // The term is unknown, so a majority must have the same entry after the same predecessor.
-        let before = index.previous();
-        let continues = |peer: &NodeId| {
-            let replies = self.replies.get(&before).and_then(|replies| replies.get(peer));
-            let compacted = matches!(replies, Some(RepairVerdict::CannotTell { compacted_to })
-                if *compacted_to >= before && before > LogIndex(0));
-            before == LogIndex(0)
-                || compacted
-                || matches!(replies, Some(RepairVerdict::Entry(entry))
-                if Some(entry.term) == self.term_at(before))
+        let gap = Gap {
+            index,
+            terms: self.log.possible_terms(index),
+            previous_term: self.term_at(index.previous()),
+            follows_snapshot: index.previous() <= self.snapshot.index,
         };
-        let mut same: BTreeMap<Term, (usize, &Entry)> = BTreeMap::new();
-        for (peer, verdict) in of_voters() {
-            if let RepairVerdict::Entry(entry) = verdict
-                && continues(peer)
-            {
-                same.entry(entry.term).or_insert((0, entry)).0 += 1;
-            }
-        }
-        match same.into_values().find(|(count, _)| *count >= majority) {
-            Some((_, entry)) => RepairAction::Repair(entry.clone()),
-            None => RepairAction::Wait,
+        match gap.decide(voters, &self.replies) {
+            RepairAction::Truncate if is_founding => RepairAction::Wait,
+            action => action,
         }
     }
 }

@@ -132,7 +132,8 @@ impl SnapshotFetch {
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// True if a peer has reported that a snapshot covers `index`.
     fn is_compacted(&self, index: LogIndex) -> bool {
-        self.replies.get(&index).into_iter().flatten().any(|(_, verdict)| {
+        let nearby = self.replies.range(index.previous()..=index);
+        nearby.flat_map(|(_, replies)| replies).any(|(_, verdict)| {
             matches!(verdict, RepairVerdict::CannotTell { compacted_to } if *compacted_to >= index)
         })
     }

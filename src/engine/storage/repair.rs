@@ -24,6 +24,8 @@
 //! Repaired entries are kept in memory until then: about as much data as was damaged. Writing the
 //! healed log blocks, and the node does not take part in the cluster meanwhile.
 
+use std::ops::RangeInclusive;
+
 use kvraft_consensus::types::{LogIndex, Term, WriteId};
 use kvraft_consensus::{Entry, SnapshotMetadata};
 
@@ -57,15 +59,19 @@ impl<D: Disk> SegmentLog<D> {
         if let Some(term) = damaged.term.filter(|term| *term != entry.term) {
             return Err(format!("entry {index} had term {term}, not {}", entry.term));
         }
-        let min_term = self.metadata.term_at(index);
-        let following = self.metadata.term_at(index.next());
-        if min_term.is_some_and(|term| entry.term < term)
-            || following.is_some_and(|term| entry.term > term && !self.is_damaged(index.next()))
-        {
+        if !self.possible_terms(index).contains(&entry.term) {
             return Err(format!("entry {index} cannot have term {}", entry.term));
         }
         self.repaired.insert(index, entry);
         Ok(())
+    }
+
+    /// Returns the terms that the damaged entry at `index` can have, given the entries around it.
+    pub(crate) fn possible_terms(&self, index: LogIndex) -> RangeInclusive<Term> {
+        let lowest = self.metadata.term_at(index).max(self.known_term(index.previous()));
+        let highest =
+            (index.0..=self.metadata.last_index.0).find_map(|at| self.known_term(LogIndex(at)));
+        lowest.unwrap_or_default()..=highest.unwrap_or(Term(u64::MAX))
     }
 
     fn is_damaged(&self, index: LogIndex) -> bool {
