@@ -113,9 +113,10 @@ impl DamageReport {
         if let Some(region) = self.pending.take() {
             let refuse = |what: &str| region.refuse(metadata, what);
             let Some(summary) = summary else { return Err(refuse("the lost records are unknown")) };
-            let stale = metadata.summary().hard_state;
             reconcile(metadata, &region, summary)?;
-            if metadata.summary().hard_state != summary.hard_state {
+            // The region may have contained an intact hard state before the lost one.
+            let stale = metadata.summary().hard_state;
+            if stale != summary.hard_state {
                 let (file, offset) = (region.file, region.offset);
                 self.hard_state = Some(LostHardState { file, offset, stale });
             }

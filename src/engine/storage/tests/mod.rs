@@ -14,6 +14,7 @@ mod format;
 mod full;
 mod model;
 mod power_cut;
+mod random_damage;
 mod reads;
 mod repair;
 mod snapshots;

@@ -12,7 +12,7 @@ fn now() -> Instant {
     Instant::from_millis(1)
 }
 
-type ExpectedEntries = BTreeMap<u64, Entry>;
+pub(super) type ExpectedEntries = BTreeMap<u64, Entry>;
 
 /// Returns a log with its entries and hard state. It has several segments, three terms,
 /// truncations, hard states, a configuration and groups of several entries.
@@ -81,7 +81,11 @@ fn repair_all(log: &mut SegmentLog<MemoryDisk>, expected: &ExpectedEntries) {
 
 /// Opens the damaged log, checks it, heals it and checks it again. Returns the number of damaged
 /// entries, or `None` if the log was refused.
-fn heals(disk: &MemoryDisk, expected: &ExpectedEntries, hard_state: &Bytes) -> Option<usize> {
+pub(super) fn heals(
+    disk: &MemoryDisk,
+    expected: &ExpectedEntries,
+    hard_state: &Bytes,
+) -> Option<usize> {
     let before = disk.files();
     let (mut log, recovered, is_damaged) = match open_damaged(disk) {
         Ok(opened) => opened,
