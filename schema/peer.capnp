@@ -150,6 +150,7 @@ struct RepairReply {
     lacks      @2 :Void;          # the log is intact around that index and has no such entry
     cannotTell @3 :UInt64;        # this copy is damaged too, or the log is compacted to this index
   }
+  appliedTerm @4 :UInt64;         # term of the last entry that the sender applied; 0: unknown
 }
 
 struct SnapshotRequest {

@@ -60,7 +60,8 @@ pub fn read_reply(
         Which::Lacks(()) => RepairVerdict::Lacks,
         Which::CannotTell(to) => RepairVerdict::CannotTell { compacted_to: index(to)? },
     };
-    Ok(PeerMessage::RepairReply { index: index(reply.get_index())?, verdict })
+    let applied_term = term(reply.get_applied_term())?;
+    Ok(PeerMessage::RepairReply { index: index(reply.get_index())?, verdict, applied_term })
 }
 
 pub fn write_snapshot_request(

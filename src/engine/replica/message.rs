@@ -95,8 +95,9 @@ pub enum PeerMessage<M> {
     /// Request for the entry at `index`, to repair the sender's damaged log. `term` is the entry's
     /// term, if known.
     RepairRequest { index: LogIndex, term: Option<Term> },
-    /// Response to a repair request.
-    RepairReply { index: LogIndex, verdict: RepairVerdict },
+    /// Response to a repair request. `applied_term` is the term of the last entry that the sender
+    /// has applied, or zero if its program is too old to report it.
+    RepairReply { index: LogIndex, verdict: RepairVerdict, applied_term: Term },
     /// Request for part of a snapshot that covers the entry `covers`, which is damaged at the
     /// sender and compacted elsewhere. `snapshot` and `offset` continue a transfer; without
     /// `snapshot`, the sender wants the newest one from its beginning.

@@ -21,7 +21,7 @@
 //!   from any member is enough.
 //! - *Lacks*: the log is undamaged there, and either ends before the entry or has one of another
 //!   term. If a majority of the voters lacks the entry, it was never committed, because otherwise a
-//!   majority would have it. The node then removes it and everything after it. This is decided only
+//!   majority would have it. The node may then remove it and what follows it. This is decided only
 //!   for the first damaged entry, because the members at that point are known for certain. During a
 //!   joint change only the new members count, because they commit the last entry of the change.
 //! - *Cannot tell*: the entry is damaged there as well. The answer does not count.
@@ -29,8 +29,10 @@
 //!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch)
 //!   the snapshot, which replaces the entry.
 //!
-//! A majority holds a committed entry from then on, possibly including this node, so a majority of
-//! others can never lack it later. And the node acknowledges nothing while it collects answers.
+//! An uncommitted entry can still be committed: a leader may count an acknowledgement that this
+//! node sent before the damage. So the node removes the entry only if no such leader is left.
+//! Either *all* other voters lack the entry, or the majority that lacks it has applied an entry of
+//! a later term than any in this log.
 //!
 //! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
 //! be another leader's entry. Then a majority of the voters must have the same entry there, and
@@ -48,19 +50,15 @@
 //! If too many members are damaged at the same place, no decision is possible. The node reports
 //! this and waits. An operator may bring it back without its data, under a new ID.
 //!
-//! The answers do not cover two cases:
-//!
-//! - With four or more voters, a leader that this node cannot reach may still count an
-//!   acknowledgement from before the damage, and commit the entry after a majority has lacked it.
-//! - If the term is unknown and the next entry has a later one, the majority's entry may not be the
-//!   one that the next entry followed (figure 8).
+//! If the term is unknown and the next entry has a later one, the answers do not prove that the
+//! majority's entry is the one that the next entry followed (figure 8).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::active::ActiveReplica;
-use super::repair_decision::{Gap, RepairAction};
+use super::repair_decision::RepairAction;
 use super::repair_responder::{
     EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
 };
@@ -69,7 +67,7 @@ use super::{
     AdminResult, Event, Fatal, Options, Output, PeerMessage, RefusalReason, RepairStatus,
     RepairVerdict, ReplicaStatus, Response,
 };
-use crate::storage::{DamagedEntry, Disk, LogError, LogEvent, Recovered, SegmentLog};
+use crate::storage::{Disk, LogError, LogEvent, Recovered, SegmentLog};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata};
 
@@ -81,7 +79,7 @@ const REQUEST_BATCH: usize = 32;
 
 /// Replica with a damaged log, which takes no part in the cluster.
 pub struct RepairingReplica<C: Consensus, D: Disk> {
-    id: NodeId,
+    pub(super) id: NodeId,
     options: Options,
     pub(super) log: SegmentLog<D>,
     /// Mark of the snapshot at which the log begins, with the configuration active there.
@@ -93,6 +91,8 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) repaired: BTreeMap<LogIndex, Term>,
     /// Answers of the members about each requested entry.
     pub(super) replies: BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
+    /// Peers that gave all their `replies` after applying an entry of a later term than any here.
+    pub(super) ahead: BTreeSet<NodeId>,
     next_request: Instant,
     reads: VecDeque<EntryRequest>,
     snapshot_reads: SnapshotReads,
@@ -125,6 +125,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             term_runs,
             repaired: BTreeMap::new(),
             replies: BTreeMap::new(),
+            ahead: BTreeSet::new(),
             next_request: now,
             reads: VecDeque::new(),
             snapshot_reads,
@@ -152,7 +153,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     }
 
     /// Returns the configuration active right before `index`.
-    fn configuration_before(&self, index: LogIndex) -> &Configuration {
+    pub(super) fn configuration_before(&self, index: LogIndex) -> &Configuration {
         let before = self.configurations.partition_point(|(at, _)| *at < index);
         self.configurations[..before].last().map_or(&self.snapshot.configuration, |(_, c)| c)
     }
@@ -166,7 +167,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     }
 
     /// Returns the term of an entry that is undamaged or repaired.
-    fn term_at(&self, index: LogIndex) -> Option<Term> {
+    pub(super) fn term_at(&self, index: LogIndex) -> Option<Term> {
         if index == self.snapshot.index {
             return Some(self.snapshot.term);
         }
@@ -292,7 +293,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
         match message {
             PeerMessage::RepairRequest { index, term } => self.on_repair_request(from, index, term),
-            PeerMessage::RepairReply { index, verdict } => {
+            PeerMessage::RepairReply { index, verdict, applied_term } => {
+                self.note_applied_term(from, applied_term);
                 self.on_repair_reply(from, index, verdict)
             }
             PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
@@ -333,10 +335,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             verdict => verdict,
         };
         match verdict {
-            Some(verdict) => {
-                let message = PeerMessage::RepairReply { index, verdict };
-                self.outputs.push(Output::Send { to: by, message });
-            }
+            Some(verdict) => self.send_verdict(asked, verdict),
             None if self.reads.len() < MAX_READS => {
                 self.reads.push_back(asked);
                 self.log.read(index, index, 0);
@@ -377,12 +376,15 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 _ => continue,
             };
             if let Some(asked) = self.reads.pop_front() {
-                let (to, index) = (asked.by, asked.index);
-                let message =
-                    PeerMessage::RepairReply { index, verdict: verdict_from_entry(asked, found) };
-                self.outputs.push(Output::Send { to, message });
+                self.send_verdict(asked, verdict_from_entry(asked, found));
             }
         }
+    }
+
+    fn send_verdict(&mut self, request: EntryRequest, verdict: RepairVerdict) {
+        let (index, applied_term) = (request.index, self.snapshot.term);
+        let message = PeerMessage::RepairReply { index, verdict, applied_term };
+        self.outputs.push(Output::Send { to: request.by, message });
     }
 
     /// Handles a peer's answer about an entry.
@@ -451,7 +453,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn decide(&mut self) {
         while let Some(first) = self.log.damaged().first() {
             let index = first.index;
-            match self.decision(first) {
+            match self.decision(index) {
                 RepairAction::Repair(entry) => self.repair_entry(entry),
                 RepairAction::Truncate => {
                     if let Err(why) = self.log.cut_from(index) {
@@ -463,24 +465,6 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 }
                 RepairAction::Wait => return,
             }
-        }
-    }
-
-    fn decision(&self, first: &DamagedEntry) -> RepairAction {
-        let index = first.index;
-        let before = &self.configuration_before(index).voters;
-        let is_founding = before.is_empty();
-        let founders = self.configurations.first().map(|(_, founding)| &founding.voters);
-        let voters = founders.filter(|_| is_founding).unwrap_or(before);
-        let gap = Gap {
-            index,
-            terms: self.log.possible_terms(index),
-            previous_term: self.term_at(index.previous()),
-            follows_snapshot: index.previous() <= self.snapshot.index,
-        };
-        match gap.decide(voters, &self.replies) {
-            RepairAction::Truncate if is_founding => RepairAction::Wait,
-            action => action,
         }
     }
 }

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::RepairVerdict;
-use kvraft_consensus::Entry;
+use super::repair::RepairingReplica;
+use crate::storage::Disk;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Consensus, Entry};
 
 /// Action that is possible for the first damaged entry.
 #[derive(Debug, PartialEq, Eq)]
@@ -16,41 +18,95 @@ pub enum RepairAction {
     Wait,
 }
 
+impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
+    /// Records whether `peer` is ahead of this log. A change discards its earlier answers.
+    pub(super) fn note_applied_term(&mut self, peer: NodeId, applied_term: Term) {
+        let last_term = *self.log.possible_terms(self.log.status().last_index).end();
+        let has_changed = match applied_term > last_term && self.peers().contains(&peer) {
+            true => self.ahead.insert(peer),
+            false => self.ahead.remove(&peer),
+        };
+        if has_changed {
+            for replies in self.replies.values_mut() {
+                replies.remove(&peer);
+            }
+        }
+    }
+
+    /// Decides on the first damaged entry, which is at `index`.
+    pub(super) fn decision(&self, index: LogIndex) -> RepairAction {
+        let before = &self.configuration_before(index).voters;
+        let is_founding = before.is_empty();
+        let founders = self.configurations.first().map(|(_, founding)| &founding.voters);
+        let voters = founders.filter(|_| is_founding).unwrap_or(before);
+        let gap = Gap {
+            index,
+            terms: self.log.possible_terms(index),
+            previous_term: self.term_at(index.previous()),
+            follows_snapshot: index.previous() <= self.snapshot.index,
+        };
+        let later = self.configurations.iter().filter(|it| it.0 > index).map(|it| &it.1);
+        let possible_leaders = later
+            .chain([self.configuration_before(index)])
+            .flat_map(|it| &it.members() - &it.learners)
+            .filter(|id| *id != self.id)
+            .collect();
+        let peers = Peers { voters, possible_leaders, ahead: &self.ahead };
+        match gap.decide(&peers, &self.replies) {
+            RepairAction::Truncate if is_founding => RepairAction::Wait,
+            action => action,
+        }
+    }
+}
+
+/// Nodes whose answers count.
+struct Peers<'a> {
+    voters: &'a BTreeSet<NodeId>,
+    /// Other nodes that may have received an acknowledgement of the entry as leaders.
+    possible_leaders: BTreeSet<NodeId>,
+    /// Nodes that no longer follow any leader with an entry in this log.
+    ahead: &'a BTreeSet<NodeId>,
+}
+
 /// Facts about the first damaged entry that follow from the rest of the log.
-pub struct Gap {
-    pub index: LogIndex,
+struct Gap {
+    index: LogIndex,
     /// Terms that the entry can have: from that of an earlier entry to that of a later one.
-    pub terms: RangeInclusive<Term>,
-    pub previous_term: Option<Term>,
+    terms: RangeInclusive<Term>,
+    previous_term: Option<Term>,
     /// True if the previous entry is in this node's snapshot, so that it is committed.
-    pub follows_snapshot: bool,
+    follows_snapshot: bool,
 }
 
 impl Gap {
-    pub fn decide(
+    fn decide(
         &self,
-        voters: &BTreeSet<NodeId>,
+        Peers { voters, possible_leaders, ahead }: &Peers<'_>,
         replies: &BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
     ) -> RepairAction {
-        let mut lacking = 0;
+        let mut lacking = BTreeSet::new();
         let mut offered: BTreeMap<Term, (usize, &Entry)> = BTreeMap::new();
-        for voter in voters {
+        for voter in voters.union(possible_leaders) {
             let [previous, reply] =
                 [self.index.previous(), self.index].map(|at| replies.get(&at)?.get(voter));
             match reply {
-                Some(RepairVerdict::Lacks) => lacking += 1,
+                Some(RepairVerdict::Lacks) => _ = lacking.insert(*voter),
                 Some(RepairVerdict::Entry(entry)) => match self.fits(previous, entry) {
-                    Some(true) => offered.entry(entry.term).or_insert((0, entry)).0 += 1,
-                    Some(false) => lacking += 1,
-                    None => {}
+                    Some(true) if voters.contains(voter) => {
+                        offered.entry(entry.term).or_insert((0, entry)).0 += 1
+                    }
+                    Some(false) => _ = lacking.insert(*voter),
+                    _ => {}
                 },
                 Some(RepairVerdict::CannotTell { .. }) | None => {}
             }
         }
         let majority = voters.len() / 2 + 1;
+        let no_leader_has_it = possible_leaders.is_subset(&lacking);
+        lacking.retain(|id| voters.contains(id) && (no_leader_has_it || ahead.contains(id)));
         match offered.into_values().find(|(count, _)| *count >= majority) {
             Some((_, entry)) => RepairAction::Repair(entry.clone()),
-            None if lacking >= majority => RepairAction::Truncate,
+            None if lacking.len() >= majority => RepairAction::Truncate,
             None => RepairAction::Wait,
         }
     }
@@ -98,6 +154,10 @@ mod tests {
         Entry { term: Term(term), index: LogIndex(index), payload: Payload::Noop }
     }
 
+    fn ids(count: u64) -> BTreeSet<NodeId> {
+        (1..=count).map(NodeId).collect()
+    }
+
     fn after(term: u64) -> RepairVerdict {
         RepairVerdict::Entry(entry(9, term))
     }
@@ -106,7 +166,8 @@ mod tests {
     fn decide(gap: &Gap, count: u64, previous: RepairVerdict, term: u64) -> RepairAction {
         let replies = [(9, previous), (10, RepairVerdict::Entry(entry(10, term)))]
             .map(|it| (LogIndex(it.0), (1..=count).map(|id| (NodeId(id), it.1.clone())).collect()));
-        gap.decide(&(1..=5).map(NodeId).collect(), &replies.into())
+        let peers = Peers { voters: &ids(5), possible_leaders: ids(4), ahead: &ids(4) };
+        gap.decide(&peers, &replies.into())
     }
 
     #[test]
@@ -122,6 +183,15 @@ mod tests {
         for (previous, term) in [(4, 8), (3, 3), (5, 5)] {
             assert_eq!(decide(&GAP, 2, after(previous), term), Wait);
             assert_eq!(decide(&GAP, 3, after(previous), term), Truncate);
+        }
+    }
+
+    #[test]
+    fn an_entry_stays_while_a_leader_may_still_commit_it() {
+        for (lacking, ahead, action) in [(3, 2, Wait), (3, 3, Truncate), (4, 0, Truncate)] {
+            let replies = ids(lacking).into_iter().map(|id| (id, RepairVerdict::Lacks)).collect();
+            let peers = Peers { voters: &ids(5), possible_leaders: ids(4), ahead: &ids(ahead) };
+            assert_eq!(GAP.decide(&peers, &[(GAP.index, replies)].into()), action);
         }
     }
 

@@ -136,7 +136,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         EntryRequest { by, index, .. }: EntryRequest,
         verdict: RepairVerdict,
     ) {
-        let message = PeerMessage::RepairReply { index, verdict };
+        let message = PeerMessage::RepairReply { index, verdict, applied_term: self.applied_term };
         self.outputs.push(Output::Send { to: by, message });
     }
 }

@@ -66,7 +66,7 @@ impl<D: Disk> SegmentLog<D> {
         Ok(())
     }
 
-    /// Returns the terms that the damaged entry at `index` can have, given the entries around it.
+    /// Returns the terms that the entry at `index` can have, given the entries around it.
     pub(crate) fn possible_terms(&self, index: LogIndex) -> RangeInclusive<Term> {
         let lowest = self.metadata.term_at(index).max(self.known_term(index.previous()));
         let highest =

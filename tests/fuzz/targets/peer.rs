@@ -106,9 +106,18 @@ fn messages() -> Vec<PeerMessage<Message>> {
             offset: 9,
             chunk: SnapshotChunk { data: Bytes::from_static(b"part"), done: false },
         },
-        PeerMessage::RepairReply { index: at, verdict: RepairVerdict::Entry(entry) },
-        PeerMessage::RepairReply { index: at, verdict: RepairVerdict::Lacks },
         PeerMessage::RepairReply {
+            applied_term: Term(2),
+            index: at,
+            verdict: RepairVerdict::Entry(entry),
+        },
+        PeerMessage::RepairReply {
+            applied_term: Term(2),
+            index: at,
+            verdict: RepairVerdict::Lacks,
+        },
+        PeerMessage::RepairReply {
+            applied_term: Term(2),
             index: at,
             verdict: RepairVerdict::CannotTell { compacted_to: at },
         },
