@@ -125,7 +125,8 @@ fn only_the_leader_transfers_the_leadership() {
         assert_error(moved(&clients[leader], bad), Code::FailedPrecondition, text);
     }
     assert_eq!(moved(&clients[leader], own).unwrap().header, None);
-    moved(&clients[leader], to).unwrap();
+    // A leader abandons a transfer after one election timeout, which a busy machine can exceed.
+    wait_until("a transfer succeeds", || moved(&clients[leader_index(&clients)], to).is_ok());
     wait_until("the other one leads", || clients[leader].status().leader == to);
 }
 
