@@ -36,7 +36,7 @@
 //!
 //! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
 //! be another leader's entry. Then a majority of the voters must have the same entry there, and
-//! must also have the same entry before it as this log. So the entry continues this log. If a
+//! one of them the same entry before it as this log. So the entry continues this log. If a
 //! different entry was here before, that one was not committed. A voter lacks the entry if it lacks
 //! the one before it, or if the term of its own entry does not fit between the terms in this log.
 //!
@@ -51,7 +51,8 @@
 //! this and waits. An operator may bring it back without its data, under a new ID.
 //!
 //! If the term is unknown and the next entry has a later one, the answers do not prove that the
-//! majority's entry is the one that the next entry followed (figure 8).
+//! majority's entry is the one that the next entry followed (figure 8). And if all peers have
+//! compacted their logs up to exactly the entry before it, the node may wait for a new snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;

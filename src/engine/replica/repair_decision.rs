@@ -85,18 +85,21 @@ impl Gap {
         replies: &BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
     ) -> RepairAction {
         let mut lacking = BTreeSet::new();
-        let mut offered: BTreeMap<Term, (usize, &Entry)> = BTreeMap::new();
+        let mut holders: BTreeMap<Term, usize> = BTreeMap::new();
+        // Entries with the same term are equal, so one voter can show that it fits for all holders.
+        let mut fitting = Vec::new();
         for voter in voters.union(possible_leaders) {
             let [previous, reply] =
                 [self.index.previous(), self.index].map(|at| replies.get(&at)?.get(voter));
             match reply {
                 Some(RepairVerdict::Lacks) => _ = lacking.insert(*voter),
                 Some(RepairVerdict::Entry(entry)) => match self.fits(previous, entry) {
-                    Some(true) if voters.contains(voter) => {
-                        offered.entry(entry.term).or_insert((0, entry)).0 += 1
-                    }
                     Some(false) => _ = lacking.insert(*voter),
-                    _ => {}
+                    fits => {
+                        *holders.entry(entry.term).or_default() +=
+                            usize::from(voters.contains(voter));
+                        fitting.extend(fits.and(Some(entry)));
+                    }
                 },
                 Some(RepairVerdict::CannotTell { .. }) | None => {}
             }
@@ -104,8 +107,8 @@ impl Gap {
         let majority = voters.len() / 2 + 1;
         let no_leader_has_it = possible_leaders.is_subset(&lacking);
         lacking.retain(|id| voters.contains(id) && (no_leader_has_it || ahead.contains(id)));
-        match offered.into_values().find(|(count, _)| *count >= majority) {
-            Some((_, entry)) => RepairAction::Repair(entry.clone()),
+        match fitting.into_iter().find(|entry| holders[&entry.term] >= majority) {
+            Some(entry) => RepairAction::Repair(entry.clone()),
             None if lacking.len() >= majority => RepairAction::Truncate,
             None => RepairAction::Wait,
         }
