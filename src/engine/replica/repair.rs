@@ -32,7 +32,8 @@
 //! An uncommitted entry can still be committed: a leader may count an acknowledgement that this
 //! node sent before the damage. So the node removes the entry only if no such leader is left.
 //! Either *all* other voters lack the entry, or the majority that lacks it has applied an entry of
-//! a later term than any in this log.
+//! a later term than any in this log. Version 0.1 does not report that term, so among such peers
+//! the node waits for all voters.
 //!
 //! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
 //! be another leader's entry. Then a majority of the voters must have the same entry there, and

@@ -130,7 +130,7 @@ impl Gap {
             RepairVerdict::CannotTell { compacted_to } => {
                 (self.follows_snapshot && *compacted_to >= self.index.previous()).then_some(true)
             }
-            // This answer is from another time than `entry`.
+            // The voter's log changed between its two answers.
             RepairVerdict::Lacks => None,
         }
     }
