@@ -115,8 +115,10 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     page.click("[data-act=pause]");
     page.until("document.querySelector('.notice.failed')");
     assert_eq!(page.evaluate("document.querySelector('#refused').open"), false);
+    // Otherwise a sample from before the stop could satisfy the next condition.
+    page.until("document.querySelector('#node-1').dataset.state === 'stopped'");
     home.ok(&["node", "start", "1"]);
-    page.until("document.querySelector('#node-1').dataset.role === 'leader'");
+    page.until("document.querySelector('#node-1[data-role=leader][data-state=running]')");
 
     page.click("#node-1");
     page.click("[data-act=stop]");
