@@ -36,6 +36,28 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
         schedule.setting.snapshot_log_bytes = 1_000;
         schedule.setting.keep_entries = 0;
     }
+    if random.chance(0.25) {
+        corrupt_recent_writes(random, schedule);
+    }
+}
+
+/// Moves corruption towards the ends of segments, where the newest votes and entries are, and makes
+/// it more frequent. Runs without corruption stay as they are.
+fn corrupt_recent_writes(random: &mut Random, schedule: &mut Schedule) {
+    if !schedule.faults.iter().any(|fault| matches!(fault.what, SimFaultKind::Rot { .. })) {
+        return;
+    }
+    let thousandths = [50, 200, 500][random.below(3) as usize];
+    for fault in &mut schedule.faults {
+        if let SimFaultKind::Rot { target, .. }
+        | SimFaultKind::Wipe { target }
+        | SimFaultKind::Jump { target, .. }
+        | SimFaultKind::FailedSync { target } = fault.what
+        {
+            let place = (999 - random.below(thousandths)) as f64 / 1000.0;
+            fault.what = SimFaultKind::Rot { target, place };
+        }
+    }
 }
 
 /// Makes clients time out and retry before slow disks have stored their large entries.
