@@ -151,6 +151,7 @@ struct RepairReply {
     cannotTell @3 :UInt64;        # this copy is damaged too, or the log is compacted to this index
   }
   appliedTerm @4 :UInt64;         # term of the last entry that the sender applied; 0: unknown
+  isCommitted @5 :Bool;           # the sender knows that the entry is committed
 }
 
 struct SnapshotRequest {

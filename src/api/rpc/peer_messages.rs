@@ -127,9 +127,10 @@ fn write_message(message: &PeerMessage<Message>, to: schema::message::Builder<'_
         PeerMessage::RepairRequest { index, term } => {
             repair_messages::write_request(*index, *term, to.init_repair_request());
         }
-        PeerMessage::RepairReply { index, verdict, applied_term } => {
+        PeerMessage::RepairReply { index, verdict, applied_term, is_committed } => {
             let mut to = to.init_repair_reply();
             to.set_applied_term(applied_term.0);
+            to.set_is_committed(*is_committed);
             repair_messages::write_reply(*index, verdict, to);
         }
         PeerMessage::SnapshotRequest { covers, snapshot, offset } => {

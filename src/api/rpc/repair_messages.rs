@@ -60,8 +60,12 @@ pub fn read_reply(
         Which::Lacks(()) => RepairVerdict::Lacks,
         Which::CannotTell(to) => RepairVerdict::CannotTell { compacted_to: index(to)? },
     };
-    let applied_term = term(reply.get_applied_term())?;
-    Ok(PeerMessage::RepairReply { index: index(reply.get_index())?, verdict, applied_term })
+    Ok(PeerMessage::RepairReply {
+        index: index(reply.get_index())?,
+        verdict,
+        applied_term: term(reply.get_applied_term())?,
+        is_committed: reply.get_is_committed(),
+    })
 }
 
 pub fn write_snapshot_request(

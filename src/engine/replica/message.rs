@@ -96,8 +96,9 @@ pub enum PeerMessage<M> {
     /// term, if known.
     RepairRequest { index: LogIndex, term: Option<Term> },
     /// Response to a repair request. `applied_term` is the term of the last entry that the sender
-    /// has applied, or zero if its program is too old to report it.
-    RepairReply { index: LogIndex, verdict: RepairVerdict, applied_term: Term },
+    /// has applied, and `is_committed` is true if it has applied the entry. Version 0.1 reports
+    /// neither, which reads as zero and false.
+    RepairReply { index: LogIndex, verdict: RepairVerdict, applied_term: Term, is_committed: bool },
     /// Request for part of a snapshot that covers the entry `covers`, which is damaged at the
     /// sender and compacted elsewhere. `snapshot` and `offset` continue a transfer; without
     /// `snapshot`, the sender wants the newest one from its beginning.

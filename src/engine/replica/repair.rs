@@ -29,38 +29,19 @@
 //!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch)
 //!   the snapshot, which replaces the entry.
 //!
-//! An uncommitted entry can still be committed: a leader may count an acknowledgement that this
-//! node sent before the damage. So the node removes the entry only if no such leader is left.
-//! Either *all* other voters lack the entry, or the majority that lacks it has applied an entry of
-//! a later term than any in this log. Version 0.1 does not report that term, so among such peers
-//! the node waits for all voters.
-//!
-//! If the *term* of the damaged entry is unknown too, a single answer is not enough, because it may
-//! be another leader's entry. Then a majority of the voters must have the same entry there, and
-//! one of them the same entry before it as this log. So the entry continues this log. If a
-//! different entry was here before, that one was not committed. A voter lacks the entry if it lacks
-//! the one before it, or if the term of its own entry does not fit between the terms in this log.
-//!
-//! The very first entry has no members before it. It is the configuration with which the cluster
-//! was founded, and every founder has had it in its log from the beginning. So it was committed at
-//! once, no log can have a different one, and it is never removed. A majority of the voters that it
-//! names must supply the same entry. If it is illegible here, the voters of the first legible
-//! configuration count instead.
+//! [`repair_decision`](super::repair_decision) has the further conditions for removing an entry,
+//! and for restoring one whose term is unknown.
 //!
 //! # Caveats
 //! If too many members are damaged at the same place, no decision is possible. The node reports
 //! this and waits. An operator may bring it back without its data, under a new ID.
-//!
-//! If the term is unknown and the next entry has a later one, the answers do not prove that the
-//! majority's entry is the one that the next entry followed (figure 8). And if all peers have
-//! compacted their logs up to exactly the entry before it, the node may wait for a new snapshot.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::active::ActiveReplica;
-use super::repair_decision::RepairAction;
+use super::repair_decision::{RepairAction, Replies};
 use super::repair_responder::{
     EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
 };
@@ -91,10 +72,11 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) term_runs: Vec<(LogIndex, Term)>,
     /// Terms of the entries that were repaired.
     pub(super) repaired: BTreeMap<LogIndex, Term>,
-    /// Answers of the members about each requested entry.
-    pub(super) replies: BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>,
+    pub(super) replies: Replies,
     /// Peers that gave all their `replies` after applying an entry of a later term than any here.
     pub(super) ahead: BTreeSet<NodeId>,
+    /// Terms of the entries in `replies` that a peer has reported as committed.
+    pub(super) committed: BTreeMap<LogIndex, Term>,
     next_request: Instant,
     reads: VecDeque<EntryRequest>,
     snapshot_reads: SnapshotReads,
@@ -128,6 +110,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             repaired: BTreeMap::new(),
             replies: BTreeMap::new(),
             ahead: BTreeSet::new(),
+            committed: BTreeMap::new(),
             next_request: now,
             reads: VecDeque::new(),
             snapshot_reads,
@@ -274,15 +257,21 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         }
     }
 
-    fn send_requests(&mut self, now: Instant) {
-        self.next_request = now + REQUEST_INTERVAL;
+    /// Returns the entries to request, each with its term if that is certain. Peers with the right
+    /// entry would answer that they lack one with a wrongly assumed term.
+    fn requests(&self) -> Vec<(LogIndex, Option<Term>)> {
         let batch = self.log.damaged().into_iter().take(REQUEST_BATCH);
         let mut requests: Vec<_> = batch.map(|entry| (entry.index, entry.term)).collect();
-        // A request never names a term that is only assumed: peers with the right entry would
-        // answer that they lack it.
         if let Some(&(first, None)) = requests.first() {
             requests.push((first.previous(), None));
+            requests.extend(self.log.next_known_term(first).map(|(at, term)| (at, Some(term))));
         }
+        requests
+    }
+
+    fn send_requests(&mut self, now: Instant) {
+        self.next_request = now + REQUEST_INTERVAL;
+        let requests = self.requests();
         self.fetch_snapshot_if_compacted();
         for to in self.peers() {
             for (index, term) in &requests {
@@ -295,9 +284,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
         match message {
             PeerMessage::RepairRequest { index, term } => self.on_repair_request(from, index, term),
-            PeerMessage::RepairReply { index, verdict, applied_term } => {
+            PeerMessage::RepairReply { index, verdict, applied_term, is_committed } => {
                 self.note_applied_term(from, applied_term);
-                self.on_repair_reply(from, index, verdict)
+                self.on_repair_reply(from, index, verdict, is_committed)
             }
             PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
                 let asked = (covers, snapshot, offset);
@@ -384,13 +373,21 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     }
 
     fn send_verdict(&mut self, request: EntryRequest, verdict: RepairVerdict) {
-        let (index, applied_term) = (request.index, self.snapshot.term);
-        let message = PeerMessage::RepairReply { index, verdict, applied_term };
-        self.outputs.push(Output::Send { to: request.by, message });
+        let EntryRequest { by, index, .. } = request;
+        let applied_term = self.snapshot.term;
+        let message =
+            PeerMessage::RepairReply { index, verdict, applied_term, is_committed: false };
+        self.outputs.push(Output::Send { to: by, message });
     }
 
     /// Handles a peer's answer about an entry.
-    fn on_repair_reply(&mut self, from: NodeId, index: LogIndex, verdict: RepairVerdict) {
+    fn on_repair_reply(
+        &mut self,
+        from: NodeId,
+        index: LogIndex,
+        verdict: RepairVerdict,
+        is_committed: bool,
+    ) {
         if !self.peers().contains(&from) {
             return;
         }
@@ -401,10 +398,13 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             self.outputs.push(Output::PeerRejected { from, why });
             return;
         }
-        let asked = self.log.damaged().into_iter().take(REQUEST_BATCH + 1).collect::<Vec<_>>();
-        let wanted = asked.iter().any(|d| d.index == index || d.index.previous() == index);
-        if !wanted {
+        if !self.requests().iter().any(|(asked, _)| *asked == index) {
             return;
+        }
+        if let RepairVerdict::Entry(entry) = &verdict
+            && is_committed
+        {
+            self.committed.insert(index, entry.term);
         }
         self.replies.entry(index).or_default().insert(from, verdict);
         self.repair_known_terms(from, index);
@@ -434,6 +434,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 let Some(next) = self.log.damaged().first().map(|it| it.index) else { return };
                 // The next decision needs the answers about the entry before it.
                 self.replies = self.replies.split_off(&next.previous());
+                self.committed = self.committed.split_off(&next);
                 // These voters decide on the later entries.
                 if let Payload::Configuration(configuration) = entry.payload
                     && let Err(at) = self.configurations.binary_search_by_key(&index, |it| it.0)

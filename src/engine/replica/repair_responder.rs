@@ -136,7 +136,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         EntryRequest { by, index, .. }: EntryRequest,
         verdict: RepairVerdict,
     ) {
-        let message = PeerMessage::RepairReply { index, verdict, applied_term: self.applied_term };
+        let is_committed = matches!(&verdict, RepairVerdict::Entry(it) if self.is_committed(it));
+        let applied_term = self.applied_term;
+        let message = PeerMessage::RepairReply { index, verdict, applied_term, is_committed };
         self.outputs.push(Output::Send { to: by, message });
+    }
+
+    /// True if `entry` is known to be committed. A leader may have replaced it since it was read.
+    fn is_committed(&self, entry: &Entry) -> bool {
+        entry.index <= self.machine.applied_index().min(self.core.status().durable_index)
+            && self.log.next_known_term(entry.index) == Some((entry.index, entry.term))
     }
 }

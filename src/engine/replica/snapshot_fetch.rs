@@ -130,23 +130,32 @@ impl SnapshotFetch {
 
 /// Snapshot transfer during a repair.
 impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
+    /// Returns the entry that a snapshot must cover to advance the repair: the first damaged one.
+    /// If its term is unknown, the entry before it is enough, because this log and the peers' logs
+    /// then agree up to the damage.
+    fn snapshot_target(&self) -> Option<LogIndex> {
+        let first = self.log.damaged().into_iter().next()?;
+        let previous = first.index.previous();
+        let needs_previous = first.term.is_none() && previous > self.snapshot.index;
+        Some(if needs_previous { previous } else { first.index })
+    }
+
     /// True if a peer has reported that a snapshot covers `index`.
     fn is_compacted(&self, index: LogIndex) -> bool {
         let nearby = self.replies.range(index.previous()..=index);
         nearby.flat_map(|(_, replies)| replies).any(|(_, verdict)| {
             matches!(verdict, RepairVerdict::CannotTell { compacted_to } if *compacted_to >= index)
-        })
+})
     }
 
-    /// Requests a snapshot if the first damaged entry has been compacted elsewhere.
+    /// Requests a snapshot if a peer has compacted an entry that the repair needs.
     pub(super) fn fetch_snapshot_if_compacted(&mut self) {
-        let Some(first) = self.log.damaged().first().map(|damaged| damaged.index) else { return };
-        if !self.is_compacted(first) {
+        let Some(target) = self.snapshot_target().filter(|at| self.is_compacted(*at)) else {
             return;
-        }
+        };
         // Other peers may have a snapshot as well, possibly a newer one.
         let candidates: Vec<NodeId> = self.peers().into_iter().collect();
-        if let Some((to, message)) = self.fetch.ask(first, &candidates) {
+        if let Some((to, message)) = self.fetch.ask(target, &candidates) {
             self.outputs.push(Output::Send { to, message });
         }
     }
@@ -159,8 +168,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         offset: u64,
         chunk: SnapshotChunk,
     ) {
-        let first = self.log.damaged().first().map(|damaged| damaged.index);
-        let is_wanted = first.is_some_and(|first| of.0 >= first) && self.peers().contains(&from);
+        let is_wanted = self.snapshot_target().is_some_and(|target| of.0 >= target)
+            && self.peers().contains(&from);
         if is_wanted && self.fetch.takes(from, of, offset, &chunk) {
             self.log.receive_snapshot(of.0, of.1, offset, chunk);
         }
@@ -168,8 +177,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     /// Requests the next part after `bytes` of the snapshot have become durable.
     pub(super) fn on_chunk_written(&mut self, index: LogIndex, bytes: u64) {
-        let Some(first) = self.log.damaged().first().map(|damaged| damaged.index) else { return };
-        if let Some((to, message)) = self.fetch.written(first, index, bytes) {
+        let Some(target) = self.snapshot_target() else { return };
+        if let Some((to, message)) = self.fetch.written(target, index, bytes) {
             self.outputs.push(Output::Send { to, message });
         }
     }

@@ -69,9 +69,14 @@ impl<D: Disk> SegmentLog<D> {
     /// Returns the terms that the entry at `index` can have, given the entries around it.
     pub(crate) fn possible_terms(&self, index: LogIndex) -> RangeInclusive<Term> {
         let lowest = self.metadata.term_at(index).max(self.known_term(index.previous()));
-        let highest =
-            (index.0..=self.metadata.last_index.0).find_map(|at| self.known_term(LogIndex(at)));
-        lowest.unwrap_or_default()..=highest.unwrap_or(Term(u64::MAX))
+        let highest = self.next_known_term(index).map_or(Term(u64::MAX), |(_, term)| term);
+        lowest.unwrap_or_default()..=highest
+    }
+
+    /// Returns the first entry from `index` on whose term is certain.
+    pub(crate) fn next_known_term(&self, index: LogIndex) -> Option<(LogIndex, Term)> {
+        let mut indexes = (index.0..=self.metadata.last_index.0).map(LogIndex);
+        indexes.find_map(|at| Some((at, self.known_term(at)?)))
     }
 
     fn is_damaged(&self, index: LogIndex) -> bool {

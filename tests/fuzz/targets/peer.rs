@@ -108,16 +108,19 @@ fn messages() -> Vec<PeerMessage<Message>> {
         },
         PeerMessage::RepairReply {
             applied_term: Term(2),
+            is_committed: false,
             index: at,
             verdict: RepairVerdict::Entry(entry),
         },
         PeerMessage::RepairReply {
             applied_term: Term(2),
+            is_committed: false,
             index: at,
             verdict: RepairVerdict::Lacks,
         },
         PeerMessage::RepairReply {
             applied_term: Term(2),
+            is_committed: false,
             index: at,
             verdict: RepairVerdict::CannotTell { compacted_to: at },
         },

@@ -143,8 +143,12 @@ fn batch() -> Batch {
         RepairVerdict::Lacks,
         RepairVerdict::CannotTell { compacted_to: LogIndex(8) },
     ];
-    let reply =
-        |verdict| PeerMessage::RepairReply { index: LogIndex(9), verdict, applied_term: Term(4) };
+    let reply = |verdict| PeerMessage::RepairReply {
+        index: LogIndex(9),
+        verdict,
+        applied_term: Term(4),
+        is_committed: true,
+    };
     messages.extend(verdicts.map(reply));
     messages.extend([
         PeerMessage::StateHash { index: LogIndex(1024), hash: u128::MAX - 7 },
