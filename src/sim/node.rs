@@ -1,13 +1,13 @@
 //! Simulated node: a replica, its disk and clock, and its state as seen from outside.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
 use super::schedule::{CrashLoss, RunSettings};
 use super::script::Script;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random, RequestId};
+use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_engine::chaos::SkewedClock;
 use kvraft_engine::kv::StateMachineOptions;
@@ -213,16 +213,30 @@ impl Node {
         let (offset, bit) = ((share * used as f64) as u64, (share * 8.0) as u32);
         // Damage in the last group of writes looks like a torn write. This is a documented limit,
         // so the flip is first tried on a copy.
-        let copy = self.disk.fork();
-        copy.set_stepped(false);
-        // The disk's other faults would hide the result.
-        copy.set_fail_syncs(false);
-        copy.set_capacity(None);
+        let copy = self.healthy_copy();
         copy.flip_bit(name, offset, bit);
         let identity = Identity { cluster: CLUSTER, node: self.id };
         let found = SegmentLog::open_damaged(copy, identity, LogOptions::default());
         let detected = !matches!(found, Ok((_, _, false)));
         detected && self.disk.flip_bit(name, offset, bit)
+    }
+
+    /// Returns a copy of the disk without the faults that would prevent reading it.
+    fn healthy_copy(&self) -> MemoryDisk {
+        let copy = self.disk.fork();
+        copy.set_stepped(false);
+        copy.set_fail_syncs(false);
+        copy.set_capacity(None);
+        copy
+    }
+
+    /// Returns the term of each entry on the disk, and of the one before the first.
+    pub(crate) fn stored_terms(&self) -> Result<BTreeMap<LogIndex, Term>, LogError> {
+        let identity = Identity { cluster: CLUSTER, node: self.id };
+        let (_, log) = SegmentLog::open(self.healthy_copy(), identity, LogOptions::default())?;
+        let runs: BTreeMap<_, _> = [log.log_start].into_iter().chain(log.term_runs).collect();
+        let indexes = (log.log_start.0.0..=log.last_index.0).map(LogIndex);
+        Ok(indexes.filter_map(|at| Some((at, *runs.range(..=at).next_back()?.1))).collect())
     }
 
     /// Returns the consensus core, if the node takes part in the cluster.

@@ -89,6 +89,10 @@ impl Simulation {
                 status.last_index, status.last_term
             )
         });
+        let terms = self.nodes[node_index].stored_terms().map_err(|error| {
+            unsound(format!("the repaired log of node {id} is unreadable: {error}"))
+        })?;
+        self.properties.restored(id, &terms)?;
         self.properties.started(&status, true).map(drop)
     }
 

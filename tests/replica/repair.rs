@@ -1,11 +1,14 @@
 //! Damaged disks: replicas repair their logs from the others before they take part.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use kvraft::replica::{AdminRequest, AdminResult, RefusalReason, Response};
+use kvraft::replica::{
+    AdminRequest, AdminResult, Event, Output, PeerMessage, RefusalReason, RepairVerdict, Response,
+};
 use kvraft::sim::node::CLUSTER;
 use kvraft::storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
-use kvraft::types::{LogIndex, NodeId};
+use kvraft::types::{LogIndex, NodeId, Term};
 
 use crate::clients;
 use crate::world::{TestResult, World};
@@ -250,18 +253,23 @@ fn erase_terms(world: &mut World, node: NodeId, keep: LogIndex) -> bool {
     false
 }
 
+fn cluster_of_many_terms(size: u64, seed: u64) -> TestResult<World> {
+    let mut world = cluster(size, seed, 2)?;
+    for _ in 0..8 {
+        restart(&mut world, |_| ())?;
+        world.leader()?;
+        world.write(1)?;
+    }
+    world.heal()?;
+    world.run(100)?;
+    Ok(world)
+}
+
 #[test]
 fn committed_entries_of_unknown_terms_are_restored_and_never_cut() -> TestResult {
     let mut erased = 0;
     for seed in 0..100 {
-        let mut world = cluster(3 + 2 * (seed % 2), seed, 2)?;
-        for _ in 0..8 {
-            restart(&mut world, |_| ())?;
-            world.leader()?;
-            world.write(1)?;
-        }
-        world.heal()?;
-        world.run(100)?;
+        let mut world = cluster_of_many_terms(3 + 2 * (seed % 2), seed)?;
         let node = NodeId(1);
         let committed = world.status(node).unwrap().consensus.commit_index;
         restart(&mut world, |world| erased += usize::from(erase_terms(world, node, committed)))?;
@@ -272,5 +280,35 @@ fn committed_entries_of_unknown_terms_are_restored_and_never_cut() -> TestResult
         world.check()?;
     }
     assert!(erased >= 50, "only {erased} logs lost terms");
+    Ok(())
+}
+
+#[test]
+fn a_snapshot_that_ends_before_an_entry_of_unknown_term_is_fetched() -> TestResult {
+    let mut fetched = 0;
+    for seed in 0..20 {
+        let (mut world, node) = (cluster_of_many_terms(3, seed)?, NodeId(1));
+        restart(&mut world, |world| _ = erase_terms(world, node, LogIndex(0)))?;
+        let Some(repair) = world.status(node).and_then(|it| it.repair) else { continue };
+        let index = repair.first.previous();
+        let verdict = RepairVerdict::CannotTell { compacted_to: index };
+        let message =
+            PeerMessage::RepairReply { index, verdict, applied_term: Term(0), is_committed: false };
+        let replica = world.node(node).replica.as_mut().unwrap();
+        let later = replica.next_deadline().unwrap() + Duration::from_secs(1);
+        replica.handle(later, Event::Peer { from: NodeId(2), message });
+        let outputs = replica.finish_turn(later).unwrap();
+        let sends = |wanted| {
+            outputs
+                .iter()
+                .any(|it| matches!(it, Output::Send { message, .. } if *message == wanted))
+        };
+        let is_unknown = sends(PeerMessage::RepairRequest { index: repair.first, term: None });
+        let fetches =
+            sends(PeerMessage::SnapshotRequest { covers: index, snapshot: None, offset: 0 });
+        assert_eq!(fetches, is_unknown && index > LogIndex(0), "seed {seed}");
+        fetched += usize::from(fetches);
+    }
+    assert!(fetched >= 3, "only {fetched} repairs began with an unknown term");
     Ok(())
 }

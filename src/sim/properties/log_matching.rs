@@ -50,6 +50,11 @@ pub fn follows_snapshot(
 pub struct LogMatching(BTreeMap<(LogIndex, Term), (Chain, NodeId)>);
 
 impl LogMatching {
+    /// Returns the chain of an entry that some node has appended.
+    pub(super) fn chain(&self, index: LogIndex, term: Term) -> Option<Chain> {
+        self.0.get(&(index, term)).map(|(chain, _)| *chain)
+    }
+
     /// Checks the entries that a node has appended.
     pub fn appended(
         &mut self,

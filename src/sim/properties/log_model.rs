@@ -196,6 +196,17 @@ impl LogModel {
         }
     }
 
+    /// Replaces one entry after a repair, also in pending writes.
+    pub(super) fn overwrite(&mut self, index: LogIndex, term: Term, chain: Chain) {
+        let stored = [&mut self.durable, &mut self.held]
+            .into_iter()
+            .filter_map(|log| log.entries.get_mut(log.offset(index)?));
+        let pending = self.pending.iter_mut().filter_map(|change| {
+            change.entries.get_mut(index.0.checked_sub(change.after.0 + 1)? as usize)
+        });
+        stored.chain(pending).for_each(|entry| *entry = (term, chain));
+    }
+
     /// Cuts the log to `tail`, after a repair. Pending writes are cut too, because they may have
     /// reached the disk.
     pub fn cut(&mut self, tail: Tail) {

@@ -154,6 +154,41 @@ impl Properties {
         Ok(lost)
     }
 
+    /// Checks the `terms` of a repaired log. A repair may replace an uncommitted entry of unknown
+    /// term with another leader's entry. The entries after it may stay only if the new entry is
+    /// committed, because then they never will be.
+    pub(crate) fn restored(
+        &mut self,
+        id: NodeId,
+        terms: &BTreeMap<LogIndex, Term>,
+    ) -> PropertyResult {
+        let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
+        for (&index, &term) in terms {
+            let old = [&model.durable, &model.held].map(|log| log.term(index));
+            if old.contains(&Some(term)) || old == [None, None] {
+                continue;
+            }
+            let Some(chain) = self.log_matching.chain(index, term) else {
+                return log_matching::RULE.violated(format!(
+                    "a repair gave node {id} an entry {index} of term {term}, which no leader \
+                     created"
+                ));
+            };
+            self.committed.is_not_cut(id, model, Tail { index: index.previous(), term })?;
+            let next = model.durable.term(index.next());
+            let keeps_next = next.is_some_and(|next| terms.get(&index.next()) == Some(&next));
+            if keeps_next && self.committed.chain(index) != Some(chain) {
+                return log_matching::RULE.violated(format!(
+                    "a repair replaced entry {index} of node {id} with an uncommitted one of term \
+                     {term}, and kept the entry after it"
+                ));
+            }
+            model.overwrite(index, term, chain);
+            self.durability.forget(id);
+        }
+        Ok(())
+    }
+
     /// Checks a change in a node's log or state machine.
     pub fn observe(&mut self, id: NodeId, observation: &Observation<Raft>) -> PropertyResult {
         let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
