@@ -29,7 +29,7 @@
 //!   the entry in its log supplies it. If there is none, the node [fetches](super::snapshot_fetch)
 //!   the snapshot, which replaces the entry.
 //!
-//! [`repair_decision`](super::repair_decision) has the further conditions for removing an entry,
+//! `repair_decision.rs` has the further conditions for removing an entry,
 //! and for restoring one whose term is unknown.
 //!
 //! # Caveats
