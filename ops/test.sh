@@ -8,6 +8,8 @@ need_etcd
 need_prometheus
 need_chromium
 have tmux || apt_install tmux
+have curl || apt_install curl
+have openssl || apt_install openssl
 have xz || apt_install xz-utils
 need_component fmt rustfmt
 need_component clippy clippy

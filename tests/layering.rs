@@ -37,7 +37,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connection_limit", "origin_policy"],
+            &["connection_limit", "origin_policy", "tls"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],

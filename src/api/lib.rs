@@ -6,6 +6,8 @@
 //! | etcd's API (gRPC and JSON) | [`grpc`] | [`etcd_client`] |
 //! | administration | [`control`] | [`control`] |
 //! | metrics, health, logs and traces | [`observe`] | |
+//!
+//! [`tls`] encrypts and authenticates the TCP connections of all of them.
 
 pub mod client;
 pub mod connection_limit;
@@ -17,5 +19,6 @@ mod key_value;
 pub mod observe;
 pub mod origin_policy;
 pub mod rpc;
+pub mod tls;
 
 pub use key_value::KeyValueClient;

@@ -8,8 +8,8 @@
 //! - A site can make its own name resolve to `127.0.0.1` (DNS rebinding). Its requests then have
 //!   the same origin, but `Host` contains that name.
 //!
-//! Browsers never use HTTP/2 without TLS, so gRPC calls need no check. Their clients put arbitrary
-//! text into `:authority`.
+//! Browsers never use HTTP/2 without TLS, and with TLS the server makes them use HTTP/1.1. So gRPC
+//! calls need no check. Their clients put arbitrary text into `:authority`.
 
 use std::net::IpAddr;
 
@@ -38,16 +38,16 @@ impl OriginPolicy {
         OriginPolicy { origins, hosts: clients.allowed_hosts.clone() }
     }
 
-    /// Returns the response to a request that must not be served.
-    pub fn refusal(&self, headers: &HeaderMap) -> Option<Response<Full<Bytes>>> {
-        let mut response = Response::new(Full::from(self.check(headers).err()?));
+    /// Returns the response to a request that must not be served. `scheme` is `http` or `https`.
+    pub fn refusal(&self, headers: &HeaderMap, scheme: &str) -> Option<Response<Full<Bytes>>> {
+        let mut response = Response::new(Full::from(self.check(headers, scheme).err()?));
         *response.status_mut() = StatusCode::FORBIDDEN;
         let text = HeaderValue::from_static("text/plain; charset=utf-8");
         response.headers_mut().insert(CONTENT_TYPE, text);
         Some(response)
     }
 
-    fn check(&self, headers: &HeaderMap) -> Result<(), &'static str> {
+    fn check(&self, headers: &HeaderMap, scheme: &str) -> Result<(), &'static str> {
         let header = |name: &str| headers.get(name).map(|it| it.to_str().unwrap_or_default());
         // Browsers always send `Host`. Health checks that use HTTP/1.0 may not.
         let host = header(HOST.as_str());
@@ -56,8 +56,8 @@ impl OriginPolicy {
         }
         let is_allowed = match header(ORIGIN.as_str()).map(canonical_origin) {
             Some(origin) => {
-                self.origins.contains(&origin)
-                    || host.is_some_and(|it| origin == canonical_origin(&format!("http://{it}")))
+                let own = host.map(|host| canonical_origin(&format!("{scheme}://{host}")));
+                self.origins.contains(&origin) || own == Some(origin)
             }
             // Browsers omit `Origin` for embedded resources. A link that a user follows is fine.
             None => {
@@ -104,7 +104,7 @@ mod tests {
             ..Clients::default()
         };
         let parsed = headers.iter().map(|it| (it.0.parse().unwrap(), it.1.parse().unwrap()));
-        OriginPolicy::new(&clients).check(&parsed.collect())
+        OriginPolicy::new(&clients).check(&parsed.collect(), "http")
     }
 
     #[test]
@@ -126,6 +126,7 @@ mod tests {
         assert_eq!([from("http://localhost:1"), from("https://app.example")], [Ok(()); 2]);
         for origin in [
             "http://localhost:2",
+            "https://localhost:1",
             "http://app.example",
             "https://app.example:80",
             "https://app.example.x.example",

@@ -167,7 +167,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     let addresses: Vec<_> = cluster.client.endpoints().into_iter().map(|e| e.address).collect();
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
-        match Client::connect(&addresses, options.clone()).await {
+        match Client::connect_with_tls(&addresses, options.clone(), cluster.tls.clone()).await {
             Ok(client) => clients.push(client),
             Err(error) => return Err(cluster.explain(error).await),
         }

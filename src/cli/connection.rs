@@ -6,8 +6,11 @@ use std::time::Duration;
 use super::Global;
 use super::failure::{Exit, Failure};
 use super::units;
-use kvraft_api::client::{Client, ClientError, Options};
+use kvraft_api::client::{
+    Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options,
+};
 use kvraft_api::control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
+use kvraft_api::tls::Credentials;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{Address, ClusterDirectory, Home, NodeConfig};
 use kvraft_engine::kv::Refusal;
@@ -115,6 +118,8 @@ fn node_files(nodes: &Path) -> Vec<std::path::PathBuf> {
 /// Connection to a cluster, with the context needed to explain its failures.
 pub struct ClusterConnection<'a> {
     pub client: Client,
+    /// Credentials for further connections.
+    pub tls: Option<Credentials>,
     global: &'a Global,
     /// Directory of the cluster, if it belongs to this machine.
     directory: Option<ClusterDirectory>,
@@ -157,17 +162,16 @@ pub async fn connect_with<'a>(
         // The cluster is probably down: fail fast.
         options.connect_timeout = options.connect_timeout.min(Duration::from_millis(300));
     }
-    let cluster = |client| ClusterConnection { client, global, directory: directory.clone(), node };
-    let client = match Client::connect(&addresses, options).await {
+    let tls = global.tls.credentials(directory.as_ref())?;
+    let client = match Client::connect_with_tls(&addresses, options, tls.clone()).await {
         Ok(client) => client,
         Err(error) => return Err(explain(global, directory.as_ref(), node, error).await),
     };
-    if directory.is_none()
-        && let Some(node) = node
-    {
-        return restrict_to_node(cluster(client), node, reach).await;
+    let cluster = ClusterConnection { client, tls, global, directory, node };
+    match node {
+        Some(node) if cluster.directory.is_none() => restrict_to_node(cluster, node, reach).await,
+        _ => Ok(cluster),
     }
-    Ok(cluster(client))
 }
 
 /// Returns the endpoints from the command line. If there are none and the command line names no
@@ -196,12 +200,12 @@ async fn restrict_to_node<'a>(
     node: NodeId,
     reach: &ConnectOptions,
 ) -> Result<ClusterConnection<'a>, Failure> {
-    let of = |status: &kvraft_api::client::EndpointStatus| status.node == Some(node);
+    let of = |status: &EndpointStatus| status.node == Some(node);
     let Some(status) = cluster.client.endpoints().into_iter().find(of) else {
         return Err(Failure::usage(format!("none of the endpoints is node {node}")));
     };
     let options = Options { timeout: reach.timeout, ..Options::default() };
-    let client = Client::connect(&[status.address], options).await?;
+    let client = Client::connect_with_tls(&[status.address], options, cluster.tls.clone()).await?;
     Ok(ClusterConnection { client, ..cluster })
 }
 
@@ -257,7 +261,7 @@ async fn explain(
     error: ClientError,
 ) -> Failure {
     let none_reachable = error.details().is_some_and(|t| t.missing().count() == t.endpoints.len());
-    let brief = error.brief();
+    let (brief, details) = (error.brief(), error.details().cloned());
     let failure = Failure::from(error);
     let Some(directory) = directory else { return failure };
     match fetch_status(directory).await {
@@ -265,11 +269,28 @@ async fn explain(
             Some(target) if failure.exit == Exit::NoQuorum && target.state != State::Running => {
                 node_unavailable(global, target, &status)
             }
-            _ => add_missing_nodes(global, Failure { message: brief, ..failure }, &status),
+            _ => {
+                let message = brief + &details.map_or(String::new(), |it| refusals(&it, &status));
+                add_missing_nodes(global, Failure { message, ..failure }, &status)
+            }
         },
         Err(_) if none_reachable => not_running(global),
         Err(_) => failure,
     }
+}
+
+/// Returns one line for each node that runs but cannot be connected to, with the reason.
+fn refusals(details: &FailureDetails, status: &ClusterStatus) -> String {
+    let line = |endpoint: &EndpointStatus| {
+        let node = status.nodes.iter().find(|node| node.client == endpoint.address)?;
+        match &endpoint.state {
+            EndpointState::Down(why) if node.state == State::Running && !why.is_empty() => {
+                Some(format!("\n       node {}: {why}", node.node))
+            }
+            _ => None,
+        }
+    };
+    details.endpoints.iter().filter_map(line).collect()
 }
 
 /// Adds the missing nodes to a failure they may explain. `none_reachable` is true if no node was
@@ -425,8 +446,12 @@ mod tests {
     #[test]
     fn endpoints_come_from_the_flag_then_the_name_then_the_environment() {
         let address = |text: &str| text.parse::<Address>().unwrap();
-        let global =
-            |is_named| Global { name: Default::default(), is_named, output: Format::Table };
+        let global = |is_named| Global {
+            name: Default::default(),
+            is_named,
+            output: Format::Table,
+            tls: Default::default(),
+        };
         let reach = |endpoints| ConnectOptions { endpoints, timeout: Duration::from_secs(1) };
         let environment = || Some("unix:/a, unix:/b,".to_owned());
         let of = |is_named, endpoints| {

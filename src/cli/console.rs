@@ -12,7 +12,9 @@ use tokio::process::Command;
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::{Global, cluster, connection};
+use kvraft_api::tls::{TlsFiles, cluster_mode};
 use kvraft_engine::config::replace_file;
+use kvraft_supervisor::certificates::SUPERVISOR;
 use kvraft_supervisor::console::Token;
 
 /// Open the live console in the browser
@@ -48,10 +50,16 @@ pub async fn run(global: &Global, command: Console) -> CommandResult {
     let status = cluster::status(global).await?;
     let token = Token::read(&directory.console_token())
         .map_err(|error| Failure::failed(error.to_string()))?;
-    let url = format!("http://{}/console#token={}", status.http_address, token.as_str());
+    let mode = cluster_mode(&directory);
+    let url =
+        format!("{}://{}/console#token={}", mode.scheme(), status.http_address, token.as_str());
     match global.output {
         Format::Json => output::json(&ConsoleOutput { url: &url })?,
         Format::Name | Format::Table => output::line(&url)?,
+    }
+    if mode.connects_with_tls() && global.output == Format::Table {
+        let ca = directory.tls().join(SUPERVISOR).join(TlsFiles::CA);
+        output::note(format!("your browser will warn unless it trusts {}", ca.display()));
     }
     if !command.no_open && global.output == Format::Table && has_display() {
         open(&url, &directory.path().join("console.html")).await;

@@ -6,11 +6,13 @@ use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use kvraft_api::control::ClusterStatus;
+use kvraft_api::tls::{TlsFiles, cluster_credentials};
+use kvraft_engine::config::ClusterDirectory;
 
 /// Print the environment variables that point etcd's tools to this cluster
 ///
 /// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
-/// API.
+/// API. With TLS, they also get the authority, and the certificate and key of the client `root`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -35,7 +37,8 @@ pub struct Variable {
 
 pub async fn run(global: &Global, _: Env) -> CommandResult {
     let status = super::cluster::status(global).await?;
-    let variables = variables(&status);
+    let tls = tls_files(&status)?;
+    let variables = variables(&status, tls.as_ref());
     if variables.is_empty() {
         let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
         let flag = global.flag();
@@ -44,26 +47,47 @@ pub async fn run(global: &Global, _: Env) -> CommandResult {
     }
     match global.output {
         Format::Json => output::json(&EnvOutput { variables })?,
-        Format::Name => endpoints(&status).iter().try_for_each(output::line)?,
-        Format::Table => variables
-            .iter()
-            .try_for_each(|it| output::line(format!("export {}={}", it.name, it.value)))?,
+        Format::Name => endpoints(&status, tls.is_some()).iter().try_for_each(output::line)?,
+        Format::Table => variables.iter().try_for_each(|it| output::line(export(it)))?,
     }
     Ok(0)
 }
 
+/// Returns the shell command that sets a variable. Only paths can contain special characters.
+fn export(Variable { name, value }: &Variable) -> String {
+    let quoted = shlex::try_quote(value).ok().filter(|_| value.starts_with('/'));
+    format!("export {name}={}", quoted.as_deref().unwrap_or(value))
+}
+
+/// Returns the files with which clients connect, if they should use TLS.
+pub fn tls_files(status: &ClusterStatus) -> Result<Option<TlsFiles>, Failure> {
+    let credentials = cluster_credentials(&ClusterDirectory::at(&status.directory)?)?;
+    Ok(credentials.map(|it| it.files()))
+}
+
 /// Returns the variables read by etcd's tools, or nothing if no node serves etcd's API.
-pub fn variables(status: &ClusterStatus) -> Vec<Variable> {
-    let endpoints = endpoints(status);
+pub fn variables(status: &ClusterStatus, tls: Option<&TlsFiles>) -> Vec<Variable> {
+    let endpoints = endpoints(status, tls.is_some());
     if endpoints.is_empty() {
         return Vec::new();
     }
     let value = endpoints.join(",");
     // Older versions of etcdctl use another API by default.
     let version = Variable { name: "ETCDCTL_API", value: "3".to_owned() };
-    vec![Variable { name: "ETCDCTL_ENDPOINTS", value }, version]
+    let mut variables = vec![Variable { name: "ETCDCTL_ENDPOINTS", value }, version];
+    variables.extend(file_variables(tls, ["ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"]));
+    variables
 }
 
-fn endpoints(status: &ClusterStatus) -> Vec<String> {
-    status.nodes.iter().filter_map(|node| Some(node.grpc?.to_string())).collect()
+/// Returns variables with these names for the authority, the certificate and the key.
+pub fn file_variables(tls: Option<&TlsFiles>, names: [&'static str; 3]) -> Vec<Variable> {
+    let Some(TlsFiles { ca, identity }) = tls else { return Vec::new() };
+    let identity = identity.iter().flat_map(|(certificate, key)| [certificate, key]);
+    let paths = [ca].into_iter().chain(identity).map(|path| path.display().to_string());
+    names.into_iter().zip(paths).map(|(name, value)| Variable { name, value }).collect()
+}
+
+fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
+    let scheme = if has_tls { "https://" } else { "" };
+    status.nodes.iter().filter_map(|node| Some(format!("{scheme}{}", node.grpc?))).collect()
 }

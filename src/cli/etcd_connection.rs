@@ -47,7 +47,8 @@ pub fn client<'a>(
         }
     };
     let options = Options { timeout: reach.timeout, ..Options::default() };
-    let client = Client::new(endpoints, options).map_err(Failure::usage)?;
+    let tls = global.tls.credentials(directory.as_ref())?;
+    let client = Client::with_tls(endpoints, options, tls.as_ref()).map_err(Failure::usage)?;
     Ok(EtcdConnection { client, global, directory })
 }
 

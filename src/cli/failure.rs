@@ -19,6 +19,7 @@ use std::io;
 
 use kvraft_api::client::ClientError;
 use kvraft_api::control::ControlError;
+use kvraft_api::tls::TlsError;
 use kvraft_engine::config::{ConfigError, LayoutError};
 use kvraft_supervisor::launch::LaunchError;
 
@@ -138,6 +139,12 @@ impl From<LayoutError> for Failure {
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Failure {
+        Failure::failed(error.to_string())
+    }
+}
+
+impl From<TlsError> for Failure {
+    fn from(error: TlsError) -> Failure {
         Failure::failed(error.to_string())
     }
 }

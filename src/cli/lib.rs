@@ -9,6 +9,7 @@
 mod alarm;
 mod bench;
 mod cas;
+mod certs;
 mod chaos;
 mod check;
 mod cluster;
@@ -46,6 +47,7 @@ mod scan;
 mod sim;
 mod snapshot;
 mod subprocess;
+mod tls_options;
 mod top;
 mod trace_context;
 mod txn;
@@ -66,6 +68,7 @@ use tokio::task::LocalSet;
 use failure::{CommandResult, Failure};
 use kvraft_engine::config::ClusterName;
 use output::Format;
+use tls_options::TlsOptions;
 
 /// Run a replicated key-value store on this machine, use it, and inject faults
 #[derive(Debug, Parser)]
@@ -112,6 +115,8 @@ pub struct GlobalArguments {
         help_heading = "Global options"
     )]
     pub output: Format,
+    #[command(flatten)]
+    pub tls: TlsOptions,
 }
 
 /// Global options after defaults from the environment are applied.
@@ -121,6 +126,7 @@ pub struct Global {
     /// True if the command line named the cluster. Endpoints in the environment are then ignored.
     pub is_named: bool,
     pub output: Format,
+    pub tls: TlsOptions,
 }
 
 impl GlobalArguments {
@@ -135,7 +141,7 @@ impl GlobalArguments {
                 .map_err(|error| Failure::usage(format!("KVRAFT_NAME: {error}")))?,
             (None, _) => ClusterName::default(),
         };
-        Ok(Global { name, is_named, output: self.output })
+        Ok(Global { name, is_named, output: self.output, tls: self.tls })
     }
 }
 
@@ -170,6 +176,9 @@ pub enum Command {
     /// Take, save, inspect and restore snapshots of the whole state
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
+    /// Issue, list, rotate and revoke the certificates for TLS
+    #[command(subcommand)]
+    Certs(certs::Certs),
     Put(put::Put),
     Get(get::Get),
     Del(del::Del),
@@ -245,6 +254,7 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
         Command::Member(command) => member::run(global, command).await,
         Command::Leader(command) => leader::run(global, command).await,
         Command::Snapshot(command) => snapshot::run(global, command).await,
+        Command::Certs(command) => certs::run(global, command),
         Command::Put(command) => put::run(global, command).await,
         Command::Get(command) => get::run(global, command).await,
         Command::Del(command) => del::run(global, command).await,

@@ -99,7 +99,9 @@ impl Sender {
     #[deprecated(note = "use `PeerSender`")]
     pub async fn run(self) {
         let Sender { link, cluster, from, to, address } = self;
-        PeerSender { link, cluster, from, to, urls: address.into(), local_only: false }.run().await;
+        PeerSender { link, cluster, from, to, urls: address.into(), local_only: false, tls: None }
+            .run()
+            .await;
     }
 }
 

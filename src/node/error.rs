@@ -51,6 +51,9 @@ impl NodeError {
         match self {
             // Another attempt cannot succeed before an operator has acted.
             NodeError::NotAMember { .. } | NodeError::Faults(_) => EXIT_CONFIGURATION,
+            NodeError::Listen(error) if error.source.kind() == io::ErrorKind::InvalidData => {
+                EXIT_CONFIGURATION
+            }
             NodeError::Log { source, .. } | NodeError::Fatal(Fatal::Log(source)) => match source {
                 LogError::Disk(_) => 1,
                 _ => EXIT_CONFIGURATION,

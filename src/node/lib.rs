@@ -59,6 +59,7 @@ pub mod metrics;
 pub mod peer_connector;
 pub mod peer_server;
 pub mod peers;
+mod probe;
 pub mod read_batcher;
 pub mod recorder;
 #[cfg(feature = "otel")]
@@ -70,6 +71,7 @@ pub mod shutdown;
 pub mod snapshot_file;
 pub mod state_change_log;
 pub mod status;
+mod tls;
 pub mod watch_metrics;
 
 pub use directory_lock::{DirectoryLock, LockError};

@@ -8,8 +8,8 @@
 //! a thread of its own, at most one per URL. (The runtime would wait for its own threads when the
 //! node stops.)
 //!
-//! Any client can add a member at any address, and the leader would send the store there without
-//! encryption. So a node that only this machine can reach connects only to this machine. A remote
+//! Any client can add a member at any address, and the leader would send the store there.
+//! So a node that only this machine can reach connects only to this machine. A remote
 //! peer could not answer it anyway.
 
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -19,11 +19,16 @@ use std::{io, thread};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use kvraft_api::rpc::{Stream, connect};
+use kvraft_api::rpc::{Socket, Stream, connect};
+use kvraft_api::tls::Credentials;
+use kvraft_consensus::types::ClusterId;
 use kvraft_engine::config::{Address, PeerEndpoint, PeerUrls};
 
 /// Time limit for resolving a name, and for connecting to each address.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time limit for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connector for one peer.
 #[derive(Debug)]
@@ -50,8 +55,33 @@ impl PeerConnector {
         PeerConnector { routes, current: 0, failed: 0, local_only }
     }
 
-    /// Connects to the current URL, or returns the reason for the failure.
-    pub async fn connect(&mut self) -> Result<Stream, String> {
+    /// Connects to the current URL, or returns the reason for the failure. With TLS, the server
+    /// must prove that it is the member of `cluster` at that URL.
+    pub async fn connect_as_peer(
+        &mut self,
+        cluster: ClusterId,
+        tls: Option<&Credentials>,
+    ) -> Result<Socket, String> {
+        let stream = self.connect().await?;
+        let endpoint = &self.routes[self.current].endpoint;
+        let (host, at) = match endpoint {
+            PeerEndpoint::Host { name, port } => (Some(name.as_str()), format!("{name}:{port}")),
+            PeerEndpoint::Address(address) => (None, address.to_string()),
+        };
+        let socket = timeout(HANDSHAKE_TIMEOUT, Socket::client(stream, tls, host))
+            .await
+            .map_err(|_| format!("{at}: no answer to the TLS handshake"))?
+            .map_err(|error| format!("{at}: {error}"))?;
+        match socket.remote().as_deref().map(|remote| &remote.info) {
+            Some(info) if !info.peer_names.iter().any(|it| it.matches(cluster, endpoint)) => {
+                let names = info.describe_peer_names();
+                Err(format!("the server at {at} has the certificate {info}, which is {names}"))
+            }
+            _ => Ok(socket),
+        }
+    }
+
+    async fn connect(&mut self) -> Result<Stream, String> {
         let mut last_error = String::new();
         for address in self.routes[self.current].addresses().await? {
             if self.local_only && !is_local(&address) {

@@ -4,17 +4,19 @@
 //! refused as a whole, with the reason, and is counted. Only the first one from each sender is
 //! logged: the cause is a wrong configuration, which repeats the error many times a second.
 //!
-//! There is no authentication: the node trusts any program that can connect to be the node that it
-//! claims to be. So a TCP address should be on loopback, where only programs on this machine can
-//! connect. A Unix socket is accessible only to its owner.
+//! With TLS, the connection's certificate must name the address that the member list has for the
+//! sender. Without it, the node trusts any program that can connect to be the node that it claims
+//! to be. A Unix socket is accessible only to its owner.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_api::rpc::peer_messages::{self, Batch};
+use kvraft_api::tls::RemoteCertificate;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_schema::peer_capnp::peer as schema;
 
@@ -70,6 +72,16 @@ impl PeerServer {
         client.client
     }
 
+    /// Returns the capability for a connection whose client may have presented a certificate.
+    pub fn capability_for(
+        self: &Rc<PeerServer>,
+        certificate: Option<Arc<RemoteCertificate>>,
+    ) -> capnp::capability::Client {
+        let Some(certificate) = certificate else { return self.capability() };
+        let peer = AuthenticatedPeer { server: self.clone(), certificate };
+        capnp_rpc::new_client::<schema::Client, _>(peer).client
+    }
+
     /// Number of batches refused because they were malformed or not for this node.
     pub fn refused(&self) -> u64 {
         self.refused.get()
@@ -80,7 +92,7 @@ impl PeerServer {
         self.received.borrow().clone()
     }
 
-    fn check(&self, batch: &Batch) -> Result<(), String> {
+    fn check(&self, batch: &Batch, certificate: Option<&RemoteCertificate>) -> Result<(), String> {
         let Batch { cluster, from, to, .. } = batch;
         if *cluster != self.cluster {
             return Err(format!(
@@ -94,7 +106,7 @@ impl PeerServer {
         if *from == self.own {
             return Err(format!("another process claims to be node {}", self.own));
         }
-        Ok(())
+        certificate.map_or(Ok(()), |it| self.peers.borrow().authenticate(*from, &it.info))
     }
 
     /// Returns the traffic counted for `peer`, or `None` if there are too many unknown senders.
@@ -112,18 +124,16 @@ impl PeerServer {
         }
         capnp::Error::failed(why)
     }
-}
 
-impl schema::Server for PeerServer {
-    async fn deliver(
-        self: Rc<Self>,
+    async fn receive(
+        &self,
         params: schema::DeliverParams,
-        _: schema::DeliverResults,
+        certificate: Option<&RemoteCertificate>,
     ) -> Result<(), capnp::Error> {
         let batch = peer_messages::read_batch(params.get()?.get_batch()?)
             .map_err(|error| self.refuse(UNKNOWN_SENDER, format!("a malformed batch: {error}")))?;
         drop(params);
-        self.check(&batch).map_err(|why| self.refuse(batch.from, why))?;
+        self.check(&batch, certificate).map_err(|why| self.refuse(batch.from, why))?;
         self.peers.borrow().heard_of(batch.from);
         self.inbox.room().await;
         let (from, messages) = (batch.from, batch.messages.len() as u64);
@@ -133,5 +143,31 @@ impl schema::Server for PeerServer {
             self.received.borrow_mut().insert(from, received);
         }
         Ok(())
+    }
+}
+
+impl schema::Server for PeerServer {
+    async fn deliver(
+        self: Rc<Self>,
+        params: schema::DeliverParams,
+        _: schema::DeliverResults,
+    ) -> Result<(), capnp::Error> {
+        self.receive(params, None).await
+    }
+}
+
+/// Server of one connection with TLS.
+struct AuthenticatedPeer {
+    server: Rc<PeerServer>,
+    certificate: Arc<RemoteCertificate>,
+}
+
+impl schema::Server for AuthenticatedPeer {
+    async fn deliver(
+        self: Rc<Self>,
+        params: schema::DeliverParams,
+        _: schema::DeliverResults,
+    ) -> Result<(), capnp::Error> {
+        self.server.receive(params, Some(&self.certificate)).await
     }
 }

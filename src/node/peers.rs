@@ -24,6 +24,7 @@ use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
 use kvraft_api::control::LinkTraffic;
+use kvraft_api::tls::{CertificateInfo, Credentials};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::raft::Message;
 use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
@@ -93,6 +94,7 @@ pub struct Peers {
     /// Additional delay of each message in slow motion.
     delay: Duration,
     local_only: bool,
+    tls: Option<Credentials>,
 }
 
 impl Peers {
@@ -118,6 +120,7 @@ impl Peers {
             delivery,
             delay,
             local_only: false,
+            tls: None,
         }
     }
 
@@ -129,6 +132,33 @@ impl Peers {
     /// Restricts connections to this machine if no other machine can reach `own_address`.
     pub fn with_own_address(self, own_address: &Address) -> Peers {
         Peers { local_only: is_local(own_address), ..self }
+    }
+
+    /// Connects to TCP addresses with TLS if there are credentials.
+    pub fn with_tls(self, tls: Option<Credentials>) -> Peers {
+        Peers { tls, ..self }
+    }
+
+    /// Checks that the holder of a verified certificate may speak as node `from`.
+    ///
+    /// Any node of this cluster may speak as a node that is not known here. A node whose log is
+    /// behind must hear a leader that joined later, and the votes of unknown nodes do not count.
+    pub fn authenticate(&self, from: NodeId, certificate: &CertificateInfo) -> Result<(), String> {
+        let urls = self.peers.get(&from).map(|peer| &peer.urls);
+        let is_valid = certificate.peer_names.iter().any(|name| match urls {
+            Some(urls) => urls.iter().any(|url| name.matches(self.cluster, &url.place)),
+            None => name.cluster == self.cluster,
+        });
+        if is_valid {
+            return Ok(());
+        }
+        let at = urls.map_or(String::new(), |urls| format!(" at {urls}"));
+        Err(format!(
+            "the sender claims to be node {from} of cluster {}{at}, but its certificate \
+             {certificate} is {}",
+            self.cluster.0,
+            certificate.describe_peer_names()
+        ))
     }
 
     /// Replaces the peers with the members of `configuration`. Must run in a `LocalSet`.
@@ -171,6 +201,7 @@ impl Peers {
             to,
             urls: urls.clone(),
             local_only: self.local_only,
+            tls: self.tls.clone(),
         };
         let task = tokio::task::spawn_local(sender.run()).abort_handle();
         let mut faults = Link::new(Random::from_seed(self.random.bits()));

@@ -20,15 +20,17 @@ use super::faults::{Faults, read_table};
 use super::grpc_backend::{GrpcBackend, WatchSource};
 use super::in_flight::{InFlightLimits, InFlightRequests};
 use super::inbox::Inbox;
-use super::metrics::{MetricSources, NodeMetrics};
+use super::metrics::NodeMetrics;
 use super::peer_server::PeerServer;
 use super::peers::Peers;
+use super::probe::NodeProbe;
 use super::read_batcher::ReadBatcher;
 use super::recorder::{self, Recorder};
 use super::sender::PEER_LIMITS;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
+use super::tls::NodeSecurity;
 use super::watch_metrics::WatchMetrics;
 use super::{DirectoryLock, LogFile, NodeError};
 use kvraft_api::control::{ServedRequests, unix_millis};
@@ -38,16 +40,16 @@ use kvraft_api::observe::log::{self, LogContext};
 #[cfg(feature = "otel")]
 use kvraft_api::observe::trace;
 use kvraft_api::observe::{
-    self, ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, VERSION,
+    self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, Registry,
+    TlsMetrics, VERSION,
 };
 use kvraft_api::origin_policy::OriginPolicy;
-use kvraft_api::rpc::{Limits, Server, ServerCounters, ServerOptions, listen_within};
+use kvraft_api::rpc::{Limits, Server, ServerOptions, listen_within};
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::Random;
 use kvraft_consensus::{Config, Lease};
 use kvraft_engine::config::{Address, NodeConfig};
 use kvraft_engine::kv::{Announcement, StateMachine};
-use kvraft_engine::quota::Quota;
 use kvraft_engine::replica::{Options, Replica};
 use kvraft_engine::storage::{Disk, FileDisk, LogOptions};
 
@@ -124,6 +126,7 @@ fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
 /// Components that the parts of a node share.
 struct NodeParts<D: Disk> {
     config: NodeConfig,
+    security: NodeSecurity,
     view: Rc<NodeView<D>>,
     inbox: Rc<Inbox>,
     in_flight: Rc<InFlightRequests>,
@@ -144,6 +147,7 @@ async fn run_node(config: NodeConfig, context: LogContext) -> Result<(), NodeErr
     let (node, throttle) = (open(config, inbox, &disk_waker)?, log_throttle());
     let (_servers, http) = serve(&node).await?;
     let _faults = spawn(node.faults.clone().run());
+    let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
     let _hub = spawn(node.hub.clone().run());
     let _signals =
         AbortOnDrop(tokio::task::spawn_local(handle_signals(node.stop.clone())?).abort_handle());
@@ -179,6 +183,7 @@ fn open(
     inbox: Rc<Inbox>,
     disk_waker: &DiskWaker,
 ) -> Result<NodeParts<FileDisk>, NodeError> {
+    let security = NodeSecurity::load(&config)?;
     let clock = Clock::start();
     let directory = config.directory.join("log");
     let waker = disk_waker.clone();
@@ -228,7 +233,8 @@ fn open(
     let delay = Duration::from_millis(config.link_delay_millis);
     let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
         .with_delay(delay)
-        .with_own_address(&config.peer);
+        .with_own_address(&config.peer)
+        .with_tls(security.outgoing());
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
@@ -240,6 +246,7 @@ fn open(
         hub: Rc::new(Hub::new(changes, HubOptions::default())),
         faults,
         config,
+        security,
         in_flight: Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default())),
         operators: Rc::new(InFlightAdminRequests::new(inbox.clone())),
         peers,
@@ -287,8 +294,13 @@ fn announcement(config: &NodeConfig) -> Announcement {
     Announcement {
         node: config.node,
         name: format!("node-{}", config.node),
-        client_urls: config.grpc.map(|address| format!("http://{address}")).into_iter().collect(),
+        client_urls: config.grpc.map(|address| client_url(config, address)).into_iter().collect(),
     }
+}
+
+fn client_url(config: &NodeConfig, address: SocketAddr) -> String {
+    let mode = config.tls.as_ref().map(|tls| tls.mode).unwrap_or_default();
+    format!("{}://{address}", mode.scheme())
 }
 
 /// Task that is aborted when this value is dropped.
@@ -309,7 +321,8 @@ async fn serve<D: Disk + 'static>(
     let peer_server = node.peer_server.clone();
     let peer = bind(&node.config.peer, "peers", MAX_PEERS, PEER_LIMITS).await?;
     sockets.push(("peer", peer.counters()));
-    servers.push(spawn(peer.run(move || peer_server.capability())));
+    let peer = peer.with_tls(node.security.peer.clone());
+    servers.push(spawn(peer.run_with_certificates(move |it| peer_server.capability_for(it))));
 
     let metrics = Rc::new(ClientMetrics::new(&node.registry)?);
     let (view, peers) = (node.view.clone(), node.peers.clone());
@@ -333,6 +346,7 @@ async fn serve<D: Disk + 'static>(
     let requests = metrics.clone();
     let (in_flight, view) = (node.in_flight.clone(), node.view.clone());
     let client = bind(&node.config.client, "clients", MAX_CLIENTS, Limits::default()).await?;
+    let client = client.with_tls(node.security.client.clone());
     sockets.push(("client", client.counters()));
     let replica = view.replica.clone();
     let state = Box::new(move || replica.borrow().with_state(StateMachine::clone));
@@ -350,6 +364,7 @@ async fn serve<D: Disk + 'static>(
         peer_server: node.peer_server.clone(),
         hub: node.hub.clone(),
         watch_metrics: WatchMetrics::new(&node.registry)?,
+        tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
         sockets,
     };
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);
@@ -390,7 +405,7 @@ async fn serve_grpc<D: Disk + 'static>(
     let identity = Rc::new(Identity {
         cluster: node.config.cluster,
         node: node.config.node,
-        url: format!("http://{address}"),
+        url: client_url(&node.config, address),
     });
     let (in_flight, view, hub) = (node.in_flight.clone(), node.view.clone(), node.hub.clone());
     let operators = node.operators.clone();
@@ -413,7 +428,8 @@ async fn serve_grpc<D: Disk + 'static>(
     let registry = node.registry.clone();
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
-    let server = Rc::new(server.with_policy(OriginPolicy::new(&node.config.clients)));
+    let server = server.with_policy(OriginPolicy::new(&node.config.clients));
+    let server = Rc::new(server.with_tls(node.security.grpc.clone()));
     Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
 }
 
@@ -428,8 +444,12 @@ async fn serve_http<D: Disk>(
     loop {
         let (registry, probe) = (node.registry.clone(), probe.clone());
         let (address, limits) = (node.config.http, HttpLimits::default());
-        let (routes, policy) = (routes.clone(), OriginPolicy::new(&node.config.clients));
-        match HttpServer::start_with_policy(address, limits, registry, probe, routes, policy) {
+        let access = HttpAccess {
+            policy: OriginPolicy::new(&node.config.clients),
+            acceptor: node.security.http.clone(),
+            routes_need_certificate: node.security.needs_client_certificates,
+        };
+        match HttpServer::start_with(address, limits, registry, probe, routes.clone(), access) {
             Err(HttpError::Listen { source, .. })
                 if source.kind() == std::io::ErrorKind::AddrInUse
                     && tokio::time::Instant::now() + RETRY < end =>
@@ -451,41 +471,6 @@ fn handle_signals(stop: Rc<Shutdown>) -> std::io::Result<impl Future<Output = ()
             _ = interrupt.recv() => stop.ask("SIGINT"),
         }
     })
-}
-
-/// Data sources of `/metrics` and `/ready`.
-struct NodeProbe<D: Disk> {
-    view: Rc<NodeView<D>>,
-    metrics: Rc<NodeMetrics>,
-    peers: Rc<RefCell<Peers>>,
-    peer_server: Rc<PeerServer>,
-    hub: Rc<Hub>,
-    watch_metrics: WatchMetrics,
-    sockets: Vec<(&'static str, Rc<ServerCounters>)>,
-}
-
-impl<D: Disk> ProbeSource for NodeProbe<D> {
-    fn refresh(&self) {
-        let status = self.view.status();
-        self.metrics.refresh(&MetricSources {
-            now: self.view.clock.now(),
-            ready: self.view.readiness(&status).is_ok(),
-            status: &status,
-            quota: match self.view.config.quota {
-                Quota::Bytes(bytes) => Some(bytes),
-                Quota::Off => None,
-            },
-            peers: &self.peers.borrow(),
-            received: &self.peer_server.received(),
-            refused_batches: self.peer_server.refused(),
-            sockets: &self.sockets,
-        });
-        self.watch_metrics.refresh(&self.hub.figures());
-    }
-
-    fn ready(&self) -> Result<(), String> {
-        self.view.readiness(&self.view.status())
-    }
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ use tokio::sync::Notify;
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
 use kvraft_api::rpc::{Connection, Limits, LogThrottle, peer_messages};
+use kvraft_api::tls::{Credentials, until_rejected};
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::PeerUrls;
 use kvraft_schema::peer_capnp::peer as schema;
@@ -124,6 +125,8 @@ pub struct PeerSender {
     pub urls: PeerUrls,
     /// Refuses to connect to other machines.
     pub local_only: bool,
+    /// Credentials for TLS on TCP connections.
+    pub tls: Option<Credentials>,
 }
 
 impl PeerSender {
@@ -134,10 +137,15 @@ impl PeerSender {
         let mut connector = PeerConnector::new(&self.urls, self.local_only);
         let mut backoff = MIN_BACKOFF;
         loop {
-            let ended = match connector.connect().await {
-                Ok(stream) => {
-                    let (client, mut connection) = Connection::open(stream, PEER_LIMITS);
-                    PeerConnection::new(&self, client).run(&mut connection).await
+            let ended = match connector.connect_as_peer(self.cluster, self.tls.as_ref()).await {
+                Ok(socket) => {
+                    let rejected = until_rejected(socket.remote());
+                    let (client, mut connection) = Connection::open(socket, PEER_LIMITS);
+                    tokio::select! {
+                        biased;
+                        why = rejected => why,
+                        why = PeerConnection::new(&self, client).run(&mut connection) => why,
+                    }
                 }
                 Err(error) => error,
             };

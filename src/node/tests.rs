@@ -106,6 +106,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
             to: THEM,
             urls: fixture.address.clone().into(),
             local_only: true,
+            tls: None,
         };
         tokio::task::spawn_local(sender.run());
         let deaf = fixture.listener.accept().await.unwrap();
@@ -145,6 +146,7 @@ fn queued_messages_are_delivered_in_order() {
             to: THEM,
             urls: fixture.address.clone().into(),
             local_only: true,
+            tls: None,
         };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());
@@ -167,6 +169,7 @@ fn a_connection_begins_with_an_empty_batch() {
             to: THEM,
             urls,
             local_only: true,
+            tls: None,
         };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());

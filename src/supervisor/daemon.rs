@@ -32,9 +32,10 @@ use super::process::Process;
 use super::state::{NodeRecord, StateFile};
 use super::throughput::ThroughputHistory;
 use kvraft_api::control::{NodeStatus, Role, State, Stopped, unix_millis};
+use kvraft_api::tls::{Acceptor, Protocol};
 use kvraft_consensus::types::{Instant, NodeId, Term};
 use kvraft_engine::chaos::{Fault, FaultId};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, TlsSettings};
 
 const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 
@@ -42,6 +43,10 @@ const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 pub struct Supervisor {
     pub(super) directory: ClusterDirectory,
     pub(super) config: ClusterConfig,
+    /// Current `[tls]`, which takes precedence over that in `config`.
+    pub(super) tls: Cell<TlsSettings>,
+    /// Acceptor of the HTTP port.
+    pub(super) acceptor: Rc<Acceptor>,
     pub(super) foreground: bool,
     pub(super) since_millis: u64,
     pub(super) inner: RefCell<DaemonState>,
@@ -158,6 +163,8 @@ impl Supervisor {
         };
         Rc::new(Supervisor {
             directory,
+            tls: Cell::new(config.tls),
+            acceptor: Rc::new(Acceptor::new(Protocol::Http1, None)),
             config,
             foreground,
             since_millis,
@@ -276,7 +283,7 @@ impl Supervisor {
         Ok(())
     }
 
-    /// Like [`derive_plan`](Self::try_transition), for calls that cannot fail.
+    /// Like [`try_transition`](Self::try_transition), for calls that cannot fail.
     pub(super) fn transition(
         self: &Rc<Self>,
         id: NodeId,

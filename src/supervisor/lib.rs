@@ -25,6 +25,7 @@
 
 pub mod backup;
 mod bit_flip;
+pub mod certificates;
 mod chaos;
 pub mod console;
 mod daemon;
@@ -52,6 +53,7 @@ pub mod state;
 mod status;
 mod status_poll;
 mod throughput;
+mod tls;
 
 pub use pause_guard::guard;
 pub use run::{Options, SupervisorError, SupervisorExit, run};

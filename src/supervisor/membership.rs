@@ -32,6 +32,7 @@ use super::state::Retirement;
 use kvraft_api::control::{MembershipIntent, NodeStatus, State, unix_millis};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::MAX_NODES;
+use kvraft_engine::config::TlsMode;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
 
@@ -429,6 +430,10 @@ impl Supervisor {
                 record.process = None;
                 record.retired = Some(Retirement { since_millis: unix_millis(), purged: false });
             }
+        }
+        if self.tls.get().mode != TlsMode::Off {
+            // This revokes the node's certificate.
+            self.provide_certificates().await;
         }
         self.update_leader();
         self.mark_dirty();

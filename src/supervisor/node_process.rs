@@ -68,10 +68,11 @@ impl Supervisor {
         if !self.is_current_start(id, start) {
             return;
         }
+        self.prepare_tls().await;
         // The addresses of the other nodes may have changed since the last run.
         let written = {
             let inner = self.inner.borrow();
-            inner.state.write_node_config(&self.config, &self.directory, id)
+            inner.state.write_node_config(&self.current_config(), &self.directory, id)
         };
         if let Err(error) = written {
             tracing::warn!(target: LOG_TARGET, node = %id, "{error}");

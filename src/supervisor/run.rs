@@ -31,6 +31,7 @@ use std::time::Duration;
 use fs2::FileExt;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::certificates;
 use super::console::{Console, Token, TokenError};
 use super::daemon::{Phase, Supervisor};
 use super::events::EventLog;
@@ -42,11 +43,13 @@ use super::server::SupervisorService;
 use super::spawn::{ProgramNotFound, program};
 use super::state::{Mode, StateError, StateFile};
 use super::status::SupervisorProbe;
-use kvraft_api::observe::{HttpError, HttpLimits, HttpServer, MetricError, Registry};
+use kvraft_api::observe::{
+    HttpAccess, HttpError, HttpLimits, HttpServer, MetricError, Registry, TlsMetrics,
+};
 use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::{Limits, Server, ServerOptions, TransportError, listen};
 use kvraft_engine::config::{
-    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, create_file,
+    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, TlsMode, create_file,
 };
 use kvraft_schema::control_capnp::supervisor;
 
@@ -159,20 +162,28 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     for (kind, detail) in startup_events {
         supervisor.record_event(None, kind, &detail);
     }
+    let configured = supervisor.configure_tls(supervisor.config.tls);
+    configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
+    let tls_metrics = TlsMetrics::new(&registry, vec![("http", supervisor.acceptor.clone())])?;
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
     let console = Rc::new(Console::new(supervisor.clone(), token));
-    let http = HttpServer::start_with_policy(
+    let http = HttpServer::start_with(
         http,
         HttpLimits::default(),
         registry,
-        Rc::new(SupervisorProbe(supervisor.clone())),
+        Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
         Some(console.clone()),
-        OriginPolicy::new(&supervisor.config.clients),
+        HttpAccess {
+            policy: OriginPolicy::new(&supervisor.config.clients),
+            acceptor: supervisor.acceptor.clone(),
+            routes_need_certificate: false,
+        },
     )?;
     bring_up(&supervisor, found);
     let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn_local(console.renew_token());
+    tasks.spawn_local(supervisor.clone().renew_certificates());
     tasks.spawn_local(supervisor.clone().run_timers());
     tasks.spawn_local(supervisor.clone().persist_state());
     tasks.spawn_local(supervisor.clone().expire_faults());
@@ -329,6 +340,12 @@ fn prepare(
             return Err(failed(format!("write {}", members.display()))(error));
         }
         _ => {}
+    }
+    if config.tls.mode != TlsMode::Off
+        && let Err(error) = certificates::provide(directory, config, Some(state))
+    {
+        // The existing certificates may suffice, for example on a full disk.
+        tracing::error!(target: LOG_TARGET, "cannot issue certificates: {error}");
     }
     for id in state.live().map(|(id, _)| id) {
         let node_directory = directory.node(id);

@@ -12,14 +12,15 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
+use super::certificates;
 use super::chaos::ChaosState;
 use super::monitoring::MonitoringSettings;
 use super::process::Identity;
 use kvraft_api::control::MembershipIntent;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::{
-    Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory,
-    Transport, replace_file,
+    Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
+    TlsMode, Transport, replace_file,
 };
 
 /// Version of the file format.
@@ -450,6 +451,11 @@ impl StateFile {
             record: config.record,
             log_format: config.log_format,
             clients: config.clients.clone(),
+            tls: (config.tls.mode != TlsMode::Off).then(|| NodeTls {
+                mode: config.tls.mode,
+                client_certificates: config.tls.client_certificates,
+                directory: directory.tls().join(certificates::node_name(node)),
+            }),
             join: self.join_addresses_for(node),
         })
     }

@@ -6,7 +6,7 @@ use super::daemon::{DaemonState, SupervisedNode, Supervisor};
 use kvraft_api::control::{
     ClusterStatus, MembershipIntent, NodeState, Retired, State, VerdictReport,
 };
-use kvraft_api::observe::{ProbeSource, VERSION};
+use kvraft_api::observe::{ProbeSource, TlsMetrics, VERSION};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::Fault;
 use kvraft_engine::config::Address;
@@ -134,12 +134,13 @@ fn retired(inner: &DaemonState) -> Vec<Retired> {
 }
 
 /// Supervisor as the HTTP server sees it.
-pub(super) struct SupervisorProbe(pub Rc<Supervisor>);
+pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
         let faults: Vec<_> = self.0.faults().iter().map(Fault::shown).collect();
         self.0.metrics.refresh(&self.0.status(), &faults);
+        self.1.refresh();
     }
 
     fn ready(&self) -> Result<(), String> {

@@ -52,7 +52,8 @@ pub use kvraft_engine::link::Policy;
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
 
 use kvraft_api::client::{Client, ClientError, Consistency, Options};
-use kvraft_engine::config::Home;
+use kvraft_api::tls::{Credentials, cluster_credentials, cluster_mode};
+use kvraft_engine::config::{Home, TlsMode};
 use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::leak_check;
 use kvraft_supervisor::lifecycle::Signal;
@@ -103,6 +104,12 @@ impl Builder {
     /// Sets the condition under which a write counts as durable.
     pub fn durability(mut self, durability: Durability) -> Builder {
         self.config.durability = durability;
+        self
+    }
+
+    /// Requires TLS and client certificates on every TCP port: see [`Cluster::credentials`].
+    pub fn tls(mut self) -> Builder {
+        self.config.tls.mode = TlsMode::Require;
         self
     }
 
@@ -289,16 +296,24 @@ impl Cluster {
         Ok(self.status()?.nodes.into_iter().map(|node| node.client).collect())
     }
 
-    /// Returns each node's URL for clients of etcd's API, as `http://127.0.0.1:PORT`.
+    /// Returns each node's URL for clients of etcd's API, as `http://127.0.0.1:PORT` or, with TLS,
+    /// `https://127.0.0.1:PORT`.
     pub fn etcd_endpoints(&self) -> Result<Vec<String>, TestError> {
         let addresses = self.status()?.nodes.into_iter().filter_map(|node| node.grpc);
-        Ok(addresses.map(|address| format!("http://{address}")).collect())
+        let scheme = cluster_mode(&self.directory).scheme();
+        Ok(addresses.map(|address| format!("{scheme}://{address}")).collect())
+    }
+
+    /// Returns the credentials with which clients connect, if the cluster uses TLS.
+    pub fn credentials(&self) -> Result<Option<Credentials>, TestError> {
+        let failed = |error| TestError::Io { what: "use TLS", source: io::Error::other(error) };
+        cluster_credentials(&self.directory).map_err(failed)
     }
 
     /// Returns a native client of all nodes, for use within [`block_on`](Self::block_on).
     pub fn client(&self) -> Result<Client, TestError> {
-        let endpoints = self.endpoints()?;
-        Ok(self.block_on(Client::connect(&endpoints, Options::default()))?)
+        let (endpoints, tls) = (self.endpoints()?, self.credentials()?);
+        Ok(self.block_on(Client::connect_with_tls(&endpoints, Options::default(), tls))?)
     }
 
     /// Writes one key.

@@ -21,6 +21,7 @@ use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_api::client::prefix_end;
 use kvraft_api::control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_api::etcd_client::{Client, Options, pb};
+use kvraft_api::tls::Credentials;
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_consensus::types::{LogIndex, NodeId, Revision};
 use kvraft_engine::config::Address;
@@ -76,18 +77,20 @@ pub async fn run_final_checks(
     let recovery = check_recovery(supervisor).await;
     let can_see = recovery.held != ExpectationResult::Unknown;
     let worked = Duration::from_nanos(history_handle.now());
+    let credentials = load.tls.clone();
+    let tls = credentials.as_ref();
     let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
     let nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
     let mut expectations = vec![recovery];
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
-            check_leases_expire(&prefix, &nodes, history_handle).await,
+            check_leases_expire(&prefix, &nodes, tls, history_handle).await,
         ));
     }
     let mut seen = None;
     if let Some(watchers) = watchers {
-        let last = match etcd(&nodes) {
+        let last = match etcd(&nodes, tls) {
             Some(client) => last_revision(&client).await,
             None => Err("no node serves etcd's API".to_owned()),
         };
@@ -95,8 +98,8 @@ pub async fn run_final_checks(
         seen = Some(watched.0);
         expectations.push(watched.1);
     }
-    expectations
-        .push(read_everywhere(&history_handle.keys(), &nodes, lane, history_handle, can_see).await);
+    let keys = history_handle.keys();
+    expectations.push(read_everywhere(&keys, &nodes, tls, lane, history_handle, can_see).await);
     expectations.push(replicas_agree(supervisor).await);
     expectations.push(monitor.one_leader_a_term());
     FinalChecks { worked, expectations, seen }
@@ -110,9 +113,9 @@ async fn running(supervisor: &Address) -> Option<Vec<NodeEndpoints>> {
 }
 
 /// Returns a client that tries all nodes with etcd's API, one after the other.
-fn etcd(nodes: &[NodeEndpoints]) -> Option<Client> {
+fn etcd(nodes: &[NodeEndpoints], tls: Option<&Credentials>) -> Option<Client> {
     let all = nodes.iter().filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
-    Client::new(all, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
+    Client::with_tls(all, Options { timeout: READ_TIMEOUT, ..Options::default() }, tls).ok()
 }
 
 /// Returns the store's last revision, as confirmed by the leader.
@@ -129,10 +132,11 @@ async fn last_revision(client: &Client) -> Result<Revision, String> {
 async fn check_leases_expire(
     prefix: &str,
     nodes: &[NodeEndpoints],
+    tls: Option<&Credentials>,
     history_handle: &HistoryHandle,
 ) -> Result<String, Unmet> {
     let began = Instant::now();
-    let Some(client) = etcd(nodes) else {
+    let Some(client) = etcd(nodes, tls) else {
         return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
     };
     let ours = lease_id_range(history_handle.began_unix_millis());
@@ -195,13 +199,14 @@ async fn check_recovery(supervisor: &Address) -> TrialCheck {
 async fn read_everywhere(
     keys: &[String],
     nodes: &[NodeEndpoints],
+    tls: Option<&Credentials>,
     lane: u64,
     history_handle: &HistoryHandle,
     seen: bool,
 ) -> TrialCheck {
     let readers =
         (lane..).zip(nodes).map(|(lane, NodeEndpoints { node, client, .. })| async move {
-            let missing = read_at(keys, *node, client, lane, history_handle).await;
+            let missing = read_at(keys, *node, client, tls, lane, history_handle).await;
             (missing > 0).then(|| format!("node {node} left {missing} unanswered"))
         });
     let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
@@ -224,10 +229,11 @@ async fn read_at(
     keys: &[String],
     node: NodeId,
     address: &Address,
+    tls: Option<&Credentials>,
     lane: u64,
     history_handle: &HistoryHandle,
 ) -> usize {
-    let Some(client) = connect(address, READ_TIMEOUT, READ_TIMEOUT).await else {
+    let Some(client) = connect(address, tls.cloned(), READ_TIMEOUT, READ_TIMEOUT).await else {
         return keys.len();
     };
     let process = history_handle.process(lane);

@@ -27,6 +27,7 @@ use super::watchers::Watchers;
 use super::workload::Workload;
 use kvraft_api::client::{Client, Options};
 use kvraft_api::etcd_client;
+use kvraft_api::tls::Credentials;
 use kvraft_checker::history::Outcome;
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_engine::config::Address;
@@ -46,6 +47,7 @@ pub struct LoadGenerator {
     stop: watch::Sender<bool>,
     clients: Tasks,
     remainder: StoppedLoad,
+    pub(super) tls: Option<Credentials>,
 }
 
 /// Remains of the load after the clients have ended.
@@ -70,12 +72,24 @@ impl LoadGenerator {
         nodes: &[NodeEndpoints],
         history_handle: &HistoryHandle,
     ) -> LoadGenerator {
+        LoadGenerator::start_with_tls(workload, seed, prefix, nodes, history_handle, None)
+    }
+
+    /// Same as [`LoadGenerator::start`], but the clients use TLS if there are credentials.
+    pub fn start_with_tls(
+        workload: &Workload,
+        seed: u64,
+        prefix: &str,
+        nodes: &[NodeEndpoints],
+        history_handle: &HistoryHandle,
+        tls: Option<Credentials>,
+    ) -> LoadGenerator {
         let (stop, stopped) = watch::channel(false);
         let leases = lease_id_range(history_handle.began_unix_millis());
         let keys = Rc::new(RefCell::new(KeyPool::new(prefix, leases, workload)));
         let watchers = workload.is_watched().then(|| {
             let lane = u64::from(workload.clients);
-            Watchers::start(seed, prefix, &keys, nodes, lane, history_handle)
+            Watchers::start_with_tls(seed, prefix, &keys, nodes, lane, history_handle, tls.as_ref())
         });
         let worker = |number: u32| Worker {
             lane: number.into(),
@@ -85,6 +99,7 @@ impl LoadGenerator {
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
+            tls: tls.clone(),
             workload: workload.clone(),
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
@@ -98,7 +113,7 @@ impl LoadGenerator {
             lane: clients_lanes + watcher_lanes,
             onlookers: watchers,
         };
-        LoadGenerator { stop, clients: Tasks(clients), remainder: left }
+        LoadGenerator { stop, clients: Tasks(clients), remainder: left, tls }
     }
 
     /// Returns the number of lanes for the clients and for the watch clients.
@@ -135,6 +150,7 @@ impl Drop for Tasks {
 /// Connects to one node and to no other. Returns `None` if that fails.
 pub(super) async fn connect(
     address: &Address,
+    tls: Option<Credentials>,
     timeout: Duration,
     connect_timeout: Duration,
 ) -> Option<Client> {
@@ -145,7 +161,7 @@ pub(super) async fn connect(
         connect_timeout,
         max_in_flight: 1,
     };
-    Client::connect(std::slice::from_ref(address), options).await.ok()
+    Client::connect_with_tls(std::slice::from_ref(address), options, tls).await.ok()
 }
 
 /// Connections of one client to one node.
@@ -173,10 +189,11 @@ impl NodeClients {
 /// Creates a client for etcd's API, without connecting yet.
 pub(super) fn new_etcd_client(
     grpc: Option<std::net::SocketAddr>,
+    tls: Option<&Credentials>,
     timeout: Duration,
 ) -> Option<etcd_client::Client> {
     let options = etcd_client::Options { timeout, attempt_timeout: timeout / 3 };
-    etcd_client::Client::new([grpc?.to_string()], options).ok()
+    etcd_client::Client::with_tls([grpc?.to_string()], options, tls).ok()
 }
 
 /// One client, and the processes that replace it.
@@ -187,6 +204,7 @@ struct Worker {
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
     nodes: Vec<NodeEndpoints>,
+    tls: Option<Credentials>,
     workload: Workload,
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
@@ -229,12 +247,13 @@ impl Worker {
             let NodeEndpoints { node, client, grpc } = self.nodes[index].clone();
             let most = self.workload.timeout();
             let timeout = self.random.duration(most / 4..most);
-            match self.unless_stopped(connect(&client, timeout, CONNECT_TIMEOUT)).await? {
+            let connecting = connect(&client, self.tls.clone(), timeout, CONNECT_TIMEOUT);
+            match self.unless_stopped(connecting).await? {
                 Some(native) => {
                     return Some(NodeClients {
                         node,
                         native,
-                        etcd: new_etcd_client(grpc, timeout),
+                        etcd: new_etcd_client(grpc, self.tls.as_ref(), timeout),
                     });
                 }
                 None => self.unless_stopped(sleep(RECONNECT_DELAY)).await?,

@@ -15,8 +15,9 @@ use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
 use super::workload::Workload;
 use kvraft_api::control::{ControlError, SupervisorClient};
+use kvraft_api::tls::cluster_credentials;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::Address;
+use kvraft_engine::config::{Address, ClusterDirectory};
 
 /// Reason why there is no record.
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +80,9 @@ impl Trial {
             let why = format!("node {node} does not serve etcd's API, which workload {kind} needs");
             return Err(TrialError::NotNow(why));
         }
+        let directory = ClusterDirectory::at(&status.directory);
+        let tls = directory.map_or(Ok(None), |directory| cluster_credentials(&directory));
+        let tls = tls.map_err(|error| TrialError::NotNow(error.to_string()))?;
         let (clients, watchers) = LoadGenerator::lanes(&workload, &nodes);
         let lanes = clients + watchers + nodes.len() as u64;
         let history_handle = HistoryHandle::start(lanes, history);
@@ -87,7 +91,14 @@ impl Trial {
         let prefix = format!("verify/{}/", history_handle.began_unix_millis());
         Ok(Trial {
             monitor: LeaderMonitor::start(&supervisor, &history_handle),
-            load: LoadGenerator::start(&workload, seed, &prefix, &nodes, &history_handle),
+            load: LoadGenerator::start_with_tls(
+                &workload,
+                seed,
+                &prefix,
+                &nodes,
+                &history_handle,
+                tls,
+            ),
             nemesis: Nemesis::start(
                 plan,
                 &supervisor,

@@ -67,7 +67,16 @@ impl Home {
         // The developer's own settings must not affect the tests.
         for (name, _) in std::env::vars_os() {
             let name = name.to_string_lossy();
-            let is_ours = ["KVRAFT_NAME", "KVRAFT_ENDPOINTS", "KVRAFT_LOG", "TRACEPARENT"];
+            let is_ours = [
+                "KVRAFT_NAME",
+                "KVRAFT_ENDPOINTS",
+                "KVRAFT_LOG",
+                "KVRAFT_CACERT",
+                "KVRAFT_CERT",
+                "KVRAFT_KEY",
+                "KVRAFT_SANDBOX",
+                "TRACEPARENT",
+            ];
             if is_ours.contains(&&*name) || name.starts_with("OTEL_") {
                 command.env_remove(&*name);
             }

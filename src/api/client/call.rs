@@ -303,7 +303,10 @@ mod tests {
     }
 
     fn pool() -> Pool {
-        Pool::new(&["unix:/nowhere/1", "unix:/nowhere/2"].map(|a| a.parse::<Address>().unwrap()))
+        Pool::new(
+            &["unix:/nowhere/1", "unix:/nowhere/2"].map(|a| a.parse::<Address>().unwrap()),
+            None,
+        )
     }
 
     #[tokio::test]

@@ -50,6 +50,7 @@ pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
 pub use kvraft_engine::kv::prefix_end;
 
 pub use crate::rpc::client_messages::Hello;
+use crate::tls::Credentials;
 use call::{Attempts, Reply};
 pub use kvraft_consensus::types::{NodeId, Revision};
 pub use kvraft_engine::config::Address;
@@ -183,10 +184,19 @@ impl Client {
     /// endpoint has answered or failed. Fails if none has answered within
     /// [`Options::connect_timeout`].
     pub async fn connect(endpoints: &[Address], options: Options) -> Result<Client, ClientError> {
+        Client::connect_with_tls(endpoints, options, None).await
+    }
+
+    /// Same as [`Client::connect`], but uses TLS for TCP endpoints if there are credentials.
+    pub async fn connect_with_tls(
+        endpoints: &[Address],
+        options: Options,
+        tls: Option<Credentials>,
+    ) -> Result<Client, ClientError> {
         if endpoints.is_empty() {
             return Err(ClientError::Invalid("no endpoints were specified".to_owned()));
         }
-        let pool = Rc::new(Pool::new(endpoints));
+        let pool = Rc::new(Pool::new(endpoints, tls));
         let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
         let tasks = pool.endpoints.iter().map(maintain).collect();
         let inner = ClientState {

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::error::{EndpointState, EndpointStatus};
 use super::wire::{self, Connection};
 use crate::rpc::client_messages::Hello;
+use crate::tls::Credentials;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 use kvraft_engine::config::Address;
 
@@ -131,6 +132,7 @@ pub(super) enum EndpointChoice {
 /// All endpoints of a client.
 pub(super) struct Pool {
     pub(super) endpoints: Vec<Rc<Endpoint>>,
+    tls: Option<Credentials>,
     cluster: Cell<Option<ClusterId>>,
     leader: Cell<Option<NodeId>>,
     term: Cell<Term>,
@@ -154,13 +156,14 @@ impl Drop for SilentCall<'_> {
 }
 
 impl Pool {
-    pub(super) fn new(addresses: &[Address]) -> Pool {
+    pub(super) fn new(addresses: &[Address], tls: Option<Credentials>) -> Pool {
         let mut addresses = addresses.to_vec();
         // A node that is listed twice must not count twice towards a quorum.
         let mut seen = std::collections::HashSet::new();
         addresses.retain(|address| seen.insert(address.to_string()));
         Pool {
             endpoints: addresses.into_iter().map(|a| Rc::new(Endpoint::new(a))).collect(),
+            tls,
             cluster: Cell::new(None),
             leader: Cell::new(None),
             term: Cell::new(Term(0)),
@@ -329,15 +332,21 @@ impl Pool {
 
     /// Connects, and keeps the connection until it ends. Returns the reason for the end.
     async fn connect_once(&self, endpoint: &Endpoint) -> String {
-        let (connection, mut driver) =
-            match timeout(CONNECT_TIMEOUT, wire::dial(&endpoint.address)).await {
-                Ok(Ok(dialled)) => dialled,
-                Ok(Err(error)) => return error,
-                Err(_) => return "the connection attempt timed out".to_owned(),
-            };
+        let (connection, mut driver) = match timeout(
+            CONNECT_TIMEOUT,
+            wire::dial(&endpoint.address, self.tls.as_ref()),
+        )
+        .await
+        {
+            Ok(Ok(dialled)) => dialled,
+            Ok(Err(error)) => return error,
+            Err(_) => return "the connection attempt timed out".to_owned(),
+        };
         tokio::select! {
-            why = driver.closed() => why,
+            // A failed `hello` carries the server's reason, such as a refused certificate.
+            biased;
             why = self.send_hellos(endpoint, connection) => why,
+            why = driver.closed() => why,
         }
     }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::observe::trace;
 use crate::rpc::client_messages::{Hello, read_response, write_request};
-use crate::rpc::{self, Limits};
+use crate::rpc::{self, Limits, Socket};
+use crate::tls::Credentials;
 use kvraft_engine::config::Address;
 use kvraft_engine::replica::{Request, Response};
 use kvraft_schema::client_capnp;
@@ -26,12 +27,16 @@ impl From<capnp::Error> for CallError {
 }
 
 /// Connects to a node.
-pub(super) async fn dial(address: &Address) -> Result<(Connection, rpc::Connection), String> {
+pub(super) async fn dial(
+    address: &Address,
+    tls: Option<&Credentials>,
+) -> Result<(Connection, rpc::Connection), String> {
     let stream = rpc::connect(address).await.map_err(|error| match error.nobody_listens() {
         true => "no process is listening".to_owned(),
         false => error.source.to_string(),
     })?;
-    Ok(rpc::Connection::open(stream, Limits::default()))
+    let socket = Socket::client(stream, tls, None).await.map_err(|error| error.to_string())?;
+    Ok(rpc::Connection::open(socket, Limits::default()))
 }
 
 /// Requests a node's description of itself.

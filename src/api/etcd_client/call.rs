@@ -216,12 +216,14 @@ impl RetryState {
     }
 
     /// Waits before the next attempt, longer each time. Returns false if there is no time for
-    /// another one.
+    /// another one. An attempt just before the deadline would only time out, which would hide the
+    /// reason for the earlier failures and leave a write in doubt.
     pub(super) async fn back_off(&mut self) -> bool {
         let next = Instant::now() + self.backoff;
+        let has_time = next + self.backoff < self.deadline;
         self.backoff = (self.backoff * 2).min(BACKOFF.end);
-        sleep_until(next.min(self.deadline)).await;
-        next < self.deadline
+        sleep_until(if has_time { next } else { self.deadline }).await;
+        has_time
     }
 
     pub(super) fn error(&self, kind: Kind, endpoint: &str, status: &Status) -> Error {

@@ -23,7 +23,7 @@
 //!
 //! # Caveats
 //! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`. It does not support
-//! TLS or users.
+//! users.
 //!
 //! The front page of the crate `kvraft` has an example.
 
@@ -59,6 +59,7 @@ pub use crate::grpc::pb::mvccpb::KeyValue;
 
 pub(crate) use crate::grpc::convert::revision;
 use crate::grpc::convert::signed;
+use crate::tls::Credentials;
 pub use bytes::Bytes;
 pub use kvraft_consensus::types::{LeaseId, Revision};
 pub use kvraft_engine::replica::Consistency;
@@ -109,8 +110,18 @@ impl Client {
         I: IntoIterator<Item = S>,
         S: AsRef<str>,
     {
-        let channels =
-            endpoints.into_iter().map(|text| EndpointChannel::parse(text.as_ref()).map(Rc::new));
+        Client::with_tls(endpoints, options, None)
+    }
+
+    /// Same as [`Client::new`], but uses TLS if there are credentials. Endpoints are then
+    /// `host:port` or `https://host:port`.
+    pub fn with_tls(
+        endpoints: impl IntoIterator<Item = impl AsRef<str>>,
+        options: Options,
+        tls: Option<&Credentials>,
+    ) -> Result<Client, String> {
+        let parse = |text: &str| EndpointChannel::parse(text, tls).map(Rc::new);
+        let channels = endpoints.into_iter().map(|text| parse(text.as_ref()));
         let channels = channels.collect::<Result<Vec<_>, _>>()?;
         match channels.len() {
             0 => Err("no endpoints were specified".to_owned()),

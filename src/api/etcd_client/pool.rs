@@ -4,11 +4,16 @@
 //! its writes. If a single call fails there, all further calls use the next endpoint.
 
 use std::cell::Cell;
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
+
+use crate::tls::{Credentials, MaybeTlsStream, Protocol};
 
 /// Time limit for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -35,21 +40,38 @@ pub(super) struct EndpointChannel {
 }
 
 impl EndpointChannel {
-    /// Parses `host:port` or `http://host:port`. Does not connect.
-    pub(super) fn parse(text: &str) -> Result<EndpointChannel, String> {
-        let name = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+    /// Parses `host:port`, with or without a scheme. Does not connect.
+    pub(super) fn parse(text: &str, tls: Option<&Credentials>) -> Result<EndpointChannel, String> {
+        let name = match (text.split_once("://"), tls) {
+            (Some(("http", name)), None) | (Some(("https", name)), Some(_)) => name,
+            (Some(("https", _)), None) => {
+                return Err(format!("`{text}` needs TLS: name the authority to trust (--cacert)"));
+            }
+            (Some(("http", _)), Some(_)) => {
+                return Err(format!("`{text}` has no TLS: write https://, or omit --cacert"));
+            }
+            _ => text,
+        };
+        let name = name.trim_end_matches('/');
         let wrong = || format!("`{text}` is not a valid etcd endpoint: use `host:port`");
         let (host, port) = name.rsplit_once(':').ok_or_else(wrong)?;
-        if host.is_empty() || host.contains('/') || port.parse::<u16>().is_err() {
+        let port: u16 = port.parse().map_err(|_| wrong())?;
+        if host.is_empty() || host.contains('/') {
             return Err(wrong());
         }
         let endpoint = Endpoint::from_shared(format!("http://{name}"))
             .map_err(|_| wrong())?
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
-        let (name, channel) = (name.to_owned(), endpoint.connect_lazy());
-        Ok(EndpointChannel { name, channel, answered_at: Cell::new(None) })
+        let channel = match tls.cloned() {
+            None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
+            Some(tls) => {
+                let host = host.trim_matches(['[', ']']).to_owned();
+                let connect = move |_| connect_with_tls(tls.clone(), host.clone(), port);
+                endpoint.connect_with_connector_lazy(tower::service_fn(connect))
+            }
+        };
+        Ok(EndpointChannel { name: name.to_owned(), channel, answered_at: Cell::new(None) })
     }
 
     /// Records that a server has just answered there.
@@ -60,6 +82,21 @@ impl EndpointChannel {
     pub(super) fn has_answered_within(&self, time: Duration) -> bool {
         self.answered_at.get().is_some_and(|at| at.elapsed() <= time)
     }
+}
+
+async fn connect_with_tls(
+    tls: Credentials,
+    host: String,
+    port: u16,
+) -> io::Result<TokioIo<MaybeTlsStream>> {
+    let connect = async {
+        let socket = TcpStream::connect((host.as_str(), port)).await?;
+        socket.set_nodelay(true)?;
+        let mut stream = tls.connect(socket, &host, Protocol::Grpc).await?;
+        stream.confirm().await?;
+        Ok(TokioIo::new(stream))
+    };
+    timeout(CONNECT_TIMEOUT, connect).await?
 }
 
 /// All endpoints of a client.
@@ -112,19 +149,19 @@ mod tests {
             ("http://localhost:2379/", "localhost:2379"),
             ("[::1]:2379", "[::1]:2379"),
         ] {
-            assert_eq!(EndpointChannel::parse(text).unwrap().name, name);
+            assert_eq!(EndpointChannel::parse(text, None).unwrap().name, name);
         }
         for wrong in
             ["", "localhost", "unix:/run/x", "https://a:1", "a:99999", "http://a:1/b", ":1"]
         {
-            assert!(EndpointChannel::parse(wrong).is_err(), "{wrong}");
+            assert!(EndpointChannel::parse(wrong, None).is_err(), "{wrong}");
         }
     }
 
     #[tokio::test]
     async fn repeated_failures_of_one_endpoint_cause_one_failover() {
         let endpoints =
-            ["a:1", "b:2", "c:3"].map(|text| Rc::new(EndpointChannel::parse(text).unwrap()));
+            ["a:1", "b:2", "c:3"].map(|text| Rc::new(EndpointChannel::parse(text, None).unwrap()));
         let pool = Pool::new(endpoints.to_vec());
         pool.failed("a:1");
         pool.failed("a:1");

@@ -1,4 +1,4 @@
-//! Server socket: HTTP/2 without TLS, and HTTP/1.1 for the gateway, on the node's own thread.
+//! Server socket: HTTP/2 for gRPC, and HTTP/1.1 for the gateway, on the node's own thread.
 //!
 //! The server limits everything that clients can make it hold: connections, calls per connection
 //! and in total, bytes of each message and of all unread answers (`admission.rs`), the duration of
@@ -39,6 +39,7 @@ use super::unvectored::Unvectored;
 use crate::connection_limit::{Connection, Connections};
 use crate::observe::{ExtraRoutes, RouteBody, trace};
 use crate::origin_policy::OriginPolicy;
+use crate::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 
 const LOG_TARGET: &str = "kvraft::grpc::server";
 
@@ -126,6 +127,7 @@ pub struct Server {
     startup_grace: Rc<StartupGrace>,
     offloader: Rc<QueryOffloader>,
     policy: OriginPolicy,
+    acceptor: Rc<Acceptor>,
 }
 
 impl Server {
@@ -146,12 +148,18 @@ impl Server {
             startup_grace,
             offloader,
             policy: OriginPolicy::default(),
+            acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
         }
     }
 
     /// Makes [`Server::serve`] also accept the origins and host names in `policy`.
     pub fn with_policy(self, policy: OriginPolicy) -> Server {
         Server { policy, ..self }
+    }
+
+    /// Makes [`Server::serve`] pass its connections through `acceptor`.
+    pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
+        Server { acceptor, ..self }
     }
 
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
@@ -195,7 +203,27 @@ impl Server {
 
     /// Serves one connection. An error (the client left, or broke the protocol) affects no other
     /// one.
-    async fn handle_connection(self: Rc<Self>, mut stream: TcpStream, connection: Rc<Connection>) {
+    async fn handle_connection(self: Rc<Self>, stream: TcpStream, connection: Rc<Connection>) {
+        let stream = tokio::select! {
+            accepted = self.acceptor.accept(stream) => match accepted {
+                Ok(stream) => stream,
+                Err(AcceptError::Refused(why)) => {
+                    return tracing::warn!(target: LOG_TARGET, "{why}");
+                }
+                Err(AcceptError::Silent) => return,
+            },
+            () = connection.evicted() => return,
+        };
+        tokio::select! {
+            biased;
+            why = until_rejected(stream.remote()) => {
+                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
+            }
+            () = self.serve_stream(stream, connection) => {}
+        }
+    }
+
+    async fn serve_stream(&self, mut stream: MaybeTlsStream, connection: Rc<Connection>) {
         let mut preface = Vec::with_capacity(HTTP2_PREFACE.len());
         let first = tokio::time::timeout(self.limits.head, speaks_http2(&mut stream, &mut preface));
         let is_http2 = tokio::select! {
@@ -205,14 +233,15 @@ impl Server {
             },
             () = connection.evicted() => return,
         };
-        let (reader, writer) = stream.into_split();
+        let scheme = stream.scheme();
+        let (reader, writer) = tokio::io::split(stream);
         let reader = Cursor::new(preface).chain(reader);
         match is_http2 {
             true => self.http2(tokio::io::join(reader, writer), &connection).await,
             false => {
                 let mut writer = TimeoutWriter::new(writer);
                 writer.set_timeout(Some(self.limits.stall));
-                self.http1(tokio::io::join(reader, Box::pin(writer)), &connection).await;
+                self.http1(tokio::io::join(reader, Box::pin(writer)), scheme, &connection).await;
             }
         }
     }
@@ -291,6 +320,7 @@ impl Server {
     async fn http1(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        scheme: &str,
         connection: &Rc<Connection>,
     ) {
         let (gateway, stall_detector) = (self.gateway(), Rc::new(StallDetector::default()));
@@ -300,7 +330,7 @@ impl Server {
             let (gateway, stall_detector, upgrade_task) =
                 (&gateway, &stall_detector, &upgrade_task);
             async move {
-                let answer = match self.policy.refusal(request.headers()) {
+                let answer = match self.policy.refusal(request.headers(), scheme) {
                     Some(refusal) => refusal.map(Body::new),
                     None => gateway.answer_or_upgrade(request, upgrade_task).await,
                 };
@@ -357,6 +387,10 @@ impl ExtraRoutes for Server {
         Gateway::is_api(path)
     }
 
+    fn is_public(&self, path: &str) -> bool {
+        Gateway::is_probe(path)
+    }
+
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
         let gateway = self.gateway();
         async move {
@@ -368,7 +402,11 @@ impl ExtraRoutes for Server {
 }
 
 /// Reads into `preface` until the protocol is clear. Returns true if it is HTTP/2.
-async fn speaks_http2(stream: &mut TcpStream, preface: &mut Vec<u8>) -> io::Result<bool> {
+async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io::Result<bool> {
+    // Such a client may wait for the server's settings before it sends anything.
+    if stream.is_http2() {
+        return Ok(true);
+    }
     while preface.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(preface) {
         let room = (HTTP2_PREFACE.len() - preface.len()) as u64;
         if (&mut *stream).take(room).read_buf(preface).await? == 0 {

@@ -39,6 +39,7 @@ use tokio_io_timeout::TimeoutWriter;
 use super::Registry;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
 use crate::origin_policy::OriginPolicy;
+use crate::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 
 const LOG_TARGET: &str = "kvraft::observe::http";
 
@@ -65,7 +66,33 @@ pub trait ExtraRoutes {
     /// True if this API serves `path`.
     fn has(&self, path: &str) -> bool;
 
+    /// True if `path` never needs a client certificate, like a health check.
+    fn is_public(&self, _path: &str) -> bool {
+        false
+    }
+
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>>;
+}
+
+/// Scheme of a request's connection, `http` or `https`. Requests to the extra routes have it as an
+/// extension.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestScheme(pub &'static str);
+
+/// Rules for who may use the server. The default serves plain text to this machine's programs.
+#[derive(Clone, Debug)]
+pub struct HttpAccess {
+    pub policy: OriginPolicy,
+    pub acceptor: Rc<Acceptor>,
+    /// If true, a client with TLS needs a certificate for the extra routes that are not public.
+    pub routes_need_certificate: bool,
+}
+
+impl Default for HttpAccess {
+    fn default() -> HttpAccess {
+        let acceptor = Rc::new(Acceptor::new(Protocol::Http1, None));
+        HttpAccess { policy: OriginPolicy::default(), acceptor, routes_need_certificate: false }
+    }
 }
 
 /// Limits of the server.
@@ -125,18 +152,17 @@ impl HttpServer {
         probe: Rc<dyn ProbeSource>,
         routes: Option<Rc<dyn ExtraRoutes>>,
     ) -> Result<HttpServer, HttpError> {
-        let policy = OriginPolicy::default();
-        HttpServer::start_with_policy(address, limits, registry, probe, routes, policy)
+        HttpServer::start_with(address, limits, registry, probe, routes, HttpAccess::default())
     }
 
-    /// Like [`HttpServer::start`], but also accepts the origins and host names in `policy`.
-    pub fn start_with_policy(
+    /// Like [`HttpServer::start`], but with other rules for access.
+    pub fn start_with(
         address: SocketAddr,
         limits: HttpLimits,
         registry: Rc<Registry>,
         probe: Rc<dyn ProbeSource>,
         routes: Option<Rc<dyn ExtraRoutes>>,
-        policy: OriginPolicy,
+        access: HttpAccess,
     ) -> Result<HttpServer, HttpError> {
         if !address.ip().is_loopback() {
             return Err(HttpError::NotLoopback(address));
@@ -148,7 +174,7 @@ impl HttpServer {
         let task = tokio::task::spawn_local(serve(
             listener,
             limits,
-            Rc::new(Handlers { registry, probe, routes, policy }),
+            Rc::new(Handlers { registry, probe, routes, access }),
             stopped,
         ));
         Ok(HttpServer { address, stop: Some(stop), task })
@@ -244,25 +270,50 @@ async fn refuse(mut stream: TcpStream) {
     let _ = tokio::time::timeout(REFUSAL_TIMEOUT, respond).await;
 }
 
-/// Serves one request. Errors are ignored, because they mean that the client left or was too slow.
 async fn handle_connection(
     stream: TcpStream,
     limits: HttpLimits,
     handlers: Rc<Handlers>,
     permits: Arc<Semaphore>,
 ) {
+    match handlers.access.acceptor.accept(stream).await {
+        Ok(stream) => tokio::select! {
+            why = until_rejected(stream.remote()) => {
+                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
+            }
+            () = serve_request(stream, limits, handlers, permits) => {}
+        },
+        Err(AcceptError::Refused(why)) => tracing::warn!(target: LOG_TARGET, "{why}"),
+        Err(AcceptError::Silent) => {}
+    }
+}
+
+/// Serves one request. Errors are ignored, because they mean that the client left or was too slow.
+async fn serve_request(
+    stream: MaybeTlsStream,
+    limits: HttpLimits,
+    handlers: Rc<Handlers>,
+    permits: Arc<Semaphore>,
+) {
+    let (scheme, is_anonymous) = (stream.scheme(), stream.is_tls() && stream.remote().is_none());
     // Permit of an extra route's request, held until the connection ends.
     let held_permit: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
-    let service = hyper::service::service_fn(|request: Request<Incoming>| {
+    let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
         let (handlers, permits, held_permit) = (&handlers, &permits, &held_permit);
         async move {
-            if let Some(refusal) = handlers.policy.refusal(request.headers()) {
+            if let Some(refusal) = handlers.access.policy.refusal(request.headers(), scheme) {
                 return Ok(refusal.map(boxed_body));
             }
             let routes = handlers.routes.as_ref().filter(|routes| routes.has(request.uri().path()));
             let Some(routes) = routes else {
                 return Ok::<_, Infallible>(handlers.respond(&request).map(boxed_body));
             };
+            let is_private = !routes.is_public(request.uri().path());
+            if is_anonymous && is_private && handlers.access.routes_need_certificate {
+                let why = "this path requires a client certificate\n";
+                return Ok(reply(StatusCode::FORBIDDEN, TEXT, why).map(boxed_body));
+            }
+            request.extensions_mut().insert(RequestScheme(scheme));
             let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
                 let why = "too many requests are in flight\n";
                 return Ok(reply(StatusCode::TOO_MANY_REQUESTS, TEXT, why).map(boxed_body));
@@ -271,7 +322,7 @@ async fn handle_connection(
             Ok(routes.answer(request).await)
         }
     });
-    let (reader, writer) = stream.into_split();
+    let (reader, writer) = tokio::io::split(stream);
     let mut writer = TimeoutWriter::new(writer);
     writer.set_timeout(Some(limits.conversation));
     let connection = hyper::server::conn::http1::Builder::new()
@@ -315,7 +366,7 @@ struct Handlers {
     registry: Rc<Registry>,
     probe: Rc<dyn ProbeSource>,
     routes: Option<Rc<dyn ExtraRoutes>>,
-    policy: OriginPolicy,
+    access: HttpAccess,
 }
 
 impl Handlers {

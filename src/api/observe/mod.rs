@@ -24,12 +24,17 @@ pub mod log;
 mod process;
 mod registry;
 mod static_counters;
+mod tls_metrics;
 pub mod trace;
 
-pub use http::{ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, RouteBody, metrics};
+pub use http::{
+    ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, RequestScheme,
+    RouteBody, metrics,
+};
 pub use process::{ProcessStats, ProcessStatsError};
 pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
 pub use static_counters::{StaticCounters, StaticHistograms};
+pub use tls_metrics::TlsMetrics;
 
 /// Version of this build, from the package.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

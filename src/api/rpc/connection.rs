@@ -44,7 +44,7 @@ use futures::{AsyncRead, AsyncWrite};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::Stream;
+use super::Socket;
 use super::until_idle::UntilIdle;
 use crate::connection_limit;
 
@@ -170,7 +170,7 @@ impl AsyncWrite for Writer {
 }
 
 struct SocketReader {
-    stream: Rc<Stream>,
+    stream: Rc<Socket>,
     outbox: Rc<RefCell<Outbox>>,
     /// True on the serving side, which does not read while the outbox is full.
     applies_backpressure: bool,
@@ -186,23 +186,14 @@ impl SocketReader {
             ReadTarget::Caller(to) => to,
             ReadTarget::Buffer => &mut self.buffer,
         };
-        loop {
-            if self.stream.poll_read_ready(cx)?.is_pending() {
-                let mut outbox = self.outbox.borrow_mut();
-                if let Some(kind) = outbox.failed {
-                    return Poll::Ready(Err(kind.into()));
-                }
-                outbox.reader = Some(cx.waker().clone());
-                return Poll::Pending;
-            }
-            match self.stream.try_read(to) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                other => {
-                    self.outbox.borrow_mut().has_received |= matches!(other, Ok(1..));
-                    return Poll::Ready(other);
-                }
-            }
+        let read = self.stream.poll_read(cx, to);
+        let mut outbox = self.outbox.borrow_mut();
+        match (&read, outbox.failed) {
+            (Poll::Ready(read), _) => outbox.has_received |= matches!(read, Ok(1..)),
+            (Poll::Pending, Some(kind)) => return Poll::Ready(Err(kind.into())),
+            (Poll::Pending, None) => outbox.reader = Some(cx.waker().clone()),
         }
+        read
     }
 
     /// True if reading must wait until the other side has taken more answers.
@@ -253,7 +244,7 @@ pub struct ConnectionDriver {
     disconnector: Disconnector<Side>,
     /// Ready when the owner has dropped the connection. Only set on the calling side.
     owner: Option<oneshot::Receiver<()>>,
-    stream: Rc<Stream>,
+    stream: Rc<Socket>,
     outbox: Rc<RefCell<Outbox>>,
     /// Slot among the connections of a listener.
     slot: Option<Rc<connection_limit::Connection>>,
@@ -261,7 +252,7 @@ pub struct ConnectionDriver {
 
 impl ConnectionDriver {
     fn new(
-        stream: Stream,
+        stream: Socket,
         side: Side,
         bootstrap: Option<capnp::capability::Client>,
         limits: Limits,
@@ -293,17 +284,17 @@ impl ConnectionDriver {
     fn flush_outbox(&self, cx: &mut Context<'_>) {
         let mut outbox = self.outbox.borrow_mut();
         while !outbox.bytes.is_empty() {
-            let written = match self.stream.poll_write_ready(cx) {
+            match self.stream.poll_write(cx, &outbox.bytes[outbox.written..]) {
                 Poll::Pending => return,
-                Poll::Ready(Err(error)) => Err(error),
-                Poll::Ready(Ok(())) => self.stream.try_write(&outbox.bytes[outbox.written..]),
-            };
-            match written {
-                Ok(0) => outbox.fail(io::ErrorKind::WriteZero),
-                Ok(count) => outbox.advance(count),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => outbox.fail(error.kind()),
+                Poll::Ready(Ok(0)) => outbox.fail(io::ErrorKind::WriteZero),
+                Poll::Ready(Ok(count)) => outbox.advance(count),
+                Poll::Ready(Err(error)) => outbox.fail(error.kind()),
             }
+        }
+        if outbox.failed.is_none()
+            && let Poll::Ready(Err(error)) = self.stream.poll_flush(cx)
+        {
+            outbox.fail(error.kind());
         }
     }
 
@@ -341,11 +332,11 @@ impl Future for ConnectionDriver {
 /// with an error if the other side sent invalid Cap'n Proto. Answers in progress are dropped with
 /// the future.
 pub fn serve(
-    stream: Stream,
+    stream: impl Into<Socket>,
     bootstrap: capnp::capability::Client,
     limits: Limits,
 ) -> ConnectionDriver {
-    ConnectionDriver::new(stream, Side::Server, Some(bootstrap), limits)
+    ConnectionDriver::new(stream.into(), Side::Server, Some(bootstrap), limits)
 }
 
 /// Calling side of a connection. Dropping it ends the connection and fails the calls in flight.
@@ -359,8 +350,8 @@ pub struct Connection {
 impl Connection {
     /// Returns the capability that the other side of `stream` offers, as a client of type `C`. Must
     /// run on a `LocalSet`.
-    pub fn open<C: FromClientHook>(stream: Stream, limits: Limits) -> (C, Connection) {
-        let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
+    pub fn open<C: FromClientHook>(stream: impl Into<Socket>, limits: Limits) -> (C, Connection) {
+        let mut driver = ConnectionDriver::new(stream.into(), Side::Client, None, limits);
         let client = driver.system.inner_mut().bootstrap(Side::Server);
         let (owner, gone) = oneshot::channel();
         driver.owner = Some(gone);

@@ -6,6 +6,7 @@
 //! TCP. All of them need the same functions and the same precautions, which this module provides:
 //!
 //! - `transport`: [`listen`] and [`connect`] for an [`Address`](kvraft_engine::config::Address);
+//! - `socket`: a [`Socket`] adds [TLS](crate::tls) to a stream;
 //! - `connection`: [`Connection`] drives one connection over a stream, [`Server`] accepts many;
 //! - `peer_messages`, `client_messages`: conversion of the messages in `schema/*.capnp` from and to
 //!   Rust types.
@@ -36,6 +37,7 @@ mod member_messages;
 pub mod peer_messages;
 mod repair_messages;
 mod server;
+mod socket;
 mod transport;
 mod unix;
 mod until_idle;
@@ -43,6 +45,7 @@ mod until_idle;
 pub use connection::{Connection, ConnectionDriver, Limits, serve};
 pub use log_throttle::LogThrottle;
 pub use server::{Server, ServerCounters, ServerOptions};
+pub use socket::Socket;
 pub use transport::{Listener, Stream, TransportError, connect, listen, listen_within};
 
 #[cfg(test)]

@@ -2,12 +2,14 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinSet};
 
-use super::{Limits, Listener, LogThrottle, serve};
-use crate::connection_limit::Connections;
+use super::{Limits, Listener, LogThrottle, Socket, Stream, serve};
+use crate::connection_limit::{Connection, Connections};
+use crate::tls::{AcceptError, Acceptor, RemoteCertificate, until_rejected};
 
 const LOG_TARGET: &str = "kvraft::rpc::server";
 
@@ -55,6 +57,16 @@ pub struct Server {
     counters: Rc<ServerCounters>,
     log_throttle: LogThrottle,
     slots: Rc<Connections>,
+    acceptor: Option<Rc<Acceptor>>,
+}
+
+/// Event at which the task of a connection ends.
+enum TaskEnd {
+    /// The handshake is over, and the connection can be served.
+    Established(Socket, Rc<Connection>),
+    Closed(Result<(), capnp::Error>),
+    /// TLS refused or ended the connection for this reason.
+    Refused(String),
 }
 
 impl Server {
@@ -64,7 +76,12 @@ impl Server {
         // Calls are not counted here and may take long, so only connections that were never used
         // make room.
         let slots = Connections::new(options.max_connections, Duration::MAX);
-        Server { listener, options, counters, log_throttle, slots }
+        Server { listener, options, counters, log_throttle, slots, acceptor: None }
+    }
+
+    /// Passes TCP connections through `acceptor`.
+    pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
+        Server { acceptor: Some(acceptor), ..self }
     }
 
     /// Returns the server's metrics. Call it before `run`, which consumes the server.
@@ -75,47 +92,83 @@ impl Server {
     /// Serves until it is dropped. `bootstrap` creates the capability for each connection, which is
     /// dropped when the connection ends.
     pub async fn run(self, mut bootstrap: impl FnMut() -> capnp::capability::Client) {
+        self.run_with_certificates(|_| bootstrap()).await;
+    }
+
+    /// Same as [`Server::run`], but `bootstrap` gets the certificate of the connection's client.
+    pub async fn run_with_certificates(
+        self,
+        mut bootstrap: impl FnMut(Option<Arc<RemoteCertificate>>) -> capnp::capability::Client,
+    ) {
         let mut connections = JoinSet::new();
         loop {
-            let accepted = tokio::select! {
-                Some(ended) = connections.join_next() => {
-                    self.counters.open.set(connections.len() as u64);
-                    self.handle_closed(ended);
-                    continue;
-                }
-                accepted = self.listener.accept() => accepted,
+            let established = tokio::select! {
+                Some(ended) = connections.join_next() => self.handle_task_end(ended),
+                accepted = self.listener.accept() => match accepted {
+                    Ok(stream) => self.admit(stream, &mut connections),
+                    Err(error) => {
+                        self.warn(&format!("cannot accept a connection: {error}"));
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                        None
+                    }
+                },
             };
-            match accepted {
-                Ok(stream) => {
-                    let Some(slot) = self.slots.admit().map(Rc::new) else {
-                        count(&self.counters.refused);
-                        self.warn("closed a connection: too many are open");
-                        continue;
-                    };
-                    count(&self.counters.accepted);
-                    let limits = self.options.limits;
-                    let served = serve(stream, bootstrap(), limits).with_slot(Rc::clone(&slot));
-                    connections.spawn_local(async move {
-                        tokio::select! {
-                            ended = served => ended,
-                            () = slot.evicted() => Ok(()),
+            if let Some((socket, slot)) = established {
+                let (remote, limits) = (socket.remote(), self.options.limits);
+                let served = serve(socket, bootstrap(remote.clone()), limits);
+                connections.spawn_local(async move {
+                    tokio::select! {
+                        ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),
+                        () = slot.evicted() => TaskEnd::Closed(Ok(())),
+                        why = until_rejected(remote) => {
+                            TaskEnd::Refused(format!("closed a connection: {why}"))
                         }
-                    });
-                    self.counters.open.set(connections.len() as u64);
-                }
-                Err(error) => {
-                    self.warn(&format!("cannot accept a connection: {error}"));
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-                }
+                    }
+                });
             }
+            self.counters.open.set(connections.len() as u64);
         }
     }
 
-    fn handle_closed(&self, result: Result<Result<(), capnp::Error>, JoinError>) {
-        match result {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) if error.kind == capnp::ErrorKind::Disconnected => {}
-            Ok(Err(error)) => {
+    /// Returns a new connection if it can be served at once. Starts its handshake if it needs one.
+    fn admit(
+        &self,
+        stream: Stream,
+        connections: &mut JoinSet<TaskEnd>,
+    ) -> Option<(Socket, Rc<Connection>)> {
+        let Some(slot) = self.slots.admit().map(Rc::new) else {
+            count(&self.counters.refused);
+            self.warn("closed a connection: too many are open");
+            return None;
+        };
+        count(&self.counters.accepted);
+        let acceptor = self.acceptor.clone().filter(|it| it.credentials().is_some());
+        let (stream, acceptor) = match (stream, acceptor) {
+            (Stream::Tcp(stream), Some(acceptor)) => (stream, acceptor),
+            (stream, _) => return Some((stream.into(), slot)),
+        };
+        connections.spawn_local(async move {
+            let accepted = tokio::select! {
+                accepted = acceptor.accept(stream) => accepted,
+                () = slot.evicted() => Err(AcceptError::Silent),
+            };
+            match accepted {
+                Ok(stream) => TaskEnd::Established(stream.into(), slot),
+                Err(AcceptError::Silent) => TaskEnd::Closed(Ok(())),
+                Err(AcceptError::Refused(why)) => TaskEnd::Refused(why),
+            }
+        });
+        None
+    }
+
+    /// Returns the task's connection if it is ready to be served.
+    fn handle_task_end(&self, end: Result<TaskEnd, JoinError>) -> Option<(Socket, Rc<Connection>)> {
+        match end {
+            Ok(TaskEnd::Established(socket, slot)) => return Some((socket, slot)),
+            Ok(TaskEnd::Refused(why)) => self.warn(&why),
+            Ok(TaskEnd::Closed(Ok(()))) => {}
+            Ok(TaskEnd::Closed(Err(error))) if error.kind == capnp::ErrorKind::Disconnected => {}
+            Ok(TaskEnd::Closed(Err(error))) => {
                 count(&self.counters.malformed);
                 self.warn(&format!("closed a connection: {error}"));
             }
@@ -124,6 +177,7 @@ impl Server {
                 self.warn(&format!("closed a connection after a protocol failure: {error}"));
             }
         }
+        None
     }
 
     fn warn(&self, what: &str) {

@@ -10,6 +10,7 @@ mod recover;
 mod restart;
 mod run;
 mod status;
+mod tls;
 mod up;
 mod wait;
 
@@ -38,6 +39,7 @@ pub enum Cluster {
     Wait(wait::Wait),
     List(list::List),
     Restart(restart::Restart),
+    Tls(tls::Tls),
     Logs(logs::Logs),
     Events(events::Events),
     Recover(recover::Recover),
@@ -52,6 +54,7 @@ pub async fn run(global: &Global, command: Cluster) -> CommandResult {
         Cluster::Wait(command) => wait::run(global, command).await,
         Cluster::List(command) => list::run(global, command).await,
         Cluster::Restart(command) => restart::run(global, command).await,
+        Cluster::Tls(command) => tls::run(global, command).await,
         Cluster::Logs(command) => logs::run(global, command).await,
         Cluster::Events(command) => events::run(global, command).await,
         Cluster::Recover(command) => recover::run(global, &command),

@@ -43,24 +43,11 @@ struct ClusterRestartOutput {
 
 pub async fn run(global: &Global, command: Restart) -> CommandResult {
     let began = Instant::now();
-    let supervisor = super::supervisor(global).await?;
-    let status = supervisor.status().await?;
-    let alive = status.nodes.iter().filter(|node| node.state.is_alive());
-    let alive = alive.map(|node| (node.node, node.is_ready())).collect();
-    let mut restarted = Vec::new();
-    for node in restart_order(alive, status.leader) {
-        let progress = Progress::spinner(format!("restarting node {node}"));
-        restart(&supervisor, node, command.timeout).await.map_err(|failure| {
-            failure
-                .next(format!("{} nodes were restarted before it", restarted.len()))
-                .next(format!("check its log: kvctl{} cluster logs --node {node}", global.flag()))
-        })?;
-        drop(progress);
-        if global.output == Format::Table {
-            output::line(format!("node {node} restarted"))?;
-        }
-        restarted.push(node);
-    }
+    let report = |node| match global.output {
+        Format::Table => output::line(format!("node {node} restarted")),
+        Format::Json | Format::Name => Ok(()),
+    };
+    let restarted = restart_all(global, command.timeout, report).await?;
     let seconds = began.elapsed().as_secs_f64();
     match global.output {
         Format::Json => output::json(&ClusterRestartOutput { restarted, seconds })?,
@@ -68,6 +55,31 @@ pub async fn run(global: &Global, command: Restart) -> CommandResult {
         Format::Table => {}
     }
     Ok(0)
+}
+
+/// Restarts the running nodes and returns them in that order. Calls `report` after each.
+pub(super) async fn restart_all(
+    global: &Global,
+    timeout: Duration,
+    report: impl Fn(NodeId) -> Result<(), Failure>,
+) -> Result<Vec<NodeId>, Failure> {
+    let supervisor = super::supervisor(global).await?;
+    let status = supervisor.status().await?;
+    let alive = status.nodes.iter().filter(|node| node.state.is_alive());
+    let alive = alive.map(|node| (node.node, node.is_ready())).collect();
+    let mut restarted = Vec::new();
+    for node in restart_order(alive, status.leader) {
+        let progress = Progress::spinner(format!("restarting node {node}"));
+        restart(&supervisor, node, timeout).await.map_err(|failure| {
+            failure
+                .next(format!("{} nodes were restarted before it", restarted.len()))
+                .next(format!("check its log: kvctl{} cluster logs --node {node}", global.flag()))
+        })?;
+        drop(progress);
+        report(node)?;
+        restarted.push(node);
+    }
+    Ok(restarted)
 }
 
 /// Sorts nodes, each given with its readiness. Nodes that are not ready come first: they may lack

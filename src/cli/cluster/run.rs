@@ -16,14 +16,15 @@ use tokio::process::Child;
 
 use super::up::warn_if_even;
 use crate::Global;
-use crate::env::variables;
+use crate::env::{file_variables, tls_files, variables};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Progress};
 use crate::subprocess;
+use crate::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
 use crate::units::parse_positive_duration;
 use kvraft_api::control::ClusterStatus;
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, Transport};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, TlsMode, Transport};
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
 /// Run a command with a temporary cluster
@@ -45,6 +46,9 @@ pub struct Run {
     /// Transport between nodes, and from clients to nodes
     #[arg(long, default_value = "unix", value_name = "unix|tcp")]
     pub transport: Transport,
+    /// Require TLS and client certificates on every TCP port
+    #[arg(long)]
+    pub tls: bool,
     /// Time limit for all nodes to become ready
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -58,6 +62,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
     warn_if_even(command.nodes);
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
     config.transport = command.transport;
+    config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     let cluster = TemporaryCluster::new(&config)?;
     let started = tokio::select! {
         started = cluster.start(command.nodes, command.timeout) => started,
@@ -135,12 +140,16 @@ fn spawn(
     command: &[OsString],
 ) -> Result<Child, Failure> {
     let endpoints: Vec<String> = status.nodes.iter().map(|node| node.client.to_string()).collect();
+    let tls = tls_files(status)?;
+    let mut variables = variables(status, tls.as_ref());
+    let names = [CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE];
+    variables.extend(file_variables(tls.as_ref(), names));
     let mut command = subprocess::command(command)?;
     command
         .env("KVRAFT_NAME", global.name.as_str())
         .env("KVRAFT_HOME", home.path())
         .env("KVRAFT_ENDPOINTS", endpoints.join(","))
-        .envs(variables(status).into_iter().map(|it| (it.name, it.value)));
+        .envs(variables.into_iter().map(|it| (it.name, it.value)));
     subprocess::spawn(command)
 }
 

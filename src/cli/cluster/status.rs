@@ -10,7 +10,8 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::{self, short_duration};
 use kvraft_api::control::{ClusterStatus, NodeState, Role, State};
-use kvraft_engine::config::{Address, Durability, SlowMotion};
+use kvraft_api::tls::cluster_mode;
+use kvraft_engine::config::{Address, ClusterDirectory, Durability, SlowMotion, TlsMode};
 
 /// Show the nodes: state, role, progress, endpoints
 ///
@@ -25,7 +26,7 @@ Examples:
 JSON fields: schema_version, name, cluster, directory, transport, durability, supervisor_pid,
 http_address, leader, term, ready (every node that should run is ready), health (ready, degraded:
 served by a majority, not-ready), foreground, since_millis, build, faults (active injected faults),
-slow, retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
+slow, tls, retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
 last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
 (member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,
 leader, first_index, last_index, durable_index, commit_index, applied_index, revision, keys,
@@ -44,12 +45,13 @@ pub async fn run(global: &Global, _: Status) -> CommandResult {
 
 /// Prints the status in the selected output format.
 pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
+    let tls = cluster_mode(&ClusterDirectory::at(&status.directory)?);
     match global.output {
         Format::Json => {
-            output::json(&ClusterStatusOutput { status, health: status.health().as_str() })
+            output::json(&ClusterStatusOutput { status, health: status.health().as_str(), tls })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
-        Format::Table => print_table(global, status),
+        Format::Table => print_table(global, status, tls),
     }
 }
 
@@ -58,20 +60,22 @@ struct ClusterStatusOutput<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
     health: &'static str,
+    tls: TlsMode,
 }
 
-fn print_table(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
+fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<(), Failure> {
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let leader = match status.leader {
         Some(leader) => format!("node {leader} leads in term {}", status.term),
         None => "no leader".to_owned(),
     };
     output::line(format!(
-        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}",
+        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}",
         status.name,
         status.nodes.len(),
         status.health(),
         status.transport.as_str(),
+        if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
         slow(status.slow),
     ))?;
@@ -85,8 +89,9 @@ fn print_table(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     }
     output::print_table(&mut table)?;
     output::line(format!(
-        "supervisor: pid {}, http://{}/metrics   directory: {}",
+        "supervisor: pid {}, {}://{}/metrics   directory: {}",
         status.supervisor_pid,
+        tls.scheme(),
         status.http_address,
         status.directory.display()
     ))?;

@@ -10,7 +10,8 @@ use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
 use kvraft_engine::config::{
-    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, Transport,
+    ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
+    Transport,
 };
 use kvraft_supervisor::launch::{
     self, LaunchError, PortList, Ports, RequestedSettings, StartOptions, Until,
@@ -29,6 +30,7 @@ Examples:
   kvctl cluster up                      five nodes
   kvctl cluster up -n 3 --name small
   kvctl cluster up -n 5 --transport tcp
+  kvctl cluster up --tls                with its own certificate authority
   kvctl cluster up --record             record for later: kvctl replay 3
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
   kvctl cluster up --client-port 2379   node 1 on etcd's default port, node 2 on 2380, …
@@ -47,6 +49,9 @@ pub struct Up {
     /// be lost
     #[arg(long, value_name = "fsync|fsync-drop-unsynced|none")]
     pub durability: Option<Durability>,
+    /// Require TLS and client certificates on every TCP port (for a new cluster)
+    #[arg(long)]
+    pub tls: bool,
     /// Record the Raft core of each node for `kvctl replay` (for a new cluster)
     #[arg(long)]
     pub record: bool,
@@ -96,6 +101,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
         record: command.record.then_some(true),
         slow: command.slow,
         log_format: command.log_format,
+        tls: command.tls.then_some(TlsMode::Require),
         ports: Ports {
             client: command.client_port,
             http: command.http_port,

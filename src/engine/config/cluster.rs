@@ -7,60 +7,20 @@
 //! start if they differ.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::Path;
-use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::file::{ConfigError, read_toml};
 use super::{ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage};
+use super::{TlsSettings, Transport};
 use kvraft_consensus::types::{ClusterId, NodeId};
 
 pub(super) mod version;
 
 /// Maximum number of nodes of a cluster. More on one machine are a mistake.
 pub const MAX_NODES: u32 = 31;
-
-/// Transport between the nodes and clients of one machine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Transport {
-    /// Unix sockets in the cluster's directory.
-    #[default]
-    Unix,
-    /// TCP on 127.0.0.1, on ports that the system assigns once.
-    Tcp,
-}
-
-impl Transport {
-    /// Name of the transport in the configuration file.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Transport::Unix => "unix",
-            Transport::Tcp => "tcp",
-        }
-    }
-}
-
-impl FromStr for Transport {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Transport, String> {
-        match text {
-            "unix" => Ok(Transport::Unix),
-            "tcp" => Ok(Transport::Tcp),
-            _ => Err(format!("`{text}` is not one of unix, tcp")),
-        }
-    }
-}
-
-impl fmt::Display for Transport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
 
 /// The contents of `cluster.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,6 +50,8 @@ pub struct ClusterConfig {
     pub storage: Storage,
     #[serde(default)]
     pub clients: super::clients::Clients,
+    #[serde(default)]
+    pub tls: TlsSettings,
     #[serde(default)]
     pub supervisor: Supervision,
     /// Settings of single nodes that differ from the cluster's, by node number.
@@ -204,6 +166,7 @@ impl ClusterConfig {
             timings: Timings::default(),
             storage: Storage::default(),
             clients: super::clients::Clients::default(),
+            tls: TlsSettings::default(),
             supervisor: Supervision::default(),
             node: BTreeMap::new(),
         }
@@ -311,6 +274,7 @@ impl ClusterConfig {
             None => "# lease_clock_error_millis = 10".to_owned(),
         };
         let clients = self.clients.to_commented_toml();
+        let tls = self.tls.to_commented_toml();
         let comment = version::comment();
         let it = &self.supervisor;
         let mut text = format!(
@@ -366,6 +330,8 @@ impl ClusterConfig {
              \n\
              {clients}\
              \n\
+             {tls}\
+             \n\
              [supervisor]\n\
              # A crashed node restarts at once, then after min; the delay doubles up to max.\n\
              backoff_min_millis = {}\n\
@@ -413,6 +379,7 @@ impl ClusterConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::TlsMode;
     use crate::config::file::parse_toml;
     use crate::quota::Quota;
 
@@ -428,6 +395,7 @@ mod tests {
         config.timings.lease_clock_error_millis = Some(7);
         config.log_format = LogFormat::Json;
         config.storage.quota = Quota::Off;
+        config.tls = TlsSettings { mode: TlsMode::Prefer, client_certificates: false };
         let own = Override { heartbeat_millis: Some(20), ..Override::default() };
         config.node.insert("3".into(), own);
         let text = config.to_commented_toml();

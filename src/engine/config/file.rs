@@ -45,10 +45,13 @@ impl ConfigError {
 
 /// Reads the TOML file at `path`.
 pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
+    parse_toml(path, &read_text(path)?)
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let file = fs::read(path).map_err(unreadable)?;
-    let text = text::decode(&file).map_err(|why| unreadable(why.into()))?;
-    parse_toml(path, &text)
+    text::decode(&file).map_err(|why| unreadable(why.into()))
 }
 
 /// Parses `text` as TOML. `path` is only used in errors.

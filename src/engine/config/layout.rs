@@ -12,6 +12,7 @@
 //!     ├── supervisor.log
 //!     ├── events.jsonl           history of events (older ones: events.1.jsonl)
 //!     ├── reserve                space for the small files above when the disk is full
+//!     ├── tls/                   certificates, if TLS is used
 //!     └── nodes/<id>/
 //!         ├── node.toml          settings of the node
 //!         ├── log/ snapshots/    its data
@@ -256,6 +257,11 @@ impl ClusterDirectory {
     /// Token that users of the console must present.
     pub fn console_token(&self) -> PathBuf {
         self.path.join("console.token")
+    }
+
+    /// Parent of the directories with certificates.
+    pub fn tls(&self) -> PathBuf {
+        self.path.join("tls")
     }
 
     /// History of events.

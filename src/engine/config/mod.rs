@@ -14,9 +14,11 @@ mod node_settings;
 mod peer_urls;
 mod slow_motion;
 mod storage;
+mod tls;
+mod transport;
 
 pub use address::{Address, AddressError};
-pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, Transport};
+pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings};
 pub use file::{ConfigError, create_file, parse_toml, read_toml, replace_file};
 pub use layout::{ClusterDirectory, ClusterName, Home, LayoutError, NodeDirectory};
 pub use log_format::LogFormat;
@@ -26,3 +28,5 @@ pub use node_settings::NodeSettings;
 pub use peer_urls::{PeerEndpoint, PeerUrl, PeerUrls};
 pub use slow_motion::SlowMotion;
 pub use storage::Storage;
+pub use tls::{NodeTls, TlsMode, TlsSettings};
+pub use transport::Transport;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::version;
 use super::file::{ConfigError, read_toml};
 use super::storage::KEEP_BYTES;
-use super::{Address, LogFormat, NodeSettings};
+use super::{Address, LogFormat, NodeSettings, NodeTls};
 use crate::quota::Quota;
 use crate::retention::Retention;
 use kvraft_consensus::types::{ClusterId, NodeId};
@@ -86,6 +86,9 @@ pub struct NodeConfig {
     /// released versions can read it.
     #[serde(default, skip_serializing_if = "super::clients::Clients::is_default")]
     pub clients: super::clients::Clients,
+    /// TLS on the node's TCP sockets. `None` turns it off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<NodeTls>,
     /// Addresses of other nodes by number, for a node that joins: it must reply to a leader that
     /// its log does not contain yet. An address in the log takes precedence.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -107,6 +110,9 @@ impl NodeConfig {
         }
         if !self.directory.is_absolute() {
             return Err("`directory` must be an absolute path".into());
+        }
+        if self.tls.as_ref().is_some_and(|tls| !tls.directory.is_absolute()) {
+            return Err("[tls]: `directory` must be an absolute path".into());
         }
         if !matches!(self.control, Address::Unix(_)) {
             return Err("`control` must be a Unix socket: its clients have full control".into());

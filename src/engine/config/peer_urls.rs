@@ -6,7 +6,7 @@
 //! Version 0.1 can only read addresses, so the second form is accepted only from version 5 of the
 //! state machine on.
 //!
-//! Peers do not use TLS: `https` is treated like `http`.
+//! The setting `[tls]` decides whether peers use TLS, so `https` is treated like `http`.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

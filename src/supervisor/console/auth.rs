@@ -113,8 +113,8 @@ pub(super) fn check_host(headers: &HeaderMap) -> Result<(), &'static str> {
 }
 
 /// Checks that the request comes from the console's own page or from no page at all.
-pub(super) fn check_origin(headers: &HeaderMap) -> Result<(), &'static str> {
-    let own = text(headers, &HOST).map(|host| format!("http://{host}"));
+pub(super) fn check_origin(headers: &HeaderMap, scheme: &str) -> Result<(), &'static str> {
+    let own = text(headers, &HOST).map(|host| format!("{scheme}://{host}"));
     if text(headers, &ORIGIN).is_some_and(|origin| Some(origin) != own) {
         return Err("a page from another origin may not use the console");
     }
@@ -156,7 +156,7 @@ mod tests {
         }
         assert!(check_host(&headers(&[])).is_err(), "no host at all");
         let with = |name, value| {
-            check_origin(&headers(&[(HOST, "127.0.0.1:4000"), (name, value)])).is_ok()
+            check_origin(&headers(&[(HOST, "127.0.0.1:4000"), (name, value)]), "http").is_ok()
         };
         assert!(with(ORIGIN, "http://127.0.0.1:4000"));
         for origin in ["http://evil.example", "http://127.0.0.1:4001", "https://127.0.0.1:4000"] {

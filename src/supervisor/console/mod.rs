@@ -47,7 +47,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde::Serialize;
 
 use super::daemon::Supervisor;
-use kvraft_api::observe::{ExtraRoutes, RouteBody};
+use kvraft_api::observe::{ExtraRoutes, RequestScheme, RouteBody};
 
 pub use auth::{Token, TokenError};
 
@@ -108,7 +108,8 @@ impl Console {
                 _ => not_allowed("GET, HEAD"),
             };
         }
-        if let Err(refusal) = auth::check_origin(request.headers()) {
+        let scheme = request.extensions().get().map_or("http", |RequestScheme(it)| it);
+        if let Err(refusal) = auth::check_origin(request.headers(), scheme) {
             return error_response(StatusCode::FORBIDDEN, refusal);
         }
         if path == "/proof" && method == Method::GET {

@@ -6,7 +6,7 @@ use super::ports::{self, Ports};
 use super::{LaunchError, failed, name_of};
 use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
-    Transport, create_file,
+    TlsMode, TlsSettings, Transport, create_file,
 };
 
 /// Requested settings. `None` keeps the setting of an existing cluster, and means the default for a
@@ -19,6 +19,7 @@ pub struct RequestedSettings {
     pub record: Option<bool>,
     pub slow: Option<SlowMotion>,
     pub log_format: Option<LogFormat>,
+    pub tls: Option<TlsMode>,
     /// Ports. They can also be changed for an existing cluster while it is down.
     pub ports: Ports,
 }
@@ -43,6 +44,7 @@ pub fn create(
         record: requested.record.unwrap_or(config.record),
         log_format: requested.log_format.unwrap_or(config.log_format),
         timings: Timings { slow, ..config.timings.clone() },
+        tls: TlsSettings { mode: requested.tls.unwrap_or(config.tls.mode), ..config.tls },
         ..config.clone()
     };
     directory.check_owner()?;
@@ -117,6 +119,10 @@ fn check_requested(
             directory.cluster_toml().display()
         );
         return differs("--log-format", existing.log_format.to_string(), format.to_string(), how);
+    }
+    if let Some(mode) = requested.tls.filter(|it| *it != existing.tls.mode) {
+        let how = format!("switch it with `kvctl cluster tls {mode} --name {name}`");
+        return differs("the TLS mode", existing.tls.mode.to_string(), mode.to_string(), how);
     }
     Ok(())
 }

@@ -25,6 +25,7 @@ use serde::Serialize;
 use super::alert_windows::shortened;
 use super::{MonitoringSettings, Sidecar};
 use kvraft_api::control::AlertWindows;
+use kvraft_api::tls::cluster_mode;
 use kvraft_engine::config::{ClusterDirectory, replace_file};
 
 /// Rules, alerts and dashboards of the project, as shipped.
@@ -55,10 +56,16 @@ scrape_configs:
     file_sd_configs: [{ files: [targets/supervisor.json], refresh_interval: 5s }]
 ";
 
+/// Settings that each job gets if the cluster uses TLS.
+const TLS_CONFIG: &str = "    scheme: https
+    tls_config: { ca_file: ../../tls/supervisor/ca.crt }
+";
+
 /// Paths of all files.
 #[derive(Clone, Debug)]
 pub struct MonitoringPaths {
     ops: PathBuf,
+    cluster: ClusterDirectory,
 }
 
 /// Scrape target in Prometheus' format.
@@ -84,7 +91,7 @@ pub struct Labels {
 
 impl MonitoringPaths {
     pub fn of(directory: &ClusterDirectory) -> MonitoringPaths {
-        MonitoringPaths { ops: directory.path().join("ops") }
+        MonitoringPaths { ops: directory.path().join("ops"), cluster: directory.clone() }
     }
 
     /// Returns the path among the program's arguments that identifies its process.
@@ -133,7 +140,9 @@ impl MonitoringPaths {
         };
         replace_file(&prometheus.join("rules.yml"), windows(RULES).as_bytes())?;
         replace_file(&prometheus.join("alerts.yml"), windows(ALERTS).as_bytes())?;
-        replace_file(&self.config(Sidecar::Prometheus), CONFIG.as_bytes())?;
+        let tls = if cluster_mode(&self.cluster).connects_with_tls() { TLS_CONFIG } else { "" };
+        let config = CONFIG.replace("    file_sd", &format!("{tls}    file_sd"));
+        replace_file(&self.config(Sidecar::Prometheus), config.as_bytes())?;
         for (name, dashboard) in DASHBOARDS {
             replace_file(&self.dashboards().join(name), dashboard.as_bytes())?;
         }

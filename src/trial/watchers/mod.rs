@@ -37,6 +37,7 @@ use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{TrialCheck, Unmet};
+use kvraft_api::tls::Credentials;
 use kvraft_consensus::types::{NodeId, Random, Revision};
 
 /// Number of watch clients per node.
@@ -112,6 +113,18 @@ impl Watchers {
         lane: u64,
         history_handle: &HistoryHandle,
     ) -> Watchers {
+        Watchers::start_with_tls(seed, prefix, keys, nodes, lane, history_handle, None)
+    }
+
+    pub(super) fn start_with_tls(
+        seed: u64,
+        prefix: &str,
+        keys: &Rc<RefCell<KeyPool>>,
+        nodes: &[NodeEndpoints],
+        lane: u64,
+        history_handle: &HistoryHandle,
+        tls: Option<&Credentials>,
+    ) -> Watchers {
         let (last, end) = watch::channel(None);
         let seen = Rc::new(RefCell::new(WatchObservations::default()));
         let watch_client = |number: u64| WatchClient {
@@ -122,6 +135,7 @@ impl Watchers {
             prefix: prefix.to_owned(),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
+            tls: tls.cloned(),
             history_handle: history_handle.clone(),
             seen: seen.clone(),
             end: end.clone(),

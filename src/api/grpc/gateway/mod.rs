@@ -78,7 +78,12 @@ pub struct Gateway {
 impl Gateway {
     /// True if a path belongs to the API itself, not to a server's own pages.
     pub fn is_api(path: &str) -> bool {
-        path == "/version" || paths::is_method(path) || HealthCheck::for_path(path).is_some()
+        paths::is_method(path) || Gateway::is_probe(path)
+    }
+
+    /// True for the version and the health checks, which reveal no data.
+    pub fn is_probe(path: &str) -> bool {
+        path == "/version" || HealthCheck::for_path(path).is_some()
     }
 
     /// Answers a request. If the client asks for a WebSocket, stores the task that serves it in

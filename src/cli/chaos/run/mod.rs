@@ -21,6 +21,7 @@ use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
 use kvraft_api::control::SupervisorClient;
+use kvraft_api::tls::cluster_credentials;
 use kvraft_checker::judge::SubjectVerdict;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
@@ -216,6 +217,7 @@ async fn run_scenario(
     let supervisor = directory.supervisor_address();
     let status = SupervisorClient::connect(&supervisor).await?.status().await?;
     let nodes = NodeEndpoints::running(&status);
+    let tls = cluster_credentials(directory)?;
     let workload = workload(&scenario);
     workload.validate().map_err(Failure::usage)?;
     let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
@@ -226,7 +228,8 @@ async fn run_scenario(
     let history_handle = HistoryHandle::start(lanes, Some(Box::new(history) as Box<dyn Write>));
     let prefix = format!("scenario/{}/", history_handle.began_unix_millis());
     let monitor = LeaderMonitor::start(&supervisor, &history_handle);
-    let load = LoadGenerator::start(&workload, seed, &prefix, &nodes, &history_handle);
+    let load =
+        LoadGenerator::start_with_tls(&workload, seed, &prefix, &nodes, &history_handle, tls);
     let mut runner =
         LiveScenarioRunner::start(&scenario, &supervisor, command.yes, &history_handle).await?;
     let mut events = Vec::new();

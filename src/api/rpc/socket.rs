@@ -1,0 +1,99 @@
+//! Byte stream below a connection, shared by its reading and its writing half.
+
+use std::cell::RefCell;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use super::Stream;
+use crate::tls::{Credentials, MaybeTlsStream, Protocol, RemoteCertificate};
+
+/// Stream of one connection, with or without TLS.
+#[derive(Debug)]
+pub struct Socket(Inner);
+
+#[derive(Debug)]
+enum Inner {
+    Plain(Stream),
+    Tls(RefCell<MaybeTlsStream>),
+}
+
+impl From<Stream> for Socket {
+    fn from(stream: Stream) -> Socket {
+        Socket(Inner::Plain(stream))
+    }
+}
+
+impl From<MaybeTlsStream> for Socket {
+    fn from(stream: MaybeTlsStream) -> Socket {
+        Socket(Inner::Tls(RefCell::new(stream)))
+    }
+}
+
+impl Socket {
+    /// Starts TLS on a new TCP connection if there are `credentials`. The server must have a
+    /// certificate for `host` or, without one, for its IP address.
+    pub async fn client(
+        stream: Stream,
+        credentials: Option<&Credentials>,
+        host: Option<&str>,
+    ) -> io::Result<Socket> {
+        match (stream, credentials) {
+            (Stream::Tcp(stream), Some(credentials)) => {
+                let ip = stream.peer_addr()?.ip().to_string();
+                let host = host.unwrap_or(&ip);
+                Ok(credentials.connect(stream, host, Protocol::CapnProto).await?.into())
+            }
+            (stream, _) => Ok(stream.into()),
+        }
+    }
+
+    /// Returns the certificate of the other end, if it has presented one.
+    pub fn remote(&self) -> Option<Arc<RemoteCertificate>> {
+        match &self.0 {
+            Inner::Plain(_) => None,
+            Inner::Tls(stream) => stream.borrow().remote(),
+        }
+    }
+
+    pub(super) fn poll_read(&self, cx: &mut Context<'_>, to: &mut [u8]) -> Poll<io::Result<usize>> {
+        match &self.0 {
+            Inner::Plain(stream) => loop {
+                ready!(stream.poll_read_ready(cx))?;
+                match stream.try_read(to) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    other => return Poll::Ready(other),
+                }
+            },
+            Inner::Tls(stream) => {
+                let mut to = ReadBuf::new(to);
+                ready!(Pin::new(&mut *stream.borrow_mut()).poll_read(cx, &mut to))?;
+                Poll::Ready(Ok(to.filled().len()))
+            }
+        }
+    }
+
+    pub(super) fn poll_write(&self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match &self.0 {
+            Inner::Plain(stream) => loop {
+                ready!(stream.poll_write_ready(cx))?;
+                match stream.try_write(bytes) {
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                    other => return Poll::Ready(other),
+                }
+            },
+            Inner::Tls(stream) => Pin::new(&mut *stream.borrow_mut()).poll_write(cx, bytes),
+        }
+    }
+
+    /// Writes the records that TLS has encrypted and the kernel has not taken yet.
+    pub(super) fn poll_flush(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &self.0 {
+            Inner::Plain(_) => Poll::Ready(Ok(())),
+            Inner::Tls(stream) => Pin::new(&mut *stream.borrow_mut()).poll_flush(cx),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! TCP connection with or without TLS.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+
+use super::{RemoteCertificate, explain};
+
+/// TCP connection with or without TLS. Writes must be flushed.
+#[derive(Debug)]
+pub struct MaybeTlsStream {
+    inner: Inner,
+    remote: Option<Arc<RemoteCertificate>>,
+}
+
+#[derive(Debug)]
+enum Inner {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl MaybeTlsStream {
+    pub(super) fn plain(stream: TcpStream) -> MaybeTlsStream {
+        MaybeTlsStream { inner: Inner::Plain(stream), remote: None }
+    }
+
+    pub(super) fn tls(
+        stream: TlsStream<TcpStream>,
+        remote: Option<Arc<RemoteCertificate>>,
+    ) -> MaybeTlsStream {
+        MaybeTlsStream { inner: Inner::Tls(Box::new(stream)), remote }
+    }
+
+    pub fn is_tls(&self) -> bool {
+        matches!(self.inner, Inner::Tls(_))
+    }
+
+    /// Scheme of a URL for this connection.
+    pub fn scheme(&self) -> &'static str {
+        if self.is_tls() { "https" } else { "http" }
+    }
+
+    /// Returns the certificate of the other end, if it has presented one.
+    pub fn remote(&self) -> Option<Arc<RemoteCertificate>> {
+        self.remote.clone()
+    }
+
+    /// True if the handshake has settled on HTTP/2.
+    pub fn is_http2(&self) -> bool {
+        matches!(&self.inner, Inner::Tls(it) if it.get_ref().1.alpn_protocol() == Some(b"h2"))
+    }
+
+    /// Waits until an HTTP/2 server has sent its settings. With TLS 1.3, a client learns only then
+    /// whether its certificate was accepted, and a write that it sent earlier would be in doubt.
+    pub async fn confirm(&mut self) -> io::Result<()> {
+        match &mut self.inner {
+            Inner::Tls(stream) => stream.fill_buf().await.map(drop).map_err(explain::io_error),
+            Inner::Plain(_) => Ok(()),
+        }
+    }
+
+    fn writer(self: Pin<&mut Self>) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        match &mut self.get_mut().inner {
+            Inner::Plain(stream) => Pin::new(stream),
+            Inner::Tls(stream) => Pin::new(stream),
+        }
+    }
+}
+
+impl AsyncRead for MaybeTlsStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let stream = match &mut self.get_mut().inner {
+            Inner::Plain(stream) => return Pin::new(stream).poll_read(cx, buffer),
+            Inner::Tls(stream) => stream,
+        };
+        Poll::Ready(match ready!(Pin::new(stream).poll_read(cx, buffer)) {
+            // A killed process sends no close_notify. Every protocol here frames its messages and
+            // notices a truncation itself.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+            other => other.map_err(explain::io_error),
+        })
+    }
+}
+
+impl AsyncWrite for MaybeTlsStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_shutdown(cx)
+    }
+}

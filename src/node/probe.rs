@@ -1,0 +1,52 @@
+//! The node as its HTTP server sees it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::metrics::{MetricSources, NodeMetrics};
+use super::peer_server::PeerServer;
+use super::peers::Peers;
+use super::status::NodeView;
+use super::watch_metrics::WatchMetrics;
+use kvraft_api::grpc::watch::Hub;
+use kvraft_api::observe::{ProbeSource, TlsMetrics};
+use kvraft_api::rpc::ServerCounters;
+use kvraft_engine::quota::Quota;
+use kvraft_engine::storage::Disk;
+
+/// Data sources of `/metrics` and `/ready`.
+pub(crate) struct NodeProbe<D: Disk> {
+    pub view: Rc<NodeView<D>>,
+    pub metrics: Rc<NodeMetrics>,
+    pub peers: Rc<RefCell<Peers>>,
+    pub peer_server: Rc<PeerServer>,
+    pub hub: Rc<Hub>,
+    pub watch_metrics: WatchMetrics,
+    pub tls_metrics: TlsMetrics,
+    pub sockets: Vec<(&'static str, Rc<ServerCounters>)>,
+}
+
+impl<D: Disk> ProbeSource for NodeProbe<D> {
+    fn refresh(&self) {
+        let status = self.view.status();
+        self.metrics.refresh(&MetricSources {
+            now: self.view.clock.now(),
+            ready: self.view.readiness(&status).is_ok(),
+            status: &status,
+            quota: match self.view.config.quota {
+                Quota::Bytes(bytes) => Some(bytes),
+                Quota::Off => None,
+            },
+            peers: &self.peers.borrow(),
+            received: &self.peer_server.received(),
+            refused_batches: self.peer_server.refused(),
+            sockets: &self.sockets,
+        });
+        self.watch_metrics.refresh(&self.hub.figures());
+        self.tls_metrics.refresh();
+    }
+
+    fn ready(&self) -> Result<(), String> {
+        self.view.readiness(&self.view.status())
+    }
+}
