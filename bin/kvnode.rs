@@ -22,13 +22,14 @@ Examples:
       leader to send it the missing data.
   kvnode run --config nodes/1/node.toml
       Runs the node until SIGTERM or SIGINT. It logs to node.log in its directory; KVRAFT_LOG
-      sets the log filter (such as `debug`).
+      sets the log filter (such as `debug`). The node restricts itself to its own files and
+      ports, unless KVRAFT_SANDBOX is `off`.
 
 Exit codes:
   0   stopped on request
   1   failed; the reason is the last line of node.log
   2   usage error
-  78  the configuration or the log cannot be used; a restart will not help";
+  78  the configuration, a certificate file or the log cannot be used; a restart will not help";
 
 /// One node of a kvraft cluster. Usually kvsupd starts it.
 #[derive(Parser)]
@@ -87,7 +88,7 @@ fn execute(command: Command) -> Result<(), Failure> {
         Command::Run { config } => {
             let config = NodeConfig::read(&config)?;
             export_former_paths(&config);
-            Ok(node::run(config)?)
+            Ok(node::run_in_sandbox(config)?)
         }
     }
 }

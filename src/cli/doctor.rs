@@ -12,11 +12,12 @@ use serde::Serialize;
 use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
-use super::units::{short_duration, short_size};
+use super::units::{short_duration, short_size, unix_millis};
 use kvraft_api::control::SupervisorClient;
 use kvraft_engine::config::{ClusterDirectory, Home};
-use kvraft_supervisor::leak_check;
+use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
 use kvraft_supervisor::spawn::program;
+use kvraft_supervisor::{certificates, leak_check};
 
 /// Number of open files that a node with many clients may need.
 const MIN_OPEN_FILES: u64 = 1_024;
@@ -28,12 +29,14 @@ const FREE_FAIL: u64 = 350 << 20;
 const SYNC_SAMPLES: usize = 20;
 /// Median sync time above which every write of the cluster is slow.
 const SYNC_WARN: Duration = Duration::from_millis(20);
+/// Remaining validity below which a certificate is reported, as in the alert.
+const EXPIRY_WARN: Duration = Duration::from_hours(14 * 24);
 /// Maximum length of a Unix socket's path in the kernel.
 const MAX_SOCKET_PATH_BYTES: usize = 107;
 /// Magic numbers of `tmpfs` and `ramfs` in statfs.
 const MEMORY_FILE_SYSTEMS: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// Check this machine: limits, disk, fsync, sockets, kernel, programs, leftovers
+/// Check this machine: limits, disk, fsync, sockets, kernel, programs, certificates, leftovers
 ///
 /// Exits with 1 if a check fails, but not for warnings.
 #[derive(Debug, clap::Args)]
@@ -95,7 +98,7 @@ struct DoctorOutput {
 pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
     let home = Home::from_environment()?;
     let progress = Progress::spinner("running checks");
-    let mut checks = vec![check_programs(), check_open_files(), check_pidfd()];
+    let mut checks = vec![check_programs(), check_open_files(), check_pidfd(), check_sandbox()];
     checks.push(check_home(&home));
     match existing_ancestor(home.path()) {
         Some(dir) => {
@@ -109,6 +112,7 @@ pub async fn run(global: &Global, _: &Doctor) -> CommandResult {
         )),
     }
     checks.push(check_socket_path(&home.cluster(&global.name)));
+    checks.extend(check_certificates(global, &home.cluster(&global.name)));
     checks.extend(check_leftovers(&home).await);
     drop(progress);
     let failed = checks.iter().filter(|check| check.verdict == CheckStatus::Fail).count();
@@ -186,6 +190,49 @@ fn check_pidfd() -> DoctorCheck {
             "the supervisor needs Linux 5.3 or later, without a filter on pidfd_open",
         ),
     }
+}
+
+fn check_sandbox() -> DoctorCheck {
+    const NAME: &str = "sandbox";
+    match sandbox::support() {
+        SandboxSupport::Full => {
+            DoctorCheck::ok(NAME, "Landlock restricts files, ports and signals")
+        }
+        SandboxSupport::Partial => {
+            DoctorCheck::ok(NAME, "Landlock restricts files; the rest needs Linux 6.12")
+        }
+        SandboxSupport::Unavailable => DoctorCheck::warn(
+            NAME,
+            "nodes can reach all your files, because Landlock is not available",
+            "use Linux 5.13 or later, with landlock in the boot parameter lsm=",
+        ),
+        SandboxSupport::TurnedOff => {
+            DoctorCheck::warn(NAME, "it is turned off", format!("unset {SANDBOX_VARIABLE}"))
+        }
+    }
+}
+
+/// Checks the installed certificates of the selected cluster, if it has any.
+fn check_certificates(global: &Global, directory: &ClusterDirectory) -> Option<DoctorCheck> {
+    const NAME: &str = "certificates";
+    let advice = format!("see kvctl{0} certs list, and kvctl{0} certs rotate", global.flag());
+    let mut rows = match certificates::list(directory) {
+        Ok(rows) => rows,
+        Err(error) => return Some(DoctorCheck::fail(NAME, error.to_string(), advice)),
+    };
+    rows.retain(|it| {
+        it.status == "authority" || (it.directory.is_some() && it.status != "revoked")
+    });
+    if let Some((name, why)) = rows.iter().find_map(|it| Some((&it.name, it.problem.as_ref()?))) {
+        return Some(DoctorCheck::warn(NAME, format!("{name}: {why}"), advice));
+    }
+    let first = rows.iter().min_by_key(|it| it.expires_millis)?;
+    let left = Duration::from_millis(first.expires_millis?.saturating_sub(unix_millis()));
+    let finding = format!("the first to expire is {}, in {}", first.name, short_duration(left));
+    Some(match left < EXPIRY_WARN {
+        true => DoctorCheck::warn(NAME, finding, advice),
+        false => DoctorCheck::ok(NAME, finding),
+    })
 }
 
 fn check_home(home: &Home) -> DoctorCheck {

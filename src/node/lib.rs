@@ -65,6 +65,7 @@ pub mod recorder;
 #[cfg(feature = "otel")]
 pub mod request_tracing;
 mod run;
+pub mod sandbox;
 pub mod send_queue;
 pub mod sender;
 pub mod shutdown;
@@ -78,7 +79,7 @@ pub use directory_lock::{DirectoryLock, LockError};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use log_file::LogFile;
-pub use run::run;
+pub use run::{run, run_in_sandbox};
 
 #[cfg(test)]
 mod tests;

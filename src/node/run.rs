@@ -32,7 +32,7 @@ use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::NodeSecurity;
 use super::watch_metrics::WatchMetrics;
-use super::{DirectoryLock, LogFile, NodeError};
+use super::{DirectoryLock, LogFile, NodeError, sandbox};
 use kvraft_api::control::{ServedRequests, unix_millis};
 use kvraft_api::grpc::watch::{Hub, HubOptions};
 use kvraft_api::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
@@ -75,6 +75,16 @@ const MAX_OPERATORS: usize = 32;
 
 /// Runs the node that `config` describes until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {
+    run_after(config, |_| {})
+}
+
+/// Same as [`run`], but first [restricts](sandbox) the calling thread for good.
+pub fn run_in_sandbox(config: NodeConfig) -> Result<(), NodeError> {
+    run_after(config, sandbox::enter)
+}
+
+/// Calls `prepare` once the log is open, and before any other thread starts.
+fn run_after(config: NodeConfig, prepare: fn(&NodeConfig)) -> Result<(), NodeError> {
     let _lock = DirectoryLock::take(&config.directory)?;
     let context = start_log(&config)?;
     tracing::info!(target: LOG_TARGET,
@@ -83,6 +93,7 @@ pub fn run(config: NodeConfig) -> Result<(), NodeError> {
         durability = config.durability.as_str(),
         "kvnode {VERSION} is starting"
     );
+    prepare(&config);
     if let Some(error) = config.lease_clock_error_millis {
         tracing::info!(
             target: LOG_TARGET,
