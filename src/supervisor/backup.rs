@@ -275,7 +275,7 @@ pub fn restore(
         return Err(BackupError::Occupied { path: directory.path().to_owned() });
     }
     config.validate().map_err(|message| ConfigError::wrong(&directory.cluster_toml(), message))?;
-    progress(format!("reading and checking {}", path.display()));
+    progress("reading and checking the snapshot".to_owned());
     let info = inspect(path)?;
     let mut make = |staging: &ClusterDirectory| {
         write_files(&directory, staging, config, path, &info, progress)

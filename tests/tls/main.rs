@@ -5,6 +5,7 @@ mod kvctl_home;
 mod tls_cluster;
 
 mod authority;
+mod backups;
 mod bad_input;
 mod clients;
 mod peers;

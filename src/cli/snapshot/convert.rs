@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::save::{persist, refuse_to_overwrite, temp_file_beside};
+use super::source::{Decryption, Source};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
@@ -32,12 +33,14 @@ pub struct Convert {
     /// Snapshot written by `snapshot save`
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// New file for etcd
+    /// New file for etcd, which is not encrypted
     #[arg(value_name = "ETCD-FILE")]
     pub to: PathBuf,
     /// Replace an existing file
     #[arg(long)]
     pub force: bool,
+    #[command(flatten)]
+    pub decryption: Decryption,
 }
 
 /// JSON output of the command.
@@ -63,11 +66,11 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     let write_failure = |error: std::io::Error| {
         Failure::failed(format!("cannot write {}: {error}", path.display()))
     };
+    let source = Source::open(&command.file, &command.decryption)?;
     let mut interrupt = Interrupt::new()?;
     // The file is deleted unless it gets its final name, even after Ctrl-C.
     let file = temp_file_beside(path)?;
-    let (source, output) =
-        (command.file.clone(), file.as_file().try_clone().map_err(write_failure)?);
+    let output = file.as_file().try_clone().map_err(write_failure)?;
     let progress = Progress::spinner("converting the snapshot");
     let work = tokio::task::spawn_blocking(move || convert(&source, output));
     let converted = tokio::select! {
@@ -95,13 +98,13 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     Ok(0)
 }
 
-/// Reads the snapshot at `source` and writes it in etcd's format. The inner error is that of the
+/// Reads `source` and writes it in etcd's format. The inner error is that of the
 /// output.
 fn convert(
-    source: &Path,
+    source: &Source,
     mut output: File,
 ) -> Result<std::io::Result<ConversionSummary>, BackupError> {
-    let (facts, machine) = backup::load(source)?;
+    let (facts, machine) = source.read(backup::load)?;
     let written = etcd_database::write(&machine, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));
     let (revision, keys, leases) = (facts.revision, facts.keys, machine.leases());

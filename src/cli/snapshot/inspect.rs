@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::source::{Decryption, Source};
 use crate::Global;
 use crate::failure::CommandResult;
 use crate::output::{self, Format, format_ids};
@@ -25,6 +26,8 @@ pub struct Inspect {
     /// Snapshot to inspect
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
+    #[command(flatten)]
+    pub decryption: Decryption,
 }
 
 /// JSON output of the command.
@@ -36,7 +39,7 @@ struct SnapshotInspectOutput<'a> {
 }
 
 pub fn run(global: &Global, command: &Inspect) -> CommandResult {
-    let facts = backup::inspect(&command.file)?;
+    let facts = Source::open(&command.file, &command.decryption)?.read(backup::inspect)?;
     match global.output {
         Format::Json => {
             output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?

@@ -1,10 +1,12 @@
 //! `kvctl snapshot`: the whole state as of one log entry, in one file.
 
 mod convert;
+mod encryption;
 mod inspect;
 mod now;
 mod restore;
 pub(super) mod save;
+mod source;
 
 use super::Global;
 use super::failure::{CommandResult, Failure};

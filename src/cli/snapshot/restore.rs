@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::source::{Decryption, Source};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster};
 use kvraft_api::control::ClusterStatus;
-use kvraft_engine::config::{ClusterConfig, Durability, Home, MAX_NODES, Transport};
+use kvraft_engine::config::{ClusterConfig, Durability, Home, MAX_NODES, TlsMode, Transport};
 use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 
@@ -41,12 +42,17 @@ pub struct Restore {
     /// Durability of writes; with anything but fsync, acknowledged writes can be lost
     #[arg(long, value_name = "fsync|fsync-drop-unsynced|none", default_value = "fsync")]
     pub durability: Durability,
+    /// Require TLS and client certificates on every TCP port
+    #[arg(long)]
+    pub tls: bool,
     /// Create the cluster without starting it; `cluster up` starts it
     #[arg(long)]
     pub no_start: bool,
     /// Time limit for all nodes to become ready
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    #[command(flatten)]
+    pub decryption: Decryption,
 }
 
 /// JSON output of the command.
@@ -63,10 +69,12 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     let home = Home::from_environment()?;
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
     (config.transport, config.durability) = (command.transport, command.durability);
+    config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
+    let source = Source::open(&command.file, &command.decryption)?;
     let progress = Progress::spinner("restoring");
     let mut on_progress = |what: String| progress.message(what);
-    let restored = backup::restore(&home, &config, &command.file, &mut on_progress);
-    drop(progress);
+    let restored = source.read(|path| backup::restore(&home, &config, path, &mut on_progress));
+    drop((progress, source));
     let facts = restored.map_err(|error| explain(global, error))?;
     cluster::warn_if_even(config.nodes);
     if !command.no_start {

@@ -19,6 +19,8 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
+use super::encryption::Encryptor;
+use super::source::read_passphrase;
 use crate::connection::{self, ConnectOptions};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
@@ -49,6 +51,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 Examples:
   kvctl snapshot save backup.snap
   kvctl snapshot save backup.snap --node 3 --force
+  kvctl snapshot save backup.snap --passphrase-file secret.txt
   kvctl snapshot restore backup.snap --name new
 
 JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
@@ -63,6 +66,9 @@ pub struct Save {
     /// Replace an existing file
     #[arg(long)]
     pub force: bool,
+    /// Encrypt the snapshot with the passphrase in the first line of this file
+    #[arg(long, value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
     /// Time limit for taking the snapshot; copying it may take longer
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -83,9 +89,10 @@ struct SnapshotSaveOutput {
 pub async fn run(global: &Global, command: Save) -> CommandResult {
     let began = Instant::now();
     refuse_to_overwrite(&command.file, command.force)?;
+    let passphrase = command.passphrase_file.as_deref().map(read_passphrase).transpose()?;
     let mut interrupt = Interrupt::new()?;
     let printed = tokio::select! {
-        saved = save(global, &command, began) => saved?,
+        saved = save(global, &command, passphrase.as_deref(), began) => saved?,
         () = interrupt.wait() => {
             let text = format!("interrupted: {} was not written", command.file.display());
             return Err(Failure::new(Exit::Interrupted, text));
@@ -118,11 +125,12 @@ pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failur
 async fn save(
     global: &Global,
     command: &Save,
+    passphrase: Option<&str>,
     began: Instant,
 ) -> Result<SnapshotSaveOutput, Failure> {
     let deadline = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
-    let mut file = temp_file_beside(&command.file)?;
+    let file = temp_file_beside(&command.file)?;
     let progress = Progress::spinner("reading the newest revision");
     let revision = newest_revision(global, command.timeout).await?;
     progress.message("waiting for an up-to-date node");
@@ -142,7 +150,7 @@ async fn save(
         }
     }
     drop(progress);
-    let facts = copy(&client, &status, &mut file).await?;
+    let facts = copy(&client, &status, file.as_file(), passphrase).await?;
     persist(file, &command.file, command.force)?;
     let SnapshotDescription { index, term, bytes } = facts;
     let seconds = began.elapsed().as_secs_f64();
@@ -217,7 +225,8 @@ pub(crate) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
 async fn copy(
     client: &NodeClient,
     status: &NodeStatus,
-    file: &mut NamedTempFile,
+    mut file: &File,
+    passphrase: Option<&str>,
 ) -> Result<SnapshotDescription, Failure> {
     let (snapshot, facts) = client.open_snapshot().await?;
     if facts.index < status.applied_index {
@@ -232,6 +241,8 @@ async fn copy(
     };
     let unwritable =
         |error: io::Error| Failure::failed(format!("cannot write the snapshot: {error}"));
+    let encryptor = passphrase.map(|passphrase| Encryptor::new(passphrase, file));
+    let mut encryptor = encryptor.transpose().map_err(unwritable)?;
     let mut check = SnapshotVerifier::default();
     let mut offset = 0;
     while offset < facts.bytes {
@@ -240,12 +251,16 @@ async fn copy(
             return Err(damaged(format!("it ends after {offset} bytes")));
         }
         check.push(&chunk, &mut |_| Ok(())).map_err(damaged)?;
-        file.write_all(&chunk).map_err(unwritable)?;
+        match &mut encryptor {
+            Some(encryptor) => encryptor.push(&chunk).map_err(unwritable)?,
+            None => file.write_all(&chunk).map_err(unwritable)?,
+        }
         offset += chunk.len() as u64;
         progress.position(offset);
     }
     check.finish().map_err(damaged)?;
-    file.as_file().sync_all().map_err(unwritable)?;
+    encryptor.map_or(Ok(()), Encryptor::finish).map_err(unwritable)?;
+    file.sync_all().map_err(unwritable)?;
     Ok(facts)
 }
 

@@ -1,0 +1,95 @@
+//! Backup that a command reads, and the passphrase of an encrypted one.
+
+use std::fs::File;
+use std::io::Read;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+
+use super::encryption::{MAGIC, decrypt};
+use crate::failure::Failure;
+use crate::output::{self, Progress};
+use kvraft_supervisor::backup::BackupError;
+
+/// Number of bytes that are read of a file with a passphrase.
+const MAX_PASSPHRASE_BYTES: u64 = 4096;
+
+/// Returns the first line of the file at `path`.
+pub fn read_passphrase(path: &Path) -> Result<String, Failure> {
+    let wrong = |why: String| Failure::usage(format!("{}: {why}", path.display()));
+    let mut bytes = Vec::new();
+    let read =
+        File::open(path).and_then(|it| it.take(MAX_PASSPHRASE_BYTES).read_to_end(&mut bytes));
+    if read.map_err(|error| wrong(error.to_string()))? as u64 == MAX_PASSPHRASE_BYTES {
+        return Err(wrong("the file is too large for a passphrase".to_owned()));
+    }
+    let text = kvraft_text::decode(&bytes).map_err(|why| wrong(why.to_string()))?;
+    let line = text.lines().next().filter(|line| !line.trim().is_empty());
+    line.map(str::to_owned).ok_or_else(|| wrong("its first line has no passphrase".to_owned()))
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Decryption {
+    /// File whose first line is the passphrase of an encrypted snapshot
+    #[arg(long, value_name = "FILE")]
+    pub passphrase_file: Option<PathBuf>,
+}
+
+/// Snapshot that can be read without a passphrase.
+pub struct Source {
+    given: PathBuf,
+    /// Decrypted copy. It is only in memory, where the state must fit anyway.
+    decrypted: Option<File>,
+}
+
+impl Source {
+    pub fn open(path: &Path, decryption: &Decryption) -> Result<Source, Failure> {
+        let (given, name) = (path.to_owned(), path.display());
+        let (file, passphrase) = match (open_encrypted(path), &decryption.passphrase_file) {
+            (Some(file), Some(passphrase)) => (file, read_passphrase(passphrase)?),
+            (Some(_), None) => {
+                let failure = Failure::usage(format!("{name} is encrypted"));
+                return Err(failure.next("name the file with its passphrase: --passphrase-file"));
+            }
+            (None, passphrase) => {
+                if passphrase.is_some() && path.is_file() {
+                    output::warn(format!("{name} is not encrypted"));
+                }
+                return Ok(Source { given, decrypted: None });
+            }
+        };
+        let _progress = Progress::spinner("decrypting");
+        let copy = || -> std::io::Result<File> {
+            let decrypted = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
+            decrypt(&passphrase, file, &decrypted).map(|()| decrypted)
+        };
+        let failed = |error| Failure::failed(format!("cannot decrypt {name}: {error}"));
+        Ok(Source { given, decrypted: Some(copy().map_err(failed)?) })
+    }
+
+    /// Calls `read` with a path of the snapshot. Its errors name the file that the user gave.
+    pub fn read<T>(
+        &self,
+        read: impl FnOnce(&Path) -> Result<T, BackupError>,
+    ) -> Result<T, BackupError> {
+        let Some(decrypted) = &self.decrypted else { return read(&self.given) };
+        read(Path::new(&format!("/proc/self/fd/{}", decrypted.as_raw_fd()))).map_err(
+            |it| match it {
+                BackupError::Damaged { what, .. } => {
+                    BackupError::Damaged { path: self.given.clone(), what }
+                }
+                other => other,
+            },
+        )
+    }
+}
+
+/// Returns the file, positioned after its magic, if it is encrypted.
+fn open_encrypted(path: &Path) -> Option<File> {
+    // Reading from a pipe would take bytes away from its next reader.
+    let mut file = path.is_file().then(|| File::open(path).ok())??;
+    let mut magic = [0; MAGIC.len()];
+    file.read_exact(&mut magic).ok()?;
+    (magic == MAGIC).then_some(file)
+}
