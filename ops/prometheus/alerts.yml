@@ -393,6 +393,37 @@ groups:
             {{ $value | humanizePercentage }} of its file descriptor limit.
           runbook: ops/runbooks/file-descriptors.md
 
+  - name: kvraft.certificates
+    rules:
+      # The supervisor renews a certificate of one year four months early. So this fires only if
+      # renewal fails, for short-lived certificates, and for those that the user supplies.
+      - alert: KvraftCertificateExpiring
+        expr: |
+          min by (cluster, job, node, certificate) (kvraft_tls_certificate_expiry_timestamp_seconds)
+            - time() < 14 * 86400
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: A certificate in cluster {{ $labels.cluster }} expires within two weeks.
+          description: >-
+            The certificate{{ if eq $labels.certificate "ca" }} of the authority{{ end }} of
+            {{ with $labels.node }}node {{ . }}{{ else }}the supervisor{{ end }} has
+            {{ $value | humanizeDuration }} left.
+          runbook: ops/runbooks/certificates.md
+
+      - alert: KvraftCertificateFilesUnusable
+        expr: max by (cluster, job, node) (kvraft_tls_files_unusable) == 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Certificate files in cluster {{ $labels.cluster }} cannot be used.
+          description: >-
+            {{ with $labels.node }}Node {{ . }}{{ else }}The supervisor{{ end }} still uses their
+            earlier contents, and may fail at its next start.
+          runbook: ops/runbooks/certificates.md
+
   - name: kvraft.chaos
     rules:
       # Grouped by kind, so a fault with two kinds appears twice. Drills use the kind `hidden`.

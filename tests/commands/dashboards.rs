@@ -101,7 +101,9 @@ impl Drop for KillOnDrop {
 
 /// Starts a cluster with Prometheus, and waits until all targets are scraped.
 fn monitored_cluster() -> (Home, Prometheus) {
-    let home = Home::with(3);
+    let home = Home::new();
+    // Some panels have data only with TLS.
+    home.ok(&["cluster", "up", "-n", "3", "--tls"]);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
     let prometheus = Prometheus::of_cluster(&home);
     wait_until("Prometheus does not scrape every target", || prometheus.healthy().len() == 4);
