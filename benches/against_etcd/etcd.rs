@@ -12,6 +12,7 @@ use kvraft::retention::Retention;
 use tokio::task::JoinSet;
 
 use crate::grpc::{self, Connection};
+use crate::network;
 use crate::system::System;
 
 /// Maximum time to wait for a cluster that should be working.
@@ -170,7 +171,8 @@ impl Etcd {
         let directory = tempfile::Builder::new().prefix("etcd-").tempdir_in(parent_dir)?;
         let ports = free_ports(2 * members)?;
         let (peers, clients) = ports.split_at(members);
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        let scheme = if network::credentials().is_some() { "https" } else { "http" };
+        let url = |port: u16| format!("{scheme}://127.0.0.1:{port}");
         let initial_cluster: Vec<String> =
             (0..members).map(|n| format!("m{n}={}", url(peers[n]))).collect();
         let began = Instant::now();
@@ -191,8 +193,8 @@ impl Etcd {
                 ("--logger", "zap"),
             ];
             let arguments = arguments.iter().chain(extra_options);
-            let arguments: Vec<String> =
-                arguments.flat_map(|(a, b)| [a.to_string(), b.to_string()]).collect();
+            let arguments = arguments.flat_map(|(a, b)| [a.to_string(), b.to_string()]);
+            let arguments: Vec<String> = arguments.chain(network::etcd_options()).collect();
             let process = spawn(&arguments, directory.path())?;
             running.push(Member { arguments, client_port: clients[n], process });
         }

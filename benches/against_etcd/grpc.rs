@@ -18,8 +18,11 @@ use kvraft::grpc::Unvectored;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
+use kvraft::tls::Protocol;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+use crate::network;
 use crate::system::CompareAndSwap;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -65,19 +68,31 @@ pub async fn connections(
     Ok(connections)
 }
 
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> Result<SendRequest<Bytes>> {
+    let (requests, connection) = h2::client::Builder::new()
+        .initial_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .handshake(Unvectored(stream))
+        .await?;
+    // If the connection fails, the pending calls report the error.
+    tokio::spawn(connection);
+    Ok(requests)
+}
+
 impl Connection {
     /// Connects to `address`, such as `127.0.0.1:…`.
     pub async fn open(address: &str) -> Result<Connection> {
         let connect = async {
             let stream = TcpStream::connect(address).await?;
             stream.set_nodelay(true)?;
-            let (requests, connection) = h2::client::Builder::new()
-                .initial_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW)
-                .handshake(Unvectored(stream))
-                .await?;
-            // If the connection fails, the pending calls report the error.
-            tokio::spawn(connection);
+            let requests = match network::credentials() {
+                Some(tls) => {
+                    handshake(tls.connect(stream, "127.0.0.1", Protocol::Grpc).await?).await?
+                }
+                None => handshake(stream).await?,
+            };
             anyhow::Ok(Connection { requests, authority: address.parse()? })
         };
         let connected = tokio::time::timeout(TIMEOUT, connect).await;

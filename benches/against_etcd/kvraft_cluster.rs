@@ -17,6 +17,7 @@ use kvraft::retention::Retention;
 use kvraft::types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::network;
 use crate::system::{CompareAndSwap, System};
 
 const NAME: &str = "bench";
@@ -67,8 +68,9 @@ impl System for KvraftCluster {
     async fn start(members: usize, directory: &Path) -> Result<KvraftCluster> {
         let home = tempfile::Builder::new().prefix("kvraft-").tempdir_in(directory)?;
         let mut ours = KvraftCluster { home, started_in: Duration::ZERO, running: true };
-        let began = Instant::now();
-        kvctl(ours.home.path(), &["cluster", "up", "-n", &members.to_string()])?;
+        let options = network::prepare_kvraft(&ours.home.path().join(NAME))?;
+        let (began, members) = (Instant::now(), members.to_string());
+        kvctl(ours.home.path(), &[&["cluster", "up", "-n", &members], &options[..]].concat())?;
         let client = ours.client().await?;
         client.put("first", "write").await.context("the first write")?;
         ours.started_in = began.elapsed();
@@ -190,7 +192,7 @@ impl KvraftCluster {
         let status = self.status().await?;
         let endpoints: Vec<Address> = status.nodes.into_iter().map(|node| node.client).collect();
         let options = Options { timeout: Duration::from_secs(10), ..Options::default() };
-        Ok(Client::connect(&endpoints, options).await?)
+        Ok(Client::connect_with_tls(&endpoints, options, network::credentials()).await?)
     }
 }
 

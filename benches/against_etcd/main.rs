@@ -24,6 +24,7 @@ mod grpc;
 mod kvraft_cluster;
 mod machine;
 mod many_keys;
+mod network;
 mod noop_server;
 mod over_grpc;
 mod report;
@@ -38,6 +39,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
+use kvraft::config::Transport;
 use kvraft::retention::Retention;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -59,6 +61,12 @@ pub struct Options {
     /// Protocol used to reach kvraft.
     #[arg(long, default_value = "native")]
     over: Protocol,
+    /// Transport of kvraft's peers and native clients; etcd always uses TCP.
+    #[arg(long, default_value = "unix", value_name = "unix|tcp")]
+    transport: Transport,
+    /// Require TLS and client certificates on every TCP port of both systems.
+    #[arg(long, conflicts_with = "watchers")]
+    tls: bool,
     /// Sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [3, 5])]
     members: Vec<usize>,
@@ -200,6 +208,7 @@ async fn run_all(options: &Options) -> Result<()> {
         .prefix("against-etcd-")
         .tempdir_in(std::env::current_exe()?.with_file_name(""))
         .context("creating a temporary directory in the build directory")?;
+    network::configure(options.transport, options.tls, directory.path())?;
     let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
     report.print_header();
     match options.over {

@@ -160,6 +160,8 @@ impl Report {
             self.options.over.as_str(),
             self.etcd_version
         );
+        let tls = if options.tls { "TLS on every TCP port" } else { "no TLS" };
+        println!("kvraft's transport is {}; {tls}", options.transport);
         println!("{cores} × {processor}, Linux {kernel}, {file_system}");
         println!(
             "{} keys, {} B values, {} interleaved rounds of {} s; medians, and the range of ops/s",
@@ -253,7 +255,8 @@ impl Report {
             "schema_version": 1,
             "kvraft": {
                 "version": kvraft::observe::VERSION, "commit": kvraft::observe::COMMIT,
-                "durability": "fsync", "transport": "unix", "over": options.over.as_str(),
+                "durability": "fsync", "over": options.over.as_str(),
+                "transport": options.transport, "tls": options.tls,
             },
             "etcd": { "version": self.etcd_version, "durability": "fsync", "transport": "tcp" },
             "machine": self.machine,

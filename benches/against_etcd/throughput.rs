@@ -40,9 +40,10 @@ pub async fn run<O: System>(
     fill(&ours, &workload).await?;
     fill(&etcd, &workload).await?;
     for &op in &options.ops {
-        // The no-op server is only comparable with stale reads, which need almost no work.
+        // The no-op server is only comparable with stale reads, which need almost no work. It
+        // has no TLS.
         let noop = match (options.over, op) {
-            (Protocol::Grpc, Op::StaleGet) => {
+            (Protocol::Grpc, Op::StaleGet) if !options.tls => {
                 Some(NoopCluster::start(members, options.value_bytes).await?)
             }
             _ => None,
