@@ -262,6 +262,7 @@ async fn explain(
 ) -> Failure {
     let none_reachable = error.details().is_some_and(|t| t.missing().count() == t.endpoints.len());
     let (brief, details) = (error.brief(), error.details().cloned());
+    let never_connected = none_reachable && error.is_without_effect();
     let failure = Failure::from(error);
     let Some(directory) = directory else { return failure };
     match fetch_status(directory).await {
@@ -270,8 +271,13 @@ async fn explain(
                 node_unavailable(global, target, &status)
             }
             _ => {
-                let message = brief + &details.map_or(String::new(), |it| refusals(&it, &status));
-                add_missing_nodes(global, Failure { message, ..failure }, &status)
+                let reasons = details.map_or(String::new(), |it| refusals(&it, &status));
+                if never_connected && reasons.contains("certificate") {
+                    let message = format!("cannot connect, so the request had no effect{reasons}");
+                    let list = format!("check the certificates: kvctl{} certs list", global.flag());
+                    return Failure { message, ..failure }.next(list);
+                }
+                add_missing_nodes(global, Failure { message: brief + &reasons, ..failure }, &status)
             }
         },
         Err(_) if none_reachable => not_running(global),

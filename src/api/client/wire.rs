@@ -21,6 +21,7 @@ impl From<capnp::Error> for CallError {
     fn from(error: capnp::Error) -> CallError {
         CallError(match error.kind {
             capnp::ErrorKind::Disconnected => "the connection was lost".to_owned(),
+            capnp::ErrorKind::Failed => error.extra,
             _ => error.to_string(),
         })
     }
