@@ -65,10 +65,10 @@ impl Supervisor {
         let lock = self.inner.borrow().nodes.get(&id).map(|node| node.starting.clone());
         let Some(lock) = lock else { return };
         let _one_at_a_time = lock.lock().await;
+        self.prepare_tls().await;
         if !self.is_current_start(id, start) {
             return;
         }
-        self.prepare_tls().await;
         // The addresses of the other nodes may have changed since the last run.
         let written = {
             let inner = self.inner.borrow();

@@ -43,6 +43,8 @@ fn an_intermediate_authority_of_the_user_signs_and_revokes() {
     generate(&it, "company", "");
     generate(&it, "team", "-CA company.crt -CAkey company.key");
     it.fails("certs init --signing-cert team.crt --signing-key company.key", "matches the key");
+    generate(&it, "limited", "-addext keyUsage=keyCertSign");
+    it.fails("certs init --signing-cert limited.crt --signing-key limited.key", "cRLSign");
     it.ok("certs init --signing-cert team.crt --signing-key team.key");
     it.ok("cluster tls require");
     let http = it.address(1, "http");

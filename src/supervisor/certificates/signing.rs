@@ -68,6 +68,9 @@ impl Ca {
             None => wrong(&format!("no certificate matches the key in {}", files.key.display())),
             Some((_, info)) if !info.is_ca => wrong("the certificate is not that of an authority"),
             Some((_, info)) if info.not_after < unix_seconds() => wrong("it has expired"),
+            Some((der, _)) if !can_revoke(Issuer::from_ca_cert_der(&der, &key)?.key_usages()) => {
+                wrong("its key usage does not allow signing revocation lists (cRLSign)")
+            }
             Some((der, info)) => {
                 let lines = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
                 let certificate = pem::Pem::new("CERTIFICATE", der.to_vec());
@@ -141,6 +144,10 @@ impl Ca {
         self.revocation_list = Some(list.signed_by(&self.issuer()?)?.pem()?);
         Ok(())
     }
+}
+
+fn can_revoke(usages: &[KeyUsagePurpose]) -> bool {
+    usages.is_empty() || usages.contains(&KeyUsagePurpose::CrlSign)
 }
 
 fn params(base: CertificateParams, name: &str, serial: &str, expires: u64) -> CertificateParams {
