@@ -47,6 +47,20 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
 }
 
 #[test]
+fn the_page_shows_the_cluster_and_acts_on_it_over_tls() {
+    let home = Home::new();
+    home.ok(&["cluster", "up", "-n", "3", "--tls"]);
+    let mut page = Browser::open("about:blank", (1400, 900));
+    page.command("Security.setIgnoreCertificateErrors", serde_json::json!({ "ignore": true }));
+    page.command("Page.navigate", serde_json::json!({ "url": url(&home) }));
+    page.until("document.querySelectorAll('[data-role=leader]').length === 1");
+    assert_eq!(page.evaluate("location.protocol"), "https:");
+    page.click("#node-1");
+    page.click("[data-act=pause]");
+    page.until("document.querySelector('#node-1').dataset.state === 'paused'");
+}
+
+#[test]
 fn the_charts_of_a_new_page_include_earlier_samples() {
     let home = Home::with(3);
     home.ok(&["bench", "--duration", "3s", "--clients", "4"]);

@@ -105,14 +105,13 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
          --client-crl-file etcd.crl"
     );
     let _etcd = it.spawn(it.command("etcd", &options));
-    let put = |address: &str, scheme: &str, files: &str| {
-        let line = format!(
-            "--endpoints {scheme}://{address} {files} --command-timeout 2s --dial-timeout 1s put k v"
-        );
-        it.tool("etcdctl", &line).code
+    let put = |address: &str, scheme: &str, files: &str, seconds: u32| {
+        let limits = format!("--command-timeout {seconds}s --dial-timeout {seconds}s");
+        it.tool("etcdctl", &format!("--endpoints {scheme}://{address} {files} {limits} put k v"))
+            .code
     };
     let root = as_holder("root");
-    crate::kvctl_home::wait_until("etcd does not start", || put(&etcd, "https", &root) == 0);
+    crate::kvctl_home::wait_until("etcd does not start", || put(&etcd, "https", &root, 5) == 0);
     let kvraft = it.address(1, "grpc");
     for (scheme, files, succeeds) in [
         ("https", root.clone(), true),
@@ -122,7 +121,9 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
         ("https", root.replace("root/ca", "stranger/ca"), false),
         ("http", String::new(), false),
     ] {
-        let codes = [&etcd, &kvraft].map(|address| put(address, scheme, &files));
+        // etcdctl retries a refused connection until its time is up.
+        let seconds = if succeeds { 20 } else { 1 };
+        let codes = [&etcd, &kvraft].map(|address| put(address, scheme, &files, seconds));
         assert!(codes[0] == codes[1] && (codes[0] == 0) == succeeds, "{files}: {codes:?}");
     }
     // kvctl is also a client of etcd.
@@ -148,6 +149,9 @@ fn the_console_is_served_over_tls_and_checks_its_origin() {
 fn a_trial_with_faults_is_valid_and_keys_stay_private() {
     let it = TlsCluster::of(3);
     it.ok("verify --duration 5s --faults kill,partition --seed 1");
+    let doctor = it.run("doctor").out;
+    let has_landlock = doctor.contains("Landlock restricts");
+    it.wait_for_log(1, &[if has_landlock { "sandbox: Landlock" } else { "sandbox: none" }]);
     for file in ["authority.json", "root/tls.key", "node-1/tls.key"] {
         let mode = fs::metadata(it.tls().join(file)).unwrap().permissions().mode();
         assert_eq!(mode & 0o077, 0, "{file}");

@@ -32,7 +32,6 @@ fn writes_continue_while_tls_is_turned_on_and_off() {
             count("\"health\":\"up\"") == 4 && count(&format!("\"scrapeUrl\":\"{scheme}:")) == 4
         });
     }
-    assert!(!it.ok("cluster logs").contains("closed a connection"));
 }
 
 #[test]

@@ -70,9 +70,12 @@ impl TlsCluster {
         ended.out
     }
 
-    /// Runs a command that must fail and mention `text`.
+    /// Runs a command that must fail and mention `text`. On a busy machine it may time out before
+    /// it learns the reason, and is then repeated.
     pub fn fails(&self, line: &str, text: &str) {
-        let ended = self.run(line);
+        let mut attempts = (0..10).map(|_| self.run(line));
+        let ended = attempts.find(|it| it.code != 3 || it.err.contains(text));
+        let ended = ended.unwrap_or_else(|| self.run(line));
         assert!(ended.code != 0 && ended.err.contains(text), "{line}: {}{}", ended.out, ended.err);
     }
 
