@@ -30,7 +30,10 @@ fn every_port_has_a_certificate_that_openssl_verifies() {
         }
     }
     it.wait_for_log(1, &["supports neither TLS 1.2 nor TLS 1.3"]);
-    assert!(connect(&ports[3], "-alpn h2").out.contains("ALPN protocol: h2"));
+    let shown = connect(&ports[3], "-alpn h2").out;
+    assert!(shown.contains("ALPN protocol: h2"), "{shown}");
+    // P-384, the libraries' default for keys and their exchange, slows every handshake down.
+    assert!(shown.contains("public key is 256 bit") && !shown.contains("secp384r1"), "{shown}");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Server side of the handshake.
 //!
 //! Handshakes run on the node's own thread, so their number and their duration are limited. An
-//! unfinished handshake counts as one of the port's connections, and has a deadline. Each port
-//! begins handshakes at a limited rate, so that a crowd of clients delays neither heartbeats nor
-//! the handshakes of peers.
+//! unfinished handshake counts as one of the port's connections, and has a deadline. Each port has
+//! its own [`Pacer`], so that a crowd of clients delays neither heartbeats nor the handshakes of
+//! peers.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -15,18 +15,16 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{Error, ServerConfig};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::TlsAcceptor;
 
 use super::credentials::Snapshot;
+use super::pacer::Pacer;
 use super::trust::{ClientVerifier, PROVIDER};
 use super::{CertificateInfo, Credentials, MaybeTlsStream, explain};
 
 /// Time from the start of a connection to the end of its handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Minimum interval between the beginnings of two handshakes on one port.
-const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Time for a refused client to read the reason.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -114,7 +112,7 @@ pub enum AcceptError {
 pub struct Acceptor {
     protocol: Protocol,
     tls: RefCell<Option<ServerTls>>,
-    next_handshake: Cell<Instant>,
+    pacer: Pacer,
     refused: Cell<u64>,
 }
 
@@ -127,8 +125,7 @@ struct Refusal {
 
 impl Acceptor {
     pub fn new(protocol: Protocol, tls: Option<ServerTls>) -> Acceptor {
-        let (tls, next_handshake) = (RefCell::new(tls), Cell::new(Instant::now()));
-        Acceptor { protocol, tls, next_handshake, refused: Cell::new(0) }
+        Acceptor { protocol, tls: RefCell::new(tls), pacer: Pacer::new(), refused: Cell::new(0) }
     }
 
     /// Changes the settings for future connections.
@@ -157,7 +154,8 @@ impl Acceptor {
         };
         let why = if first[0] == HANDSHAKE_RECORD {
             // The future is large, and plain connections should not carry it.
-            match timeout_at(deadline, Box::pin(self.handshake(socket, &tls, deadline))).await {
+            match timeout_at(deadline, Box::pin(self.pacer.run(self.handshake(socket, &tls)))).await
+            {
                 Ok(Ok(Ok(stream))) => return Ok(stream),
                 Ok(Ok(Err(refusal))) => refusal.send().await,
                 Ok(Err(error)) => error.to_string(),
@@ -177,9 +175,7 @@ impl Acceptor {
         &self,
         socket: TcpStream,
         tls: &ServerTls,
-        deadline: Instant,
     ) -> io::Result<Result<MaybeTlsStream, Refusal>> {
-        self.wait_for_turn(deadline).await?;
         let Snapshot { trust, identity } = tls.credentials.snapshot();
         let identity = identity.ok_or_else(|| io::Error::other("we have no certificate"))?;
         let verifier = Arc::new(ClientVerifier {
@@ -205,19 +201,6 @@ impl Acceptor {
                 Ok(Err(Refusal { socket, why: describe(error, &verifier), reply: Vec::new() }))
             }
         }
-    }
-
-    async fn wait_for_turn(&self, deadline: Instant) -> io::Result<()> {
-        let now = Instant::now();
-        let turn = self.next_handshake.get().max(now);
-        if turn >= deadline {
-            return Err(io::Error::other("too many TLS handshakes are waiting"));
-        }
-        self.next_handshake.set(turn + HANDSHAKE_INTERVAL);
-        if turn > now {
-            sleep_until(turn).await;
-        }
-        Ok(())
     }
 }
 

@@ -23,6 +23,7 @@ mod cluster;
 mod credentials;
 mod explain;
 mod files;
+mod pacer;
 mod peer_name;
 mod remote;
 mod stream;

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
+use rustls::crypto::ring::{self, kx_group};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -18,8 +19,11 @@ use super::{CertificateInfo, TlsError, TlsFiles, explain, read_certificates};
 
 // ring has no post-quantum key exchange, but the alternative is a large C library to compile.
 #[allow(deprecated)]
-pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+    // The library would choose P-384 whenever a client offers it, although it is much slower.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
+    Arc::new(CryptoProvider { kx_groups, ..ring::default_provider() })
+});
 
 #[derive(Debug)]
 pub(super) struct Trust {

@@ -1,6 +1,4 @@
 //! Creation of keys, certificates and revocation lists.
-//!
-//! Keys are ECDSA P-256, which every client supports.
 
 use std::path::PathBuf;
 
@@ -44,7 +42,7 @@ impl Ca {
         let mut params = params(CertificateParams::default(), &name, &serial, now + CA_VALIDITY);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         Ok(Ca {
             name,
             serial,
@@ -107,7 +105,7 @@ impl Ca {
         if !subject.hosts.is_empty() {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let mut chain = params.signed_by(&key, &self.issuer()?)?.pem();
         if self.is_intermediate {
             chain.push_str(&self.certificate);
@@ -144,6 +142,11 @@ impl Ca {
         self.revocation_list = Some(list.signed_by(&self.issuer()?)?.pem()?);
         Ok(())
     }
+}
+
+/// Every client supports P-256. The library's default, P-384, makes handshakes much slower.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn can_revoke(usages: &[KeyUsagePurpose]) -> bool {
