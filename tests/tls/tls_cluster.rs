@@ -160,3 +160,14 @@ pub fn serial_of(path: &Path) -> String {
 pub fn as_holder(holder: &str) -> String {
     format!("--cacert root/ca.crt --cert {holder}/tls.crt --key {holder}/tls.key")
 }
+
+/// The directory is removed afterwards, so a failed test must show its cluster now.
+impl Drop for TlsCluster {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for ended in ["cluster status", "cluster logs -n 60"].map(|line| self.run(line)) {
+                eprintln!("{}{}", ended.out, ended.err);
+            }
+        }
+    }
+}
