@@ -6,7 +6,7 @@
 //! [`process`](super::process)).
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -22,6 +22,10 @@ use kvraft_engine::config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
     TlsMode, Transport, replace_file,
 };
+
+mod port_allocator;
+
+pub(super) use port_allocator::PortAllocator;
 
 /// Version of the file format.
 pub(super) const VERSION: u32 = 1;
@@ -160,24 +164,6 @@ pub enum StateError {
     NoPort(io::Error),
 }
 
-/// Ports assigned by the system. All of them stay bound until the last one is assigned, so that no
-/// port is assigned twice.
-#[derive(Default)]
-pub(super) struct PortAllocator(Vec<TcpListener>);
-
-impl PortAllocator {
-    fn next(&mut self) -> Result<SocketAddr, StateError> {
-        self.allocate().map_err(StateError::NoPort)
-    }
-
-    pub(super) fn allocate(&mut self) -> io::Result<SocketAddr> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let address = listener.local_addr()?;
-        self.0.push(listener);
-        Ok(address)
-    }
-}
-
 /// Returns a free port.
 pub(super) fn free_port() -> Result<SocketAddr, StateError> {
     PortAllocator::default().next()
@@ -312,7 +298,7 @@ impl StateFile {
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
     ) -> Result<Vec<String>, StateError> {
-        let mut ports = PortAllocator::default();
+        let mut ports = PortAllocator::beside(self);
         let mut messages = Vec::new();
         let mut replace = |address: &mut SocketAddr, what: String| -> Result<(), StateError> {
             if is_taken(*address) {
@@ -359,8 +345,12 @@ impl StateFile {
         let last = self.nodes.keys().next_back().map_or(0, |id| id.0).max(above.0);
         let id = NodeId(last.saturating_add(1));
         let node_directory = directory.node(id);
-        let record =
-            NodeRecord::new(self.transport, &node_directory, false, &mut PortAllocator::default())?;
+        let record = NodeRecord::new(
+            self.transport,
+            &node_directory,
+            false,
+            &mut PortAllocator::beside(self),
+        )?;
         self.nodes.insert(id, record);
         Ok(id)
     }
