@@ -15,11 +15,13 @@
 //! bug that `KVRAFT_BUG` names (`node/known_bug.rs`). It is used to test whether `kvctl verify`
 //! finds the bug in a running cluster.
 
+mod access;
 mod descriptions;
 
 use std::fmt;
 use std::str::FromStr;
 
+pub use access::AccessBug;
 pub use descriptions::{BugDescription, describe};
 use serde::{Deserialize, Serialize};
 
@@ -127,21 +129,37 @@ impl FromStr for Bug {
 
 /// The enabled bug, if any.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct EnabledBug(Option<Bug>);
+#[serde(transparent)]
+pub struct EnabledBug {
+    bug: Option<Bug>,
+    /// Not stored, because only runs with users have one, and these are replayed from their seed.
+    #[serde(skip)]
+    access_bug: Option<AccessBug>,
+}
 
 impl EnabledBug {
     /// Returns a value without a bug.
     pub const fn none() -> EnabledBug {
-        EnabledBug(None)
+        EnabledBug { bug: None, access_bug: None }
     }
 
     /// Returns a value with one enabled bug.
     pub const fn only(bug: Bug) -> EnabledBug {
-        EnabledBug(Some(bug))
+        EnabledBug { bug: Some(bug), access_bug: None }
+    }
+
+    /// Returns a value with one enabled bug of access control.
+    pub const fn only_access(bug: AccessBug) -> EnabledBug {
+        EnabledBug { bug: None, access_bug: Some(bug) }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_access(self, bug: AccessBug) -> bool {
+        self.access_bug == Some(bug)
     }
 
     /// Returns true if `bug` is enabled.
     pub fn has(self, bug: Bug) -> bool {
-        self.0 == Some(bug)
+        self.bug == Some(bug)
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::access::{AuditSettings, LimitSettings, TokenSettings};
 use super::peer_urls::{ip, is_name};
 
 /// The section `[clients]` of `cluster.toml` and `node.toml`.
@@ -21,6 +22,12 @@ pub struct Clients {
     /// Host names that HTTP requests may name, besides `localhost` and IP addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
+    #[serde(skip_serializing_if = "TokenSettings::is_default")]
+    pub tokens: TokenSettings,
+    #[serde(skip_serializing_if = "AuditSettings::is_default")]
+    pub audit: AuditSettings,
+    #[serde(skip_serializing_if = "LimitSettings::is_default")]
+    pub limits: LimitSettings,
 }
 
 /// Minimum of `watch_progress_millis`, the same as etcd's.
@@ -33,6 +40,9 @@ impl Default for Clients {
             watch_progress_millis: 600_000,
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
+            tokens: TokenSettings::default(),
+            audit: AuditSettings::default(),
+            limits: LimitSettings::default(),
         }
     }
 }
@@ -65,7 +75,9 @@ impl Clients {
                  wildcard, such as \"kv.example.org\""
             ));
         }
-        Ok(())
+        self.tokens.validate()?;
+        self.audit.validate()?;
+        self.limits.validate()
     }
 
     /// Returns the section as TOML, with comments that explain it.
@@ -85,8 +97,13 @@ impl Clients {
              # Web pages that may read and change the store, such as \"http://localhost:3000\".\n\
              allowed_origins = {:?}\n\
              # Host names that HTTP requests may use, besides localhost and IP addresses.\n\
-             allowed_hosts = {:?}\n",
-            self.watch_progress_millis, self.allowed_origins, self.allowed_hosts
+             allowed_hosts = {:?}\n\n{}\n{}\n{}",
+            self.watch_progress_millis,
+            self.allowed_origins,
+            self.allowed_hosts,
+            self.tokens.to_commented_toml(),
+            self.audit.to_commented_toml(),
+            self.limits.to_commented_toml()
         )
     }
 }
@@ -105,19 +122,31 @@ fn is_origin(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
+    use crate::config::{AuditLevel, UserLimits};
 
     #[test]
     fn the_section_round_trips_and_invalid_values_are_refused() {
+        let rates =
+            UserLimits { requests_per_second: Some(1), bytes_per_second: Some(2), watches: None };
         let custom = Clients {
             max_connections: Some(7),
             watch_progress_millis: 5000,
             allowed_origins: vec!["http://[::1]:3000".into(), "https://app.example/".into()],
             allowed_hosts: vec!["kv.example".into()],
+            tokens: TokenSettings { ttl_seconds: 9, jwt_key: Some("/keys/a \"b\".pem".into()) },
+            audit: AuditSettings { level: AuditLevel::All, file_bytes: 1 << 20, files: 2 },
+            limits: LimitSettings {
+                default: UserLimits { watches: Some(0), ..UserLimits::default() },
+                users: [("a.b \"ü\"".into(), rates), ("free".into(), UserLimits::default())].into(),
+            },
         };
         for clients in [Clients::default(), custom] {
             let text = clients.to_commented_toml();
-            let read: Clients = toml::from_str(text.trim_start_matches("[clients]\n")).unwrap();
+            let mut sections: BTreeMap<String, Clients> = toml::from_str(&text).unwrap();
+            let read = sections.remove("clients").unwrap();
             assert_eq!((read.validate(), read), (Ok(()), clients));
         }
         let none = Clients { max_connections: Some(0), ..Clients::default() };
@@ -127,6 +156,16 @@ mod tests {
         for origin in ["*", "null", "localhost:3000", "http://a/b", "http://*.a", "http://a:x"] {
             let clients = Clients { allowed_origins: vec![origin.into()], ..Clients::default() };
             assert!(clients.validate().unwrap_err().contains("allowed_origins"), "{origin}");
+        }
+        for (setting, why) in [
+            ("tokens.ttl_seconds = 0", "from 1 to"),
+            ("tokens.jwt_key = 'key.pem'", "absolute path"),
+            ("audit.files = 1", "from 2 to"),
+            ("audit.file_bytes = 100", "at least"),
+            ("limits.users.alice.bytes_per_second = 0", "leave it out"),
+        ] {
+            let clients: Clients = toml::from_str(setting).unwrap();
+            assert!(clients.validate().unwrap_err().contains(why), "{setting}");
         }
         for host in ["*", "", "http://a", "a:80"] {
             let clients = Clients { allowed_hosts: vec![host.into()], ..Clients::default() };

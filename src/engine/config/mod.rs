@@ -2,6 +2,7 @@
 //!
 //! A misspelt key is an error that names its line. It is never silently ignored.
 
+mod access;
 mod address;
 pub mod clients;
 mod cluster;
@@ -17,6 +18,8 @@ mod storage;
 mod tls;
 mod transport;
 
+pub(crate) use access::ROOT_USER;
+pub use access::{AuditLevel, AuditSettings, LimitSettings, TokenSettings, UserLimits};
 pub use address::{Address, AddressError};
 pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings};
 pub use file::{ConfigError, create_file, parse_toml, read_toml, replace_file};

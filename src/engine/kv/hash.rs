@@ -10,11 +10,11 @@
 //! # The rule
 //!
 //! Each item of the state (a key with its value and numbers, a past version, a change, a lease, a
-//! session, a stored result, an alarm, a member, the counters) is hashed separately with 128-bit
-//! XXH3. The state hash is the sum of all these hashes, modulo 2¹²⁸. A sum does not depend on order
-//! and can be undone: changing one key subtracts its old hash and adds the new one, however large
-//! the store is. Each item starts with a tag for its kind and has a fixed number of words; strings
-//! and versions enter as their own hashes. So no two different items look alike.
+//! session, a stored result, an alarm, a member, a user, the counters) is hashed separately with
+//! 128-bit XXH3. The state hash is the sum of all these hashes, modulo 2¹²⁸. A sum does not depend
+//! on order and can be undone: changing one key subtracts its old hash and adds the new one,
+//! however large the store is. Each item starts with a tag for its kind and has a fixed number of
+//! words; strings and versions enter as their own hashes. So no two different items look alike.
 //!
 //! XXH3 is defined byte for byte and the words are little-endian, so the hash is the same on every
 //! machine and in every version of this program.
@@ -70,6 +70,8 @@ enum Tag {
     LastMember = 11,
     Alarm = 12,
     Member = 13,
+    AuthRecord = 14,
+    SessionOwner = 15,
 }
 
 /// Hashes a version of a key. Without a lease there is no word for one, because programs that do
@@ -127,6 +129,22 @@ pub fn of_member(id: NodeId, member: &Member) -> u128 {
     records::put_member(&mut encoded, id, member);
     let [high, low] = halves(xxh3_128(&encoded));
     of_words([Tag::Member as u64, high, low])
+}
+
+/// Hashes an encoded user, role or token, or the settings of authentication.
+pub(super) fn of_auth_record(encoded: &[u8]) -> u128 {
+    let [high, low] = halves(xxh3_128(encoded));
+    of_words([Tag::AuthRecord as u64, high, low])
+}
+
+/// Hashes the user of a session, and the numbers of the commands that it was denied.
+pub(super) fn of_session_owner(id: SessionId, user: &str, denied: &[u64]) -> u128 {
+    let ([high, low], [a, b]) = (halves(id.0), halves(xxh3_128(user.as_bytes())));
+    let owner = of_words([Tag::SessionOwner as u64, high, low, a, b]);
+    denied.iter().fold(owner, |hash, sequence| {
+        let [high, low] = halves(hash);
+        of_words([Tag::SessionOwner as u64, high, low, *sequence])
+    })
 }
 
 /// Hashes a session without its results.

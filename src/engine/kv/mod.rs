@@ -7,6 +7,7 @@
 //! ```text
 //!   log entries ──► codec ──► StateMachine ──┬──► Sessions:    saved answers for retried writes
 //!                                            ├──► Store:       keys, their history, leases
+//!                                            ├──► AuthStore:   users, roles, tokens
 //!                                            └──► ClusterInfo: alarms, member attributes
 //!                                   │ hash: one sum over all, kept up to date
 //!   Query ────────► codec ──► StateMachine::query ──► Answer
@@ -36,6 +37,8 @@
 //! - *Clocks differ.* A lease ends by a log entry, so that no replica depends on its own clock. The
 //!   leader counts the time and proposes that entry ([`replica::lessor`](crate::replica::lessor)).
 
+mod apply;
+pub mod auth;
 pub mod cluster_info;
 mod codec;
 mod command;

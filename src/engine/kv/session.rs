@@ -45,6 +45,12 @@
 //! with them and the argument above holds: such a session was last used at or below the floor, and
 //! opened before that.
 //!
+//! # Users
+//!
+//! While authentication is enabled, a session belongs to the first user that writes in it, so that
+//! no other user can fetch its results. It also remembers the commands that were denied. Otherwise
+//! a delayed copy could take effect after the user has been granted the right.
+//!
 //! # Cost
 //!
 //! Two ordered maps, O(log n) each; a clone is O(1). A session's results are a short queue, ordered
@@ -60,6 +66,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
 
 use super::hash::{self, Digest};
 use super::limits::{ITEM_OVERHEAD_BYTES, RESPONSE_OVERHEAD_BYTES, SESSION_LIMITS, SessionLimits};
@@ -96,6 +103,15 @@ struct Session {
     /// Results in ascending order of their numbers, all above `acknowledged`.
     results: VecDeque<(u64, Outcome)>,
     kept_bytes: usize,
+    owner: Option<Box<SessionOwner>>,
+}
+
+/// User of a session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SessionOwner {
+    user: String,
+    /// Unacknowledged numbers of the commands that were denied.
+    denied: Vec<u64>,
 }
 
 /// Session without its results, as a snapshot holds it.
@@ -110,7 +126,8 @@ pub struct SessionMetadata {
 /// Decision about a session's command.
 enum SequenceDecision {
     Apply,
-    Repeat(Outcome),
+    /// Repeat the outcome, or the denial.
+    Repeat(Option<Outcome>),
     Refuse(Refusal),
 }
 
@@ -175,8 +192,22 @@ impl Sessions {
         stamp: &SessionStamp,
         apply: impl FnOnce() -> Outcome,
     ) -> Result<Outcome, Refusal> {
-        if !self.by_id.contains_key(&stamp.id) {
-            self.open(index, stamp)?;
+        self.once_as(index, stamp, None, || Some(apply()))?.ok_or(Refusal::StaleSequence)
+    }
+
+    /// Same as [`Sessions::once`] for a command of `user`. An outcome of `None` means that the
+    /// command is denied.
+    pub(super) fn once_as(
+        &mut self,
+        index: LogIndex,
+        stamp: &SessionStamp,
+        user: Option<&str>,
+        apply: impl FnOnce() -> Option<Outcome>,
+    ) -> Result<Option<Outcome>, Refusal> {
+        match self.by_id.get(&stamp.id).map(|session| session.owner.as_ref().zip(user)) {
+            None => self.open(index, stamp)?,
+            Some(Some((owner, user))) if owner.user != user => return Ok(None),
+            Some(_) => {}
         }
         let (digest, kept, limits) = (&mut self.digest, &mut self.kept_bytes, self.limits);
         let slot = self.by_id.get_mut(&stamp.id).expect("the session exists or was just opened");
@@ -186,13 +217,22 @@ impl Sessions {
         self.by_use.remove(&session.last_used);
         self.by_use.insert(index, stamp.id);
         session.last_used = index;
+        if let (None, Some(user)) = (&session.owner, user) {
+            session.owner = Some(Box::new(SessionOwner { user: user.into(), denied: Vec::new() }));
+        }
         session.acknowledge(stamp, digest);
         let result = match session.check_sequence(stamp.sequence, limits) {
             SequenceDecision::Repeat(outcome) => Ok(outcome),
             SequenceDecision::Refuse(refusal) => Err(refusal),
             SequenceDecision::Apply => {
                 let outcome = apply();
-                session.store_result(stamp.id, stamp.sequence, outcome.clone(), digest);
+                match (&outcome, &mut session.owner) {
+                    (Some(it), _) => {
+                        session.store_result(stamp.id, stamp.sequence, it.clone(), digest)
+                    }
+                    (None, Some(owner)) => owner.denied.push(stamp.sequence),
+                    (None, None) => {}
+                }
                 Ok(outcome)
             }
         };
@@ -223,6 +263,7 @@ impl Sessions {
             full: 0,
             results: VecDeque::new(),
             kept_bytes: 0,
+            owner: None,
         };
         self.digest.add(session.hash(stamp.id));
         self.by_use.insert(index, stamp.id);
@@ -303,10 +344,28 @@ impl Sessions {
             return Err("a session has an impossible last-used index");
         }
         let results = VecDeque::new();
-        let session = Session { last_used, acknowledged, full, results, kept_bytes: 0 };
+        let session =
+            Session { last_used, acknowledged, full, results, kept_bytes: 0, owner: None };
         self.digest.add(session.hash(id));
         self.by_use.insert(last_used, id);
         self.by_id.insert(id, Arc::new(session));
+        Ok(())
+    }
+
+    pub(super) fn owner(&self, id: SessionId) -> Option<&SessionOwner> {
+        self.by_id.get(&id)?.owner.as_deref()
+    }
+
+    /// Restores the user of the last restored session.
+    pub(super) fn restore_owner(&mut self, owner: SessionOwner) -> Result<(), &'static str> {
+        let last = self.by_id.get_max().map(|(id, _)| *id);
+        let (id, slot) = last
+            .and_then(|id| Some((id, self.by_id.get_mut(&id)?)))
+            .filter(|(_, slot)| slot.owner.is_none() && owner.denied.len() <= self.limits.results)
+            .ok_or("a session's user is impossible")?;
+        self.digest.remove(slot.hash(id));
+        Arc::make_mut(slot).owner = Some(Box::new(owner));
+        self.digest.add(slot.hash(id));
         Ok(())
     }
 
@@ -356,12 +415,17 @@ impl Sessions {
 
 impl Session {
     fn hash(&self, id: SessionId) -> u128 {
+        let owner = self.owner.as_ref().map(|it| hash::of_session_owner(id, &it.user, &it.denied));
         hash::of_session(id, self.last_used, self.acknowledged, self.full)
+            .wrapping_add(owner.unwrap_or(0))
     }
 
     /// Drops the results that the client has acknowledged.
     fn acknowledge(&mut self, stamp: &SessionStamp, digest: &mut Digest) {
         self.acknowledged = self.acknowledged.max(stamp.acknowledged);
+        if let Some(owner) = &mut self.owner {
+            owner.denied.retain(|sequence| *sequence > self.acknowledged);
+        }
         while let Some((sequence, outcome)) = self.results.front() {
             if *sequence > self.acknowledged {
                 break;
@@ -383,9 +447,14 @@ impl Session {
             return SequenceDecision::Refuse(Refusal::StaleSequence);
         }
         if let Ok(position) = self.position(sequence) {
-            return SequenceDecision::Repeat(self.results[position].1.clone());
+            return SequenceDecision::Repeat(Some(self.results[position].1.clone()));
         }
-        let room = self.results.len() < limits.results && self.kept_bytes < limits.session_bytes;
+        let denied = self.owner.as_ref().map_or(&[][..], |owner| &owner.denied);
+        if denied.contains(&sequence) {
+            return SequenceDecision::Repeat(None);
+        }
+        let room = self.results.len() + denied.len() < limits.results
+            && self.kept_bytes < limits.session_bytes;
         if !room {
             self.full = self.full.max(sequence);
         }

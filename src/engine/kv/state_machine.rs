@@ -1,29 +1,24 @@
-//! The state machine as the replica drives it: it applies every entry once, in order.
+//! The state machine as the replica drives it. `apply.rs` has the application of commands.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::auth::AuthStore;
 use super::cluster_info::ClusterInfo;
 use super::hash;
 use super::limits::{
-    BOUNDED_WORK_VERSION, MAX_ANSWER_PAYLOAD_BYTES, SMALL_QUERY_VISITS, STORED_ITEM_BYTES,
-    STORED_LEASE_BYTES,
+    MAX_ANSWER_PAYLOAD_BYTES, SMALL_QUERY_VISITS, STORED_ITEM_BYTES, STORED_LEASE_BYTES,
 };
 use super::limits::{SESSION_LIMITS, SessionLimits};
 use super::restore::Restore;
 use super::session::Sessions;
 use super::snapshot::MachineSnapshot;
 use super::store::{RevisionLog, Store};
-use super::version::{
-    CLUSTER_INFO_VERSION, FIRST_VERSION, HISTORY_VERSION, LATEST_VERSION, SESSION_EXPIRY_VERSION,
-};
-use super::{
-    Answer, CancelCheck, Change, Command, DecodeError, KeyValue, LeaseStatus, Operation,
-    OperationResult, Outcome, Query, Refusal,
-};
-use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+use super::version::{CLUSTER_INFO_VERSION, FIRST_VERSION, LATEST_VERSION, SESSION_EXPIRY_VERSION};
+use super::{Answer, CancelCheck, Change, KeyValue, LeaseStatus, Query, Refusal};
+use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
 
 /// Replicated state. A clone costs O(1), so a snapshot does not block writes.
@@ -34,10 +29,11 @@ pub struct StateMachine {
     pub(super) store: Store,
     pub(super) sessions: Sessions,
     pub(super) cluster_info: ClusterInfo,
+    pub(super) auth: AuthStore,
     /// Version to which the log raised the machine and which this program does not know. Once it is
     /// set, the state is wrong.
-    outgrown: Option<u16>,
-    options: StateMachineOptions,
+    pub(super) outgrown: Option<u16>,
+    pub(super) options: StateMachineOptions,
 }
 
 /// Settings that come from the program; none of them is replicated state.
@@ -88,67 +84,10 @@ impl StateMachine {
             store: Store::default(),
             sessions: Sessions::with_limits(options.sessions),
             cluster_info: ClusterInfo::default(),
+            auth: AuthStore::default(),
             outgrown: None,
             options,
         }
-    }
-
-    /// Applies the command at `index`. This cannot fail, and depends only on the state and the
-    /// bytes: every replica refuses the same invalid commands.
-    ///
-    /// # Panics
-    ///
-    /// If `index` is not the next one: an entry was lost or applied twice, and it is not safe to
-    /// continue.
-    pub fn apply(&mut self, index: LogIndex, command: &[u8]) -> Outcome {
-        self.advance(index);
-        let result = match decode_and_validate(command, self.version) {
-            Err(refusal) => Err(refusal),
-            Ok(Command { operation: Operation::RaiseVersion { to }, .. }) => self.raise(to),
-            Ok(Command { session: Some(stamp), operation }) if !self.has_bug(Bug::NoSessions) => {
-                let (store, cluster_info) = (&mut self.store, &mut self.cluster_info);
-                self.sessions.once(index, &stamp, || execute(store, cluster_info, operation))
-            }
-            Ok(Command { operation, .. }) => {
-                Ok(execute(&mut self.store, &mut self.cluster_info, operation))
-            }
-        };
-        if self.has_bug(Bug::DivergentApply)
-            && self.options.replica % 2 == 1
-            && index.0.is_multiple_of(16)
-        {
-            self.store.consume_revision();
-        }
-        result.unwrap_or_else(|refusal| Outcome {
-            revision: self.store.revision(),
-            effect: OperationResult::Refused(refusal),
-        })
-    }
-
-    fn has_bug(&self, bug: Bug) -> bool {
-        self.options.bugs.has(bug)
-    }
-
-    fn raise(&mut self, to: u16) -> Result<Outcome, Refusal> {
-        if self.version.checked_add(1) != Some(to) {
-            return Err(Refusal::UnknownVersion);
-        }
-        if to > self.options.supports {
-            self.outgrown.get_or_insert(to);
-        }
-        self.version = to;
-        self.expire_sessions();
-        if to == HISTORY_VERSION {
-            self.store.keep_history();
-        }
-        if to == CLUSTER_INFO_VERSION {
-            self.store.clear_marks();
-        }
-        if to == BOUNDED_WORK_VERSION {
-            self.store.bound_entries();
-        }
-        let revision = self.store.revision();
-        Ok(Outcome { revision, effect: OperationResult::Raised { version: to } })
     }
 
     /// Skips an entry at `index` that does not concern the state machine: a leader's no-op or a
@@ -170,7 +109,7 @@ impl StateMachine {
         }
     }
 
-    fn advance(&mut self, index: LogIndex) {
+    pub(super) fn advance(&mut self, index: LogIndex) {
         assert_eq!(
             index,
             self.applied.next(),
@@ -182,7 +121,7 @@ impl StateMachine {
         self.store.sweep();
     }
 
-    fn expire_sessions(&mut self) {
+    pub(super) fn expire_sessions(&mut self) {
         if self.version >= SESSION_EXPIRY_VERSION {
             self.sessions.expire(self.applied);
         }
@@ -365,14 +304,20 @@ impl StateMachine {
         if !self.is_finished() {
             return 0;
         }
-        self.sum(self.store.digest(), self.sessions.digest(), self.cluster_info.digest())
+        let (sessions, cluster_info) = (self.sessions.digest(), self.cluster_info.digest());
+        self.sum([self.store.digest(), sessions, cluster_info, self.auth.digest()])
     }
 
     /// Computes the state hash from scratch, in time proportional to the state. If it differs from
     /// [`StateMachine::state_hash`] on a finished machine, this replica's memory is damaged.
     pub fn recompute_state_hash(&self) -> u128 {
         let (store, sessions) = (self.store.recompute_digest(), self.sessions.recompute_digest());
-        self.sum(store, sessions, self.cluster_info.recompute_digest())
+        self.sum([
+            store,
+            sessions,
+            self.cluster_info.recompute_digest(),
+            self.auth.recompute_digest(),
+        ])
     }
 
     /// Returns a hash of the current keys alone. It is equal on every replica at the same revision,
@@ -396,10 +341,9 @@ impl StateMachine {
         Ok((digest.value(), items.next().map(|item| item.kv.key.clone())))
     }
 
-    fn sum(&self, keys: hash::Digest, sessions: hash::Digest, cluster_info: hash::Digest) -> u128 {
-        let mut digest = keys;
-        digest.add(sessions.value());
-        digest.add(cluster_info.value());
+    fn sum(&self, parts: [hash::Digest; 4]) -> u128 {
+        let mut digest = hash::Digest::default();
+        parts.iter().for_each(|part| digest.add(part.value()));
         digest.add(hash::of_counters(self.store.revision(), self.sessions.floor()));
         digest.add(hash::of_version(self.version));
         digest.value()
@@ -414,31 +358,4 @@ impl StateMachine {
     pub(super) fn parts(&self) -> (&Store, &Sessions) {
         (&self.store, &self.sessions)
     }
-}
-
-/// Performs a valid operation, unless an alarm forbids it.
-fn execute(store: &mut Store, cluster_info: &mut ClusterInfo, operation: Operation) -> Outcome {
-    let done = match operation {
-        Operation::Alarm(update) => cluster_info.update_alarm(update),
-        Operation::Announce(announcement) => cluster_info.announce(announcement),
-        Operation::Enlist { node } => cluster_info.enlist(node),
-        operation => match cluster_info.refuses(&operation) {
-            Some(refusal) => Err(refusal),
-            None => return store.operate(operation),
-        },
-    };
-    Outcome { revision: store.revision(), effect: done.unwrap_or_else(OperationResult::Refused) }
-}
-
-/// Decodes a command as a machine of `version`, or returns the reason to refuse it.
-fn decode_and_validate(bytes: &[u8], version: u16) -> Result<Command, Refusal> {
-    let command = Command::decode_for(bytes, version).map_err(|error| match error {
-        // A newer client wrote a kind that this version does not know.
-        DecodeError::UnknownVersion { .. } | DecodeError::UnknownKind { .. } => {
-            Refusal::UnknownVersion
-        }
-        DecodeError::Malformed { .. } | DecodeError::TooLarge { .. } => Refusal::Malformed,
-    })?;
-    command.validate().map_err(|_| Refusal::Malformed)?;
-    Ok(command)
 }

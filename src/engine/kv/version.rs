@@ -36,12 +36,13 @@
 //!    the versions that were replaced at the compaction revision itself.
 //! 5. One entry sweeps and visits only a bounded number of keys ([`limits`](super::limits)), so
 //!    that none delays a replica's heartbeats. Members may have URLs that are not plain addresses.
+//! 6. There are users and roles, and an entry may name its caller ([`auth`](super::auth)).
 
 /// Version of a new machine, before its log raises it.
 pub const FIRST_VERSION: u16 = 1;
 
 /// Newest version that this program supports.
-pub const LATEST_VERSION: u16 = 5;
+pub const LATEST_VERSION: u16 = 6;
 
 /// First version in which unused sessions expire.
 pub(super) const SESSION_EXPIRY_VERSION: u16 = 2;
@@ -54,3 +55,6 @@ pub const CLUSTER_INFO_VERSION: u16 = 4;
 
 /// First version in which the log may hold members' URLs that are not plain addresses.
 pub const MEMBER_URLS_VERSION: u16 = 5;
+
+/// First version with users and roles.
+pub const AUTH_VERSION: u16 = 6;

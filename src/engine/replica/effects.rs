@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::repair_responder::ReadRecipient;
 use super::{ActiveReplica, Observation, Output, PeerMessage, pending};
+use crate::kv::auth::EntryResult;
 use crate::kv::{self, version::CLUSTER_INFO_VERSION};
 use crate::storage::{Disk, LogEvent};
 use kvraft_consensus::known_bugs::Bug;
@@ -184,18 +185,19 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
         let Entry { index, term, payload } = entry;
         self.applied_term = term;
-        let outcome = match &payload {
-            Payload::Command(command) => Some(self.machine.apply(index, command)),
+        let result = match &payload {
+            Payload::Command(command) => Some(self.machine.apply_entry(index, command)),
             Payload::Noop | Payload::Configuration(_) => {
                 self.machine.skip(index);
                 None
             }
         };
+        let outcome = result.as_ref().and_then(EntryResult::outcome);
         self.record_observation(|| {
-            let (payload, outcome) = (payload.clone(), outcome.clone());
+            let (payload, outcome) = (payload.clone(), outcome.cloned());
             Observation::Applied { index, term, payload, outcome }
         });
-        if let (Payload::Command(command), Some(outcome)) = (&payload, &outcome) {
+        if let Payload::Command(command) = &payload {
             self.lease_applied(now, (index, term), command, outcome);
         }
         if let Payload::Configuration(configuration) = &payload {
@@ -203,11 +205,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
         let raised = Some(kv::OperationResult::Raised { version: CLUSTER_INFO_VERSION });
         let changes = matches!(payload, Payload::Configuration(_));
-        if changes || outcome.as_ref().map(|outcome| &outcome.effect) == raised.as_ref() {
+        if changes || outcome.map(|outcome| &outcome.effect) == raised.as_ref() {
             let configuration = &self.applied_configuration;
             self.machine.set_members(&configuration.members(), &configuration.voters);
         }
-        self.entry_applied(now, index, term, outcome);
+        self.entry_applied(now, index, term, result);
         match payload {
             Payload::Configuration(configuration) => {
                 self.complete_membership_changes(index, term, Some(&configuration));

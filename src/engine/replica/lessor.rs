@@ -406,10 +406,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         now: Instant,
         (index, term): (LogIndex, Term),
         command: &[u8],
-        outcome: &Outcome,
+        outcome: Option<&Outcome>,
     ) {
-        self.counters.leases_granted += u64::from(outcome.effect == OperationResult::LeaseGranted);
-        let is_revoked = matches!(outcome.effect, OperationResult::LeaseRevoked { .. });
+        let effect = outcome.map(|outcome| &outcome.effect);
+        let is_granted = effect == Some(&OperationResult::LeaseGranted);
+        self.counters.leases_granted += u64::from(is_granted);
+        let is_revoked = matches!(effect, Some(OperationResult::LeaseRevoked { .. }));
         self.counters.leases_revoked += u64::from(is_revoked);
         if self.lessor.term != Some(term) {
             return;
@@ -424,9 +426,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 }
             }
         }
-        if outcome.effect == OperationResult::LeaseGranted
+        if is_granted
             && let Ok(Command { operation: Operation::LeaseGrant { id, .. }, .. }) =
-                Command::decode(command)
+                Command::decode(self.machine.open(command).command)
             && let Some(lease) = self.machine.lease(id)
             && let Some(deadlines) = self.lessor.known()
         {

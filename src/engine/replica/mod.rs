@@ -25,6 +25,7 @@
 
 mod active;
 pub mod admin;
+mod admission;
 pub mod apply;
 pub mod attribute_publisher;
 pub mod auto_compaction;

@@ -4,20 +4,21 @@
 use std::time::Duration;
 
 use super::active::MAX_SAMPLES;
-use super::member_requests::is_member;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::{
     ActiveReplica, Consistency, MemberRequest, MemberResult, Output, PeerMessage, RefusalReason,
     Request, Response,
 };
-use crate::kv::version::{CLUSTER_INFO_VERSION, MEMBER_URLS_VERSION};
-use crate::kv::{Command, Operation, OperationResult, Outcome, Query};
+use crate::kv::auth::{Caller, EntryResult, Envelope, Requirement};
+use crate::kv::version::AUTH_VERSION;
+use crate::kv::{Command, Operation, OperationResult, Query};
 use crate::storage::Disk;
+use kvraft_consensus::known_bugs::AccessBug;
 use kvraft_consensus::types::{Instant, LeaseId, LogIndex, NodeId, RequestId, Term, TraceContext};
 use kvraft_consensus::{Consensus, Input, Proposal, Refusal};
 
 /// Retry delay returned with "busy".
-const RETRY_AFTER_MILLIS: u32 = 25;
+pub(super) const RETRY_AFTER_MILLIS: u32 = 25;
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Handles a request of a local client.
@@ -102,96 +103,13 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
     }
 
-    /// Checks a request of a local client, or one relayed by `from`. Returns the lease that it
-    /// revokes, if any. Invalid requests are never proposed.
-    fn admit(
-        &mut self,
-        request: &Request,
-        from: Option<NodeId>,
-    ) -> Result<Option<LeaseId>, Response> {
-        let refused = |why, message: String| Err(Response::Refused { why, message });
-        if self.stopping {
-            return refused(
-                RefusalReason::Stopping,
-                "this node is stopping; try another node".into(),
-            );
-        }
-        if self.pending.count() >= self.max_requests {
-            let message = format!("this node has {} requests in flight", self.pending.count());
-            return refused(
-                RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS },
-                message,
-            );
-        }
-        let checked = match request {
-            Request::Write { command } => Command::decode_shared(command)
-                .map_err(|error| error.to_string())
-                .and_then(|command| {
-                    command.validate().map_err(|error| error.to_string()).map(|()| command)
-                })
-                .and_then(|command| self.may_write(command, from).map(Some)),
-            Request::Read { query, .. } => Query::decode(query)
-                .map_err(|error| error.to_string())
-                .and_then(|query| query.validate().map_err(|error| error.to_string()))
-                .map(|()| None),
-            Request::Lease { .. } => Ok(None),
-            Request::Member(_) if self.machine.version() < CLUSTER_INFO_VERSION => {
-                Err("a member's program is too old for membership changes by clients".into())
-            }
-            Request::Member(change)
-                if change.has_urls() && self.machine.version() < MEMBER_URLS_VERSION =>
-            {
-                Err("a member's program is too old for URLs with host names".into())
-            }
-            Request::Member(_) => Ok(None),
-        };
-        let mut revokes = None;
-        match checked {
-            Err(message) => return refused(RefusalReason::Invalid, message),
-            Ok(Some(operation)) => {
-                self.check_quota(&operation)?;
-                if let Operation::LeaseRevoke { id } = operation {
-                    revokes = Some(id);
-                }
-            }
-            Ok(None) => {}
-        }
-        match request {
-            Request::Write { .. } if let Some(index) = self.divergence.disagreed_at() => {
-                refused(RefusalReason::Disagreement, disagreement(index))
-            }
-            Request::Write { command }
-                if command.len() as u64 + self.log_reserve > self.log.room() =>
-            {
-                Err(self.no_room())
-            }
-            _ => Ok(revokes),
-        }
-    }
-
-    /// Returns the operation of a command if a local client, or the node `from`, may write it.
-    fn may_write(&self, command: Command, from: Option<NodeId>) -> Result<Operation, String> {
-        let why = match &command.operation {
-            Operation::RaiseVersion { .. } => "only the cluster itself may raise its version",
-            Operation::LeaseCheckpoint(_) => "only the cluster itself may checkpoint leases",
-            Operation::Enlist { .. } => "only the cluster itself may mark a future voter",
-            Operation::Announce(announcement) => {
-                let node = announcement.node;
-                if from == Some(node) && is_member(&self.configuration, node) {
-                    return Ok(command.operation);
-                }
-                "only a member itself may publish its attributes"
-            }
-            _ => return Ok(command.operation),
-        };
-        Err(why.into())
-    }
-
     /// Adds an operation of the cluster itself to this turn's batch and returns its request ID.
     /// Returns `None` if this replica is stopping, the replicas' states differ, or the log has no
     /// room. The operation gets no response; its result appears in the state machine.
     pub(super) fn propose_internal(&mut self, operation: Operation) -> Option<RequestId> {
+        let needs_caller = !operation.is_internal() && self.machine.version() >= AUTH_VERSION;
         let command = Command { session: None, operation }.encode();
+        let command = if needs_caller { Caller::System.wrap(&command) } else { command };
         let fits = command.len() as u64 + self.log_reserve <= self.log.room();
         if self.stopping || self.divergence.disagreed_at().is_some() || !fits {
             return None;
@@ -199,21 +117,6 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         let ticket = self.pending.next_id();
         self.proposals.push(Proposal { ticket, command });
         Some(ticket)
-    }
-
-    /// Returns the refusal of a write that the log has no room for. The disk is full, or the log is
-    /// being extended.
-    fn no_room(&self) -> Response {
-        if self.log.status().full {
-            let message = format!(
-                "the disk of node {} is full: the node refuses writes until there is space again",
-                self.id
-            );
-            return Response::Refused { why: RefusalReason::NoSpace, message };
-        }
-        let why = RefusalReason::Busy { retry_after_millis: RETRY_AFTER_MILLIS };
-        let message = format!("the log of node {} is being extended", self.id);
-        Response::Refused { why, message }
     }
 
     /// Passes a waiting request to the core or to the leader, if a leader is known.
@@ -249,7 +152,13 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.on_member_request(now, ticket, &change);
             }
             (Some(to), request) if !relayed => {
-                let (request, timeout) = (request.clone(), pending.deadline.since(now));
+                let (mut request, timeout) = (request.clone(), pending.deadline.since(now));
+                if let Request::Write { command } = &mut request
+                    && self.bugs.has_access(AccessBug::RelayLosesCaller)
+                    && let Envelope { operation: None, command: bare, .. } = Envelope::open(command)
+                {
+                    *command = command.slice_ref(bare);
+                }
                 let trace = pending.trace.map(|trace| trace.part_of(self.id, ticket));
                 self.counters.relayed += 1;
                 let term = self.core.checkpoint().term;
@@ -380,12 +289,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
     }
 
+    /// Answers an anonymous query. The node itself answers those of users.
     fn query(&self, query: &[u8]) -> Response {
-        match Query::decode(query) {
+        let query = Query::decode(query).map_err(|error| error.to_string()).and_then(|query| {
+            let allowed = self.machine.authorize(&Caller::Anonymous, Requirement::Query(&query));
+            allowed.map(|()| query).map_err(|error| error.to_string())
+        });
+        match query {
             Ok(query) => Response::Answer(self.machine.query(&query).encode()),
-            Err(error) => {
-                Response::Refused { why: RefusalReason::Invalid, message: error.to_string() }
-            }
+            Err(message) => Response::Refused { why: RefusalReason::Invalid, message },
         }
     }
 
@@ -395,26 +307,29 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         now: Instant,
         index: LogIndex,
         term: Term,
-        outcome: Option<Outcome>,
+        result: Option<EntryResult>,
     ) {
         self.pending.unapplied.applied(index);
         for (proposed_in, ticket) in self.pending.proposed_at(index) {
             let enlisted = self.membership.enlisting.remove(&ticket);
-            match &outcome {
-                Some(outcome) if proposed_in == term => {
-                    if let Some(pending) = self.pending.get(ticket)
-                        && self.samples.commits.len() < MAX_SAMPLES
-                    {
+            match &result {
+                Some(result) if proposed_in == term => {
+                    let Some(pending) = self.pending.get(ticket) else { continue };
+                    if self.samples.commits.len() < MAX_SAMPLES {
                         self.samples.commits.push(now.since(pending.arrived));
                     }
-                    self.finish(
-                        ticket,
-                        match (enlisted, &outcome.effect) {
-                            (None, _) => Response::Written(outcome.encode()),
-                            (Some(_), OperationResult::Refused(_)) => promotion_unknown(),
-                            (Some(node), _) => Response::Member(MemberResult::Done { node }),
-                        },
+                    let had_envelope = matches!(
+                        &pending.request,
+                        Request::Write { command } if Envelope::is_present(command)
                     );
+                    let response = match (enlisted, result.outcome().map(|it| &it.effect)) {
+                        (None, _) => Response::Written(result.encode(index, had_envelope)),
+                        (Some(node), Some(OperationResult::Enlisted)) => {
+                            Response::Member(MemberResult::Done { node })
+                        }
+                        (Some(_), _) => promotion_unknown(),
+                    };
+                    self.finish(ticket, response);
                 }
                 _ if enlisted.is_some() => self.finish(ticket, promotion_unknown()),
                 // Another leader's entry is committed at this index, so this command never will be.
@@ -434,13 +349,6 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 fn promotion_unknown() -> Response {
     let why = "the member was added, but it may not become a voter: check the member list";
     Response::Unknown(why.into())
-}
-
-fn disagreement(index: LogIndex) -> String {
-    format!(
-        "at index {index} the replicas' states differed and no majority agreed: writes are \
-         refused until an operator has compared them"
-    )
 }
 
 pub(super) fn no_leader(leader: Option<NodeId>) -> Response {

@@ -12,17 +12,20 @@ use bytes::{Buf, TryGetError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::SessionId;
+use super::auth::Record;
 use super::cluster_info::ClusterInfo;
 use super::limits::{BOUNDED_WORK_VERSION, MAX_OUTCOME_BYTES};
 use super::session::{SessionMetadata, Sessions};
-use super::snapshot::records::{MEMBER, RAISED, RESULT, SESSION};
+use super::snapshot::records::{MEMBER, OWNER, RAISED, RESULT, SESSION};
 use super::snapshot::{
-    CHANGES, CLUSTER_INFO, END, FORMAT, FORMAT_WITH_CLUSTER_INFO, FORMAT_WITHOUT_HISTORY, HEAD,
-    KEYS, LEASES, OLD_VERSIONS, PART_HEADER, PIECE, SESSIONS, SnapshotError,
+    AUTH, CHANGES, CLUSTER_INFO, END, FORMAT, FORMAT_WITH_AUTH, FORMAT_WITH_CLUSTER_INFO,
+    FORMAT_WITHOUT_HISTORY, HEAD, KEYS, LEASES, OLD_VERSIONS, PART_HEADER, PIECE, SESSIONS,
+    SnapshotError, format_of,
 };
 use super::state_machine::{StateMachine, StateMachineOptions};
 use super::store::{RevisionLog, Store};
-use super::version::{CLUSTER_INFO_VERSION, FIRST_VERSION, HISTORY_VERSION};
+use super::version::FIRST_VERSION;
+use kvraft_consensus::known_bugs::AccessBug;
 use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
 use records::{alarm, boolean, change, item, member, outcome};
 
@@ -116,7 +119,7 @@ impl Restore {
     }
 
     /// Returns the machine if it is complete and has the hash that the snapshot names.
-    pub fn finish(self) -> Result<StateMachine, SnapshotError> {
+    pub fn finish(mut self) -> Result<StateMachine, SnapshotError> {
         if let Some(error) = self.error {
             return Err(error);
         }
@@ -129,6 +132,9 @@ impl Restore {
         let computed = self.machine.state_hash();
         if computed != named {
             return Err(SnapshotError::WrongState { named, computed });
+        }
+        if self.machine.options.bugs.has_access(AccessBug::RightsLostInRestore) {
+            self.machine.auth.forget_key_sets();
         }
         Ok(self.machine)
     }
@@ -177,6 +183,7 @@ impl Restore {
         match kind {
             HEAD => self.take_head(&mut rest)?,
             CLUSTER_INFO => self.take_cluster_info(&mut rest)?,
+            AUTH => self.take_auth(&mut rest)?,
             LEASES => self.take_leases(&mut rest)?,
             KEYS => self.take_keys(&mut rest)?,
             OLD_VERSIONS => self.take_old_versions(&mut rest)?,
@@ -194,15 +201,16 @@ impl Restore {
     /// True if a part of this kind may follow the last one. The first and the last kind occur once,
     /// the cluster info at most once, and all others any number of times.
     fn may_follow(&self, kind: u8) -> bool {
-        const ORDER: [u8; 8] =
-            [HEAD, CLUSTER_INFO, LEASES, KEYS, OLD_VERSIONS, CHANGES, SESSIONS, END];
+        const ORDER: [u8; 9] =
+            [HEAD, CLUSTER_INFO, AUTH, LEASES, KEYS, OLD_VERSIONS, CHANGES, SESSIONS, END];
         let position = |kind| ORDER.iter().position(|known| *known == kind);
         let of_history = [LEASES, OLD_VERSIONS, CHANGES].contains(&kind);
         match (position(self.kind), position(kind)) {
             _ if of_history && self.format <= FORMAT_WITHOUT_HISTORY => false,
             _ if kind == CLUSTER_INFO && self.format < FORMAT_WITH_CLUSTER_INFO => false,
+            _ if kind == AUTH && self.format < FORMAT_WITH_AUTH => false,
             (None, Some(next)) => next == 0,
-            (Some(last), Some(next)) => next > last || (next == last && (2..7).contains(&next)),
+            (Some(last), Some(next)) => next > last || (next == last && (2..8).contains(&next)),
             (_, None) => false,
         }
     }
@@ -217,8 +225,7 @@ impl Restore {
         if found < FIRST_VERSION || found > supports {
             return Err(PartError::Snapshot(SnapshotError::UnknownVersion { found, supports }));
         }
-        let forms = (format > FORMAT_WITHOUT_HISTORY, format >= FORMAT_WITH_CLUSTER_INFO);
-        if (found >= HISTORY_VERSION, found >= CLUSTER_INFO_VERSION) != forms {
+        if format != format_of(found) {
             return Err("its format does not match its version".into());
         }
         self.format = format;
@@ -271,6 +278,13 @@ impl Restore {
         Ok(())
     }
 
+    fn take_auth(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
+        while !rest.is_empty() {
+            self.machine.auth.restore(Record::decode(rest)?)?;
+        }
+        Ok(())
+    }
+
     fn take_leases(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
             let id = LeaseId(rest.try_get_u64_le()?);
@@ -316,6 +330,12 @@ impl Restore {
                         full: rest.try_get_u64_le()?,
                     };
                     sessions.restore(mark, self.machine.applied)?;
+                }
+                OWNER if self.format >= FORMAT_WITH_AUTH => {
+                    let (owner, after) = postcard::take_from_bytes(rest)
+                        .map_err(|_| "a session's user is malformed")?;
+                    sessions.restore_owner(owner)?;
+                    *rest = after;
                 }
                 RESULT => {
                     let number = rest.try_get_u64_le()?;

@@ -22,13 +22,15 @@
 //!
 //! ```text
 //! part     checksum u64 (XXH3 of the rest) · position u64 (from 0) · kind u8 · body
-//! 1 head   form u16 (1 to 3) · version u16 of the machine · applied u64 · revision u64 · floor u64
+//! 1 head   form u16 (1 to 4) · version u16 of the machine · applied u64 · revision u64 · floor u64
 //!          · keys u64 · sessions u64                                  the first part, once
 //!          form 2: · was compacted u8 (0, 1) · at u64 · leases u64 · past u64 · changes u64
 //!          form 3: · last member u64 · alarms u64 · members u64
 //! 9 cluster info  records, in one part: alarms ascending by member and kind, then members by id:
 //!          1 u8 · member u64 · kind u8                                         an alarm that is on
 //!          2 u8 · number u64 · is to vote u8 · name · addresses u32, each a string
+//! 10 auth  form 4: records in postcard's format (`auth/record.rs`): the settings unless they are
+//!          the initial ones, then roles, users and tokens, each ascending
 //! 6 leases records, ascending by id: id u64 · granted u64 · remaining u64
 //! 2 keys   records, ascending by key, none twice:
 //!          create u64 · mod u64 · version u64 · from form 2 on: lease u64
@@ -40,6 +42,7 @@
 //!          keys or past: key · 3 of one that is not: a record as under keys
 //! 3 sessions  records; sessions ascending by id, each followed by its results by number:
 //!          1 u8 · id u128 · last used u64 · acknowledged u64 · full u64        a session
+//!          3 u8 · name · denied numbers, in postcard's format      form 4: its user, if any
 //!          2 u8 · number u64 · revision u64 · effect u8 · …                    its result
 //!          effect: 1 put, 2 deleted: existed u8 · 3 swapped · 4 unchanged, nothing found
 //!                  · 5 unchanged: a record as under keys
@@ -56,7 +59,8 @@
 //!
 //! Parts come in the order of their kinds in this list, each kind as often as needed. A machine of
 //! a [version](super::version) below 3 is written in form 1, so that programs that know no other
-//! form can read it; one of version 3 in form 2; later ones in form 3.
+//! form can read it; one of version 3 in form 2; of versions 4 and 5 in form 3; later ones in
+//! form 4.
 //!
 //! A part ends when the next record would make it too long. A record that is too long by itself
 //! gets its own part, cut into pieces if it exceeds the maximum length of a part. A part of the
@@ -69,13 +73,14 @@ use std::collections::VecDeque;
 use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::auth::AuthStore;
 use super::store::{Position, RevisionLog};
-use super::version::{CLUSTER_INFO_VERSION, HISTORY_VERSION};
+use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION};
 use super::{KeyValue, SessionId, StateMachine};
 use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
 use records::{
     LEASE_BYTES, MEMBER, MIN_RESULT_BYTES, RAISED, SESSION, SESSION_BYTES, change_bytes,
-    item_bytes, put_alarm, put_change, put_item, put_member, put_result,
+    item_bytes, put_alarm, put_change, put_item, put_member, put_owner, put_result,
 };
 
 /// Bytes of a part, unless a single record is longer.
@@ -85,7 +90,7 @@ pub const PART_BYTES: usize = 512 << 10;
 pub const MAX_PART_BYTES: usize = 1 << 20;
 
 /// The newest form described above.
-pub const FORMAT: u16 = FORMAT_WITH_CLUSTER_INFO;
+pub const FORMAT: u16 = FORMAT_WITH_AUTH;
 
 /// Form of a machine whose keys have no history.
 pub(super) const FORMAT_WITHOUT_HISTORY: u16 = 1;
@@ -97,9 +102,15 @@ pub(super) const FORMAT_WITH_HISTORY: u16 = 2;
 /// Form of a machine that knows its members.
 pub(super) const FORMAT_WITH_CLUSTER_INFO: u16 = 3;
 
+/// Form of a machine with users and roles.
+pub(super) const FORMAT_WITH_AUTH: u16 = 4;
+
 /// Maximum number of keys visited for one part of old versions. Most keys may have none, and making
 /// a part must not take long.
 pub(super) const KEYS_PER_HISTORY_PART: usize = 16 << 10;
+
+/// Bytes after which a part of users and tokens ends. These take longer to write than keys.
+const AUTH_PART_BYTES: usize = 64 << 10;
 
 /// Bytes before a part's body.
 pub(super) const PART_HEADER: usize = 8 + 8 + 1;
@@ -113,6 +124,17 @@ pub(super) const LEASES: u8 = 6;
 pub(super) const OLD_VERSIONS: u8 = 7;
 pub(super) const CHANGES: u8 = 8;
 pub(super) const CLUSTER_INFO: u8 = 9;
+pub(super) const AUTH: u8 = 10;
+
+/// Returns the form in which a machine of this version is written.
+pub(super) fn format_of(version: u16) -> u16 {
+    match version {
+        ..HISTORY_VERSION => FORMAT_WITHOUT_HISTORY,
+        HISTORY_VERSION..CLUSTER_INFO_VERSION => FORMAT_WITH_HISTORY,
+        CLUSTER_INFO_VERSION..AUTH_VERSION => FORMAT_WITH_CLUSTER_INFO,
+        AUTH_VERSION.. => FORMAT_WITH_AUTH,
+    }
+}
 
 /// Reason why parts cannot be restored to a machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -153,6 +175,8 @@ pub struct MachineSnapshot {
 enum SnapshotCursor {
     Head,
     ClusterInfo,
+    /// Users, roles and tokens that remain to be written.
+    Auth(Box<AuthStore>),
     /// Leases after this one.
     Leases(LeaseId),
     /// Keys after this one.
@@ -219,11 +243,7 @@ impl MachineSnapshot {
     }
 
     fn format(&self) -> u16 {
-        match self.machine.version {
-            ..HISTORY_VERSION => FORMAT_WITHOUT_HISTORY,
-            HISTORY_VERSION..CLUSTER_INFO_VERSION => FORMAT_WITH_HISTORY,
-            CLUSTER_INFO_VERSION.. => FORMAT_WITH_CLUSTER_INFO,
-        }
+        format_of(self.machine.version)
     }
 
     fn head(&mut self) -> Bytes {
@@ -268,8 +288,22 @@ impl MachineSnapshot {
             body.put_u8(MEMBER);
             put_member(&mut body, id, member);
         }
-        self.next = SnapshotCursor::Leases(LeaseId(0));
+        self.next = SnapshotCursor::Auth(Box::new(self.machine.auth.clone()));
         (body.len() > PART_HEADER).then(|| self.part(CLUSTER_INFO, &mut body))
+    }
+
+    /// Moves records from `rest` into a part until it is full; `None` if there are none.
+    fn auth(&mut self, mut rest: Box<AuthStore>) -> Option<Bytes> {
+        let mut body = empty_part();
+        while let Some(record) = rest.take_first() {
+            body.put_slice(&record.encode());
+            if body.len() >= self.part_bytes.min(AUTH_PART_BYTES) {
+                self.next = SnapshotCursor::Auth(rest);
+                return Some(self.part(AUTH, &mut body));
+            }
+        }
+        self.next = SnapshotCursor::Leases(LeaseId(0));
+        (body.len() > PART_HEADER).then(|| self.part(AUTH, &mut body))
     }
 
     /// Writes the leases after `after`, as many as fit; `None` if there are none.
@@ -375,6 +409,7 @@ impl MachineSnapshot {
                 body.put_u64_le(metadata.last_used.0);
                 body.put_u64_le(metadata.acknowledged);
                 body.put_u64_le(metadata.full);
+                self.machine.sessions.owner(metadata.id).inspect(|it| put_owner(&mut body, it));
                 last = Some((metadata.id, None));
             }
             let written = seen.and_then(|(_, number)| number);
@@ -416,6 +451,7 @@ impl Iterator for MachineSnapshot {
             let part = match std::mem::replace(&mut self.next, SnapshotCursor::Done) {
                 SnapshotCursor::Head => Some(self.head()),
                 SnapshotCursor::ClusterInfo => self.cluster_info(),
+                SnapshotCursor::Auth(rest) => self.auth(rest),
                 SnapshotCursor::Leases(after) => self.leases(after),
                 SnapshotCursor::Keys(after) => self.keys(after),
                 SnapshotCursor::OldVersions(after) => self.old_versions(after),

@@ -7,6 +7,7 @@ use bytes::BufMut;
 
 use super::{FORMAT_WITH_HISTORY, FORMAT_WITHOUT_HISTORY};
 use crate::kv::cluster_info::Member;
+use crate::kv::session::SessionOwner;
 use crate::kv::store::{KeyVersion, Position};
 use crate::kv::{Alarm, KeyValue, OperationResult, Outcome, ResponseOp, TransactionResult};
 use kvraft_consensus::types::NodeId;
@@ -14,6 +15,7 @@ use kvraft_consensus::types::NodeId;
 /// Kinds of records among sessions.
 pub const SESSION: u8 = 1;
 pub const RESULT: u8 = 2;
+pub const OWNER: u8 = 3;
 
 /// Kinds of effects that a session keeps.
 pub const PUT: u8 = 1;
@@ -137,6 +139,12 @@ pub fn put_result(body: &mut Vec<u8>, number: u64, outcome: &Outcome, format: u1
             unreachable!("sessions never store the result of a version raise")
         }
     }
+}
+
+/// Writes the user of a session.
+pub(in crate::kv) fn put_owner(body: &mut Vec<u8>, owner: &SessionOwner) {
+    body.put_u8(OWNER);
+    postcard::to_io(owner, body).expect("writing to memory cannot fail");
 }
 
 /// Writes an alarm, or zeros.

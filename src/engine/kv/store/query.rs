@@ -74,6 +74,14 @@ impl Store {
         Ok(Answer { count, more, leases, ..Answer::default() })
     }
 
+    /// Returns the first key from `start` on that is attached to the lease.
+    pub(in crate::kv) fn first_leased_key(&self, id: LeaseId, start: &[u8]) -> Option<&[u8]> {
+        let keys =
+            self.leases.get(id)?.keys.tree().range((Bound::Included(start), Bound::Unbounded));
+        keys.map(|(key, ())| key.as_bytes())
+            .find(|key| self.is_finished() || self.is_attached(key, id))
+    }
+
     /// Returns as many leases after `after` as fit one answer.
     fn leases_after(&self, after: LeaseId) -> Answer {
         const MOST: usize = MAX_ANSWER_PAYLOAD_BYTES / ITEM_OVERHEAD_BYTES;

@@ -1,5 +1,6 @@
 //! Tests of the state machine against a naive model, and of its formats against damage.
 
+mod auth;
 mod cluster_info;
 mod codec;
 mod deletion;

@@ -10,8 +10,8 @@
 //!
 //! # The rule
 //! Every replica knows the session stamps of the unapplied commands in its log. If a leader
-//! receives a command with a known stamp, it appends nothing. The request waits for the existing
-//! entry, as the first request does. That entry may come from an earlier leader.
+//! receives a command with a known stamp and the same caller, it appends nothing. The request waits
+//! for the existing entry, as the first request does. That entry may come from an earlier leader.
 //!
 //! # Why every response is true
 //! - A leader never removes entries from its log, so the entry exists for as long as the leader
@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use crate::kv::auth::{Caller, Envelope};
 use crate::kv::{Command, SessionId, SessionStamp};
 use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, Payload, Persist};
@@ -47,7 +48,7 @@ type CommandId = (SessionId, u64);
 #[derive(Debug, Default)]
 pub struct Unapplied {
     /// Position and stamp of each indexed command. Of several copies, only the last is listed.
-    commands: BTreeMap<CommandId, (LogIndex, Term, SessionStamp)>,
+    commands: BTreeMap<CommandId, (LogIndex, Term, (SessionStamp, Caller))>,
     /// The indexed commands in log order.
     entries: VecDeque<(LogIndex, CommandId)>,
     /// The commands after them. The next search indexes them, so followers rarely pay for it.
@@ -80,8 +81,8 @@ impl Unapplied {
 
     fn update_index(&mut self) {
         for (index, term, command) in self.unindexed.drain(..) {
-            if let Some(stamp) = Command::stamp(&command) {
-                let key = (stamp.id, stamp.sequence);
+            if let Some(stamp) = stamp_and_caller(&command) {
+                let key = (stamp.0.id, stamp.0.sequence);
                 self.entries.push_back((index, key));
                 self.commands.insert(key, (index, term, stamp));
             }
@@ -118,10 +119,15 @@ impl Unapplied {
         if self.commands.is_empty() {
             return None;
         }
-        let stamp = Command::stamp(command)?;
-        let (index, term, found) = self.commands.get(&(stamp.id, stamp.sequence))?;
+        let stamp = stamp_and_caller(command)?;
+        let (index, term, found) = self.commands.get(&(stamp.0.id, stamp.0.sequence))?;
         (*found == stamp).then_some((*index, *term))
     }
+}
+
+fn stamp_and_caller(entry: &[u8]) -> Option<(SessionStamp, Caller)> {
+    let Envelope { caller, command, .. } = Envelope::open(entry);
+    Some((Command::stamp(command)?, caller))
 }
 
 #[cfg(test)]
