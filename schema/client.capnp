@@ -3,7 +3,20 @@
 
 interface Client {
   hello @0 () -> (hello :Hello);
-  execute @1 (request :Request) -> (response :Response);
+  execute @1 (request :Request, token :Data) -> (response :Response, denial :Denial);
+  # Without a token, the caller is the user that the connection's certificate names, if any.
+
+  authenticate @2 (user :Text, password :Text, timeoutMillis :UInt32)
+      -> (response :Response, denial :Denial);
+  # The `answer` of the response is a token. It is valid at every node, and for etcd's API too.
+}
+
+enum Denial {
+  # Set if the response is `refused` and `invalid` because of who sent the request.
+  none        @0;
+  needsLogin  @1;                 # log in, then repeat the request unchanged
+  denied      @2;                 # final: a session also denies every other copy of this write
+  notEnabled  @3;                 # of a login: authentication is disabled, so no token is needed
 }
 
 struct Hello {

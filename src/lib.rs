@@ -57,7 +57,7 @@ pub mod testing;
 #[cfg(not(doc))]
 pub use compat::*;
 #[doc(inline)]
-pub use kvraft_api::{KeyValueClient, tls};
+pub use kvraft_api::{KeyValueClient, Login, tls};
 // The documentation shows these modules without their former names, and omits the others.
 #[cfg(doc)]
 #[doc(inline)]

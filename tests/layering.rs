@@ -37,7 +37,8 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connection_limit", "origin_policy", "tls"],
+            &["connection_limit", "login", "origin_policy", "tls", "unix_time"],
+            &["access"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],
@@ -168,6 +169,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
     let honours = HONOUR_BUGS.iter().any(|module| name.starts_with(module));
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
+        let code = code.replace("has_access(AccessBug::", "has(Bug::");
         let asked =
             if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();

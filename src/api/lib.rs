@@ -7,8 +7,10 @@
 //! | administration | [`control`] | [`control`] |
 //! | metrics, health, logs and traces | [`observe`] | |
 //!
-//! [`tls`] encrypts and authenticates the TCP connections of all of them.
+//! [`tls`] encrypts and authenticates the TCP connections of all of them. [`access`] identifies
+//! and checks the users of the first two, whose clients take a [`Login`].
 
+pub mod access;
 pub mod client;
 pub mod connection_limit;
 pub mod control;
@@ -16,9 +18,12 @@ mod deprecated;
 pub mod etcd_client;
 pub mod grpc;
 mod key_value;
+mod login;
 pub mod observe;
 pub mod origin_policy;
 pub mod rpc;
 pub mod tls;
+mod unix_time;
 
 pub use key_value::KeyValueClient;
+pub use login::Login;

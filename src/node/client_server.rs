@@ -1,78 +1,189 @@
 //! Server side of `client.capnp`.
 //!
-//! The server decodes a request, passes it to the [`InFlightRequests`], and returns the replica's
-//! response. An invalid request also gets a normal response ("refused: invalid"). A client can act
-//! on that, but not on a protocol error.
+//! The server decodes a request, identifies its caller, passes it to the [`InFlightRequests`], and
+//! returns the replica's response. An invalid request also gets a normal response ("refused:
+//! invalid"). A client can act on that, but not on a protocol error.
 
+pub(crate) mod local_replica;
 mod long_reads;
 
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
 
 use super::client_metrics::{ClientMetrics, RequestKind};
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
+use kvraft_api::access::{Access, AccessControl, AccessError, Action, ConnectionAccess, Remote};
+use kvraft_api::grpc::watch::Source;
 use kvraft_api::observe::trace::within;
 use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
-use kvraft_engine::replica::{RefusalReason, Response};
-use kvraft_schema::client_capnp::client as schema;
+use kvraft_engine::kv::Query;
+use kvraft_engine::kv::auth::{AuthError, Requirement};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_schema::client_capnp::{Denial, client as schema};
+use local_replica::NodeReplica;
 pub use long_reads::LongReads;
 
 /// Function that returns the node's greeting.
 pub type HelloSource = Rc<dyn Fn() -> Hello>;
 
+/// Parts of the node that all connections share.
+pub struct ClientServices {
+    pub in_flight: Rc<InFlightRequests>,
+    /// Without it, all reads run on the node's thread, and only anonymous ones are possible.
+    pub long_reads: Option<LongReads>,
+    pub state: Rc<dyn Source>,
+    pub access: Rc<AccessControl>,
+    pub greeting: HelloSource,
+    pub metrics: Rc<ClientMetrics>,
+}
+
+impl ClientServices {
+    /// Returns the access control of a connection whose requests count against `share`.
+    pub(crate) fn access_of(
+        &self,
+        api: &'static str,
+        remote: Remote,
+        share: Rc<ConnectionShare>,
+    ) -> Rc<ConnectionAccess> {
+        let (in_flight, state) = (Rc::clone(&self.in_flight), Rc::clone(&self.state));
+        ConnectionAccess::new(
+            Rc::clone(&self.access),
+            NodeReplica { in_flight, share, state },
+            api,
+            remote,
+        )
+    }
+}
+
 /// Server for one connection.
 pub struct ClientServer {
-    in_flight: Rc<InFlightRequests>,
+    services: Rc<ClientServices>,
     share: Rc<ConnectionShare>,
-    long_reads: Option<Rc<LongReads>>,
-    greeting: HelloSource,
-    metrics: Rc<ClientMetrics>,
+    access: Rc<ConnectionAccess>,
 }
 
 impl ClientServer {
-    /// Returns the capability for one connection. Without `long_reads`, all reads run on the node's
-    /// thread.
+    /// Returns the capability for one connection.
     pub fn for_connection(
-        in_flight: Rc<InFlightRequests>,
-        long_reads: Option<Rc<LongReads>>,
-        greeting: HelloSource,
-        metrics: Rc<ClientMetrics>,
+        services: Rc<ClientServices>,
+        remote: Remote,
     ) -> capnp::capability::Client {
-        let server =
-            ClientServer { in_flight, share: Rc::default(), long_reads, greeting, metrics };
-        capnp_rpc::new_client::<schema::Client, _>(server).client
+        let share = Rc::default();
+        let access = services.access_of("native", remote, Rc::clone(&share));
+        capnp_rpc::new_client::<schema::Client, _>(ClientServer { services, share, access }).client
     }
 
     /// Returns the kind of the request in `params`, and the response to it.
     async fn answer(
         &self,
         params: schema::ExecuteParams,
-    ) -> Result<(RequestKind, Response), capnp::Error> {
+    ) -> Result<(RequestKind, Result<Response, AccessError>), capnp::Error> {
         let read = client_messages::read_request(params.get()?.get_request()?);
-        // The message is as large as the request, and the response may take long.
-        drop(params);
         let ReceivedRequest { request, timeout, trace } = match read {
             Ok(read) => read,
             Err(error) => {
                 let message = format!("the request cannot be read: {error}");
-                return Ok((RequestKind::Invalid, refused(RefusalReason::Invalid, &message)));
+                return Ok((RequestKind::Invalid, Ok(refused(RefusalReason::Invalid, &message))));
             }
         };
+        let token = params.get()?.get_token()?.to_vec();
+        // The message is as large as the request, and the response may take long.
+        drop(params);
         let kind = RequestKind::of(&request);
-        if let Some(wanted) = LongReads::wanted(&request)
-            && let Some(long_reads) = &self.long_reads
-        {
-            let answer = long_reads.answer(&self.share, wanted, timeout);
-            return Ok((kind, within(trace, answer).await));
-        }
-        let submitted =
-            within(trace, async { self.in_flight.submit(&self.share, request, timeout) });
-        let response = match submitted.await {
-            Ok(answer) => answer.await,
-            Err(response) => response,
+        let served = async {
+            let access = match token.is_empty() {
+                true => self.access.without_token(),
+                false => {
+                    // The request may have to wait for an unknown token.
+                    let size = client_messages::request_size(&request) + token.len();
+                    let reserved = self.services.in_flight.reserve(&self.share, size);
+                    let _reserved = reserved.map_err(AccessError::Replica)?;
+                    self.access.identify(&token, timeout).await?
+                }
+            };
+            access.admit(Action::Call(if request.is_write() { "Write" } else { "Read" }))?;
+            access.count_bytes(|| client_messages::request_size(&request));
+            let response = self.serve(&access, request, timeout).await?;
+            access.count_bytes(|| client_messages::response_size(&response));
+            Ok(response)
         };
-        Ok((kind, response))
+        Ok((kind, within(trace, served).await))
     }
+
+    async fn serve(
+        &self,
+        access: &Access,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Response, AccessError> {
+        match request {
+            Request::Write { command } => {
+                // An anonymous write may wait for a refusal, outside the replica.
+                let reserve = || self.services.in_flight.reserve(&self.share, command.len());
+                let reserved = access.is_denied(Requirement::Login).then(reserve).transpose();
+                let _reserved = reserved.map_err(AccessError::Replica)?;
+                access.write(command, timeout).await.map(Response::Written)
+            }
+            Request::Read { query, consistency } => {
+                self.read(access, query, consistency, timeout).await
+            }
+            Request::Lease { id, ask } => access.ask_about_lease(id, ask, timeout).await,
+            Request::Member(change) => access.change_members(change, timeout).await,
+        }
+    }
+
+    /// Sends a simple anonymous read to the replica, and answers all others from the state.
+    async fn read(
+        &self,
+        access: &Access,
+        query: Bytes,
+        consistency: Consistency,
+        timeout: Duration,
+    ) -> Result<Response, AccessError> {
+        let valid = Query::decode(&query).ok().filter(|query| query.validate().is_ok());
+        let ask_replica = async || {
+            let request = Request::Read { query, consistency };
+            Ok(self
+                .services
+                .in_flight
+                .submit(&self.share, request, timeout)
+                .map_err(AccessError::Replica)?
+                .await)
+        };
+        let (Some(valid), Some(long_reads)) = (valid, &self.services.long_reads) else {
+            return ask_replica().await;
+        };
+        if !valid.may_take_long() && !self.access.is_enabled() {
+            match ask_replica().await? {
+                // Authentication was enabled in the meantime.
+                Response::Refused { why: RefusalReason::Invalid, .. } => {}
+                response => return Ok(response),
+            }
+        }
+        long_reads.answer(access, &self.share, (valid, consistency), timeout).await
+    }
+}
+
+/// Converts an error to the response for a client.
+fn with_denial(result: Result<Response, AccessError>) -> (Response, Denial) {
+    let error = match result {
+        Ok(response) | Err(AccessError::Replica(response)) => return (response, Denial::None),
+        Err(error) => error,
+    };
+    let (why, denial) = match &error {
+        AccessError::Limit(exceeded) => {
+            let millis = exceeded.retry_after.as_millis().try_into().unwrap_or(u32::MAX);
+            (RefusalReason::Busy { retry_after_millis: millis }, Denial::None)
+        }
+        AccessError::Denied(AuthError::NotEnabled) => (RefusalReason::Invalid, Denial::NotEnabled),
+        AccessError::Denied(why) if why.needs_login() => {
+            (RefusalReason::Invalid, Denial::NeedsLogin)
+        }
+        _ => (RefusalReason::Invalid, Denial::Denied),
+    };
+    (refused(why, &error.to_string()), denial)
 }
 
 impl schema::Server for ClientServer {
@@ -81,7 +192,7 @@ impl schema::Server for ClientServer {
         _: schema::HelloParams,
         mut results: schema::HelloResults,
     ) -> Result<(), capnp::Error> {
-        (self.greeting)().write(results.get().init_hello());
+        (self.services.greeting)().write(results.get().init_hello());
         Ok(())
     }
 
@@ -91,9 +202,32 @@ impl schema::Server for ClientServer {
         mut results: schema::ExecuteResults,
     ) -> Result<(), capnp::Error> {
         let began = Instant::now();
-        let (kind, response) = self.answer(params).await?;
+        let (kind, result) = self.answer(params).await?;
+        let (response, denial) = with_denial(result);
+        results.get().set_denial(denial);
         client_messages::write_response(&response, results.get().init_response());
-        self.metrics.answered(kind, &response, began.elapsed());
+        self.services.metrics.answered(kind, &response, began.elapsed());
+        Ok(())
+    }
+
+    async fn authenticate(
+        self: Rc<Self>,
+        params: schema::AuthenticateParams,
+        mut results: schema::AuthenticateResults,
+    ) -> Result<(), capnp::Error> {
+        let params = params.get()?;
+        let (user, password) =
+            (params.get_user()?.to_string()?, params.get_password()?.to_string()?);
+        let timeout = client_messages::timeout_of(params.get_timeout_millis());
+        // Counts as a request in flight, so that waiting logins are limited in number and bytes.
+        let token = match self.services.in_flight.reserve(&self.share, user.len() + password.len())
+        {
+            Ok(_reserved) => self.access.log_in(user, password, timeout).await,
+            Err(response) => Err(AccessError::Replica(response)),
+        };
+        let (response, denial) = with_denial(token.map(|token| Response::Answer(token.into())));
+        results.get().set_denial(denial);
+        client_messages::write_response(&response, results.get().init_response());
         Ok(())
     }
 }

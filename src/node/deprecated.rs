@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::admin_requests::InFlightAdminRequests;
 use crate::client_metrics::ClientMetrics;
-use crate::client_server::{ClientServer, HelloSource};
+use crate::client_server::local_replica::FixedState;
+use crate::client_server::{ClientServer, ClientServices, HelloSource};
 use crate::faults::Faults;
 use crate::in_flight::ConnectionShare;
 use crate::in_flight::InFlightRequests;
@@ -82,7 +83,10 @@ impl ClientServer {
         greeting: HelloSource,
         metrics: Rc<ClientMetrics>,
     ) -> capnp::capability::Client {
-        Self::for_connection(in_flight, None, greeting, metrics)
+        let (state, access) = (Rc::new(FixedState(Default::default())), Rc::default());
+        let services =
+            ClientServices { in_flight, long_reads: None, state, access, greeting, metrics };
+        Self::for_connection(Rc::new(services), Default::default())
     }
 }
 

@@ -193,6 +193,7 @@ impl<D: Disk> EventLoop<D> {
         let samples = replica.take_samples();
         if let Some(machine) = replica.state() {
             self.hub.moved(machine.watchable_revision());
+            self.hub.report_rights(machine.auth().generation());
         }
         let (leader, position) = (replica.leader(), replica.position());
         #[cfg(feature = "otel")]

@@ -133,6 +133,10 @@ impl<D: Disk + 'static> Backend for GrpcBackend<D> {
         self.window.replica.borrow().with_state(StateMachine::clone)
     }
 
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.window.replica.borrow().with_state(look);
+    }
+
     fn is_learner(&self) -> bool {
         self.window.replica.borrow().is_learner()
     }
@@ -185,6 +189,15 @@ fn log_timeout(response: &Response, throttle: &LogThrottle) {
             target: LOG_TARGET, held_back,
             "returned \"request timed out\" to an etcd client: {why}"
         );
+    }
+}
+
+/// State for the requests of clients. Unlike watches, they must not see that of a failed replica.
+pub(crate) struct ServedState<D: Disk>(pub Rc<NodeView<D>>);
+
+impl<D: Disk> Source for ServedState<D> {
+    fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.0.replica.borrow().with_state(look);
     }
 }
 

@@ -36,6 +36,9 @@
 
 pub mod admin_metrics;
 pub mod admin_requests;
+mod audit_files;
+mod audited_control;
+mod auth_metrics;
 pub mod client_metrics;
 pub mod client_server;
 pub mod clock;
@@ -64,10 +67,12 @@ pub mod read_batcher;
 pub mod recorder;
 #[cfg(feature = "otel")]
 pub mod request_tracing;
+mod rotating_file;
 mod run;
 pub mod sandbox;
 pub mod send_queue;
 pub mod sender;
+mod servers;
 pub mod shutdown;
 pub mod snapshot_file;
 pub mod state_change_log;

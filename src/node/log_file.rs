@@ -14,14 +14,13 @@
 //! Lines that cannot be written, for example on a full disk, are counted, and their number precedes
 //! the next line. The log must never harm the node.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tracing_subscriber::fmt::MakeWriter;
 
+use super::rotating_file::RotatingFile;
 use kvraft_engine::config::LogFormat;
 
 /// Maximum size of a file in bytes.
@@ -33,15 +32,12 @@ const FILES: usize = 3;
 /// Log file that is rotated. Clones write to the same file.
 #[derive(Clone, Debug)]
 pub struct LogFile {
-    inner: Arc<Mutex<RotatingFile>>,
+    inner: Arc<Mutex<LineLog>>,
 }
 
 #[derive(Debug)]
-struct RotatingFile {
-    path: PathBuf,
-    file: File,
-    size: u64,
-    max: u64,
+struct LineLog {
+    file: RotatingFile,
     format: LogFormat,
     lost: u64,
 }
@@ -53,18 +49,12 @@ impl LogFile {
     }
 
     fn with_size(path: &Path, max: u64, format: LogFormat) -> io::Result<LogFile> {
-        let file = append_to(path)?;
-        let size = file.metadata()?.len();
-        let rotating = RotatingFile { path: path.to_owned(), file, size, max, format, lost: 0 };
-        Ok(LogFile { inner: Arc::new(Mutex::new(rotating)) })
+        let log = LineLog { file: RotatingFile::open(path, max, FILES)?, format, lost: 0 };
+        Ok(LogFile { inner: Arc::new(Mutex::new(log)) })
     }
 }
 
-fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).create(true).mode(0o600).open(path)
-}
-
-impl RotatingFile {
+impl LineLog {
     fn write_line(&mut self, line: &[u8]) {
         if self.try_write_line(line).is_err() {
             self.lost += 1;
@@ -72,47 +62,21 @@ impl RotatingFile {
     }
 
     fn try_write_line(&mut self, line: &[u8]) -> io::Result<()> {
-        if self.size > 0 && self.size + line.len() as u64 > self.max {
-            self.rotate()?;
-        }
         if self.lost > 0 {
             let note = format!("{} lines could not be written here", self.lost);
             let note = match self.format {
                 LogFormat::Text => format!("({note})\n"),
                 LogFormat::Json => format!("{{\"level\":\"WARN\",\"message\":\"{note}\"}}\n"),
             };
-            self.file.write_all(note.as_bytes())?;
-            self.size += note.len() as u64;
+            self.file.append(note.as_bytes())?;
             self.lost = 0;
         }
-        self.file.write_all(line)?;
-        self.size += line.len() as u64;
-        Ok(())
+        self.file.append(line)
     }
-
-    fn rotate(&mut self) -> io::Result<()> {
-        for number in (1..FILES).rev() {
-            let from =
-                if number == 1 { self.path.clone() } else { numbered(&self.path, number - 1) };
-            match std::fs::rename(from, numbered(&self.path, number)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-        }
-        self.file = append_to(&self.path)?;
-        self.size = 0;
-        Ok(())
-    }
-}
-
-fn numbered(path: &Path, number: usize) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".{number}"));
-    name.into()
 }
 
 /// Writer for one line. The subscriber passes a whole line at once.
-pub struct LineWriter<'a>(MutexGuard<'a, RotatingFile>);
+pub struct LineWriter<'a>(MutexGuard<'a, LineLog>);
 
 impl Write for LineWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -136,7 +100,10 @@ impl<'a> MakeWriter<'a> for LogFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+
     use super::*;
+    use crate::rotating_file::{append_to, numbered};
 
     fn log_line(log: &LogFile, line: &str) {
         log.make_writer().write_all(format!("{line}\n").as_bytes()).unwrap();
@@ -180,10 +147,10 @@ mod tests {
             let path = directory.path().join("node.log");
             let log = LogFile::open(&path, format).unwrap();
             // The file is read-only, so every write fails.
-            log.inner.lock().unwrap().file = File::open(&path).unwrap();
+            log.inner.lock().unwrap().file.file = File::open(&path).unwrap();
             log_line(&log, "lost");
             log_line(&log, "lost too");
-            log.inner.lock().unwrap().file = append_to(&path).unwrap();
+            log.inner.lock().unwrap().file.file = append_to(&path).unwrap();
             log_line(&log, "kept");
             let text = std::fs::read_to_string(&path).unwrap();
             assert_eq!(text, format!("{note}\nkept\n"));

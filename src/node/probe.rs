@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use super::auth_metrics::AuthMetrics;
 use super::metrics::{MetricSources, NodeMetrics};
 use super::peer_server::PeerServer;
 use super::peers::Peers;
@@ -23,6 +24,7 @@ pub(crate) struct NodeProbe<D: Disk> {
     pub hub: Rc<Hub>,
     pub watch_metrics: WatchMetrics,
     pub tls_metrics: TlsMetrics,
+    pub auth_metrics: AuthMetrics,
     pub sockets: Vec<(&'static str, Rc<ServerCounters>)>,
 }
 
@@ -44,6 +46,8 @@ impl<D: Disk> ProbeSource for NodeProbe<D> {
         });
         self.watch_metrics.refresh(&self.hub.figures());
         self.tls_metrics.refresh();
+        let is_enabled = self.view.replica.borrow().with_state(|it| it.auth().is_enabled());
+        self.auth_metrics.refresh(is_enabled == Some(true));
     }
 
     fn ready(&self) -> Result<(), String> {

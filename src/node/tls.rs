@@ -4,7 +4,7 @@ use std::io;
 use std::rc::Rc;
 
 use kvraft_api::rpc::TransportError;
-use kvraft_api::tls::{Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsFiles};
+use kvraft_api::tls::{Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles};
 use kvraft_engine::config::{Address, NodeConfig, TlsMode};
 
 /// Credentials of a node, and the acceptor of each port.
@@ -24,11 +24,8 @@ impl NodeSecurity {
     pub fn load(config: &NodeConfig) -> Result<NodeSecurity, TransportError> {
         let settings = config.tls.as_ref().filter(|tls| tls.mode != TlsMode::Off);
         let loaded = settings.map(|tls| Credentials::load(TlsFiles::in_directory(&tls.directory)));
-        let credentials = loaded.transpose().map_err(|error| TransportError {
-            address: Address::Tcp(config.grpc.unwrap_or(config.http)),
-            doing: "serve TLS at",
-            source: io::Error::new(io::ErrorKind::InvalidData, error),
-        })?;
+        let credentials =
+            loaded.transpose().map_err(|error| unusable_file(config, "serve TLS at", error))?;
         credentials.iter().for_each(Credentials::log_certificate);
         let mode = settings.map_or(TlsMode::Off, |tls| tls.mode);
         let acceptor = |protocol, client_auth| {
@@ -68,4 +65,10 @@ impl NodeSecurity {
         ];
         all.map(|(name, acceptor)| (name, acceptor.clone())).into()
     }
+}
+
+/// Returns the error for a key or certificate without which the node cannot serve its clients.
+pub fn unusable_file(config: &NodeConfig, doing: &'static str, error: TlsError) -> TransportError {
+    let address = Address::Tcp(config.grpc.unwrap_or(config.http));
+    TransportError { address, doing, source: io::Error::new(io::ErrorKind::InvalidData, error) }
 }

@@ -28,6 +28,7 @@ pub struct Client {
     grpc: Grpc<Channel>,
     /// Timeout of each call, if any.
     timeout: Option<Duration>,
+    token: Option<String>,
 }
 
 impl Client {
@@ -38,11 +39,29 @@ impl Client {
     pub async fn try_connect(address: &str) -> Result<Client, tonic::transport::Error> {
         let channel = Endpoint::from_shared(format!("http://{address}"))?.connect().await?;
         let grpc = Grpc::new(channel).max_decoding_message_size(usize::MAX);
-        Ok(Client { grpc, timeout: None })
+        Ok(Client { grpc, timeout: None, token: None })
     }
 
     pub fn with_timeout(self, timeout: Duration) -> Client {
         Client { timeout: Some(timeout), ..self }
+    }
+
+    pub fn with_token(&self, token: Option<&str>) -> Client {
+        Client { token: token.map(str::to_owned), ..self.clone() }
+    }
+
+    /// Returns a token of a user.
+    pub async fn authenticate(&self, name: &str, password: &str) -> Result<String, Status> {
+        let request = pb::AuthenticateRequest { name: name.into(), password: password.into() };
+        let answer = self.call("/etcdserverpb.Auth/Authenticate", request).await;
+        answer.map(|it: pb::AuthenticateResponse| it.token)
+    }
+
+    fn add_token<M>(&self, mut request: Request<M>) -> Request<M> {
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("token", token.parse().unwrap());
+        }
+        request
     }
 
     pub async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
@@ -51,7 +70,7 @@ impl Client {
         A: prost::Message + Default + Send + Sync + 'static,
     {
         let (mut grpc, codec) = (self.ready().await?, ProstCodec::<Q, A>::default());
-        let mut request = Request::new(request);
+        let mut request = self.add_token(Request::new(request));
         if let Some(timeout) = self.timeout {
             request.set_timeout(timeout);
         }
@@ -70,7 +89,7 @@ impl Client {
     {
         let (mut grpc, codec) = (self.ready().await?, ProstCodec::<Q, A>::default());
         let path = PathAndQuery::from_static(path);
-        grpc.streaming(requests, path, codec).await.map(|it| it.into_inner())
+        grpc.streaming(self.add_token(requests), path, codec).await.map(|it| it.into_inner())
     }
 
     /// Opens a stream with a single request.

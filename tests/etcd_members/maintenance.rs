@@ -168,7 +168,7 @@ fn a_snapshot_has_the_framing_of_etcd_and_kvctl_restores_it() {
 }
 
 #[test]
-fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
+fn auth_without_root_and_downgrade_are_refused_and_health_and_reflection_work() {
     let (_home, clients) = cluster(1);
     let client = &clients[0];
     let enable = client.call::<_, pb::AuthEnableResponse>(
@@ -184,8 +184,6 @@ fn auth_and_downgrade_are_refused_and_health_and_reflection_work() {
     let path = "/etcdserverpb.Auth/UserAdd";
     let unnamed = client.call::<_, pb::AuthUserAddResponse>(path, user(""));
     assert_error(unnamed, Code::InvalidArgument, "etcdserver: user name is empty");
-    let named = client.call::<_, pb::AuthUserAddResponse>(path, user("root"));
-    assert_eq!(named.unwrap_err().code(), Code::Unimplemented);
     let users: pb::AuthUserListResponse =
         client.call("/etcdserverpb.Auth/UserList", pb::AuthUserListRequest {}).unwrap();
     assert!(users.users.is_empty());

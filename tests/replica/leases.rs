@@ -10,6 +10,7 @@ use kvraft::kv::{
 use kvraft::replica::{AdminRequest, LeaseRequest, RefusalReason, Request, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
+use kvraft_engine::kv::auth::Envelope;
 
 use crate::clients::TIMEOUT;
 use crate::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
@@ -83,6 +84,7 @@ impl Book {
             return;
         }
         self.newest = index;
+        let command = Envelope::open(command).command;
         let Ok(Command { session, operation }) = Command::decode(command) else { return };
         match (operation, &outcome.effect) {
             (Operation::LeaseGrant { id, ttl }, OperationResult::LeaseGranted) => {

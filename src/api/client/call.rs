@@ -16,6 +16,7 @@
 //! attempt says nothing about that earlier attempt, and does not clear the flag.
 
 mod lease;
+mod login;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -24,10 +25,10 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::error::{ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
-use super::wire::{self, CallError};
+use super::wire::{self, CallError, Denied, Message};
 use super::{Jitter, Options};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::{RefusalReason, Request, Response};
+use kvraft_engine::replica::{RefusalReason, Response};
 
 /// First pause before a retry. It doubles with each attempt.
 const MIN_BACKOFF: Duration = Duration::from_millis(5);
@@ -181,15 +182,15 @@ impl Attempts {
     }
 }
 
-/// Sends `request` until it is answered or finally refused, or its time is over.
+/// Sends `message` until it is answered, denied or finally refused, or its time is over.
 pub(super) async fn execute(
     pool: &Pool,
     options: &Options,
     random: &Jitter,
-    request: &Request,
+    message: Message<'_>,
     choice: EndpointChoice,
     attempts: &mut Attempts,
-) -> Result<Reply, ClientError> {
+) -> Result<Result<Reply, Denied>, ClientError> {
     let deadline = attempts.started_at + options.timeout;
     let mut last: Option<Rc<Endpoint>> = None;
     let mut changes = pool.watch();
@@ -207,7 +208,10 @@ pub(super) async fn execute(
         if left < Duration::from_millis(1) {
             return Err(attempts.give_up(pool));
         }
-        let result = try_at(pool, &endpoint, request, choice, limit.min(left)).await;
+        let result = match try_at(pool, &endpoint, message, choice, limit.min(left)).await {
+            Ok(result) => result,
+            Err(denied) => return Ok(Err(denied)),
+        };
         limit = next_timeout(limit, &result);
         last = None;
         match &result {
@@ -228,7 +232,9 @@ pub(super) async fn execute(
             }
         }
         match attempts.decide(result) {
-            RetryDecision::Done(response) => return Ok(Reply { response, node: endpoint.node() }),
+            RetryDecision::Done(response) => {
+                return Ok(Ok(Reply { response, node: endpoint.node() }));
+            }
             RetryDecision::Fail(error) => return Err(error),
             RetryDecision::Retry(pause) => {
                 let pause = random.around(pause);
@@ -258,11 +264,11 @@ fn next_timeout(limit: Duration, result: &AttemptResult) -> Duration {
 async fn try_at(
     pool: &Pool,
     endpoint: &Rc<Endpoint>,
-    request: &Request,
+    message: Message<'_>,
     choice: EndpointChoice,
     limit: Duration,
-) -> AttemptResult {
-    let answered = try_once(endpoint, request, limit);
+) -> Result<AttemptResult, Denied> {
+    let answered = try_once(endpoint, message, limit);
     if choice == EndpointChoice::Any {
         return answered.await;
     }
@@ -270,26 +276,30 @@ async fn try_at(
         biased;
         result = answered => result,
         () = pool.superseded(endpoint) => {
-            AttemptResult::Lost("the leader changed after the request was sent".to_owned())
+            Ok(AttemptResult::Lost("the leader changed after the request was sent".to_owned()))
         }
     }
 }
 
 /// Makes one attempt at one endpoint, until the answer or the time limit.
-async fn try_once(endpoint: &Endpoint, request: &Request, limit: Duration) -> AttemptResult {
+async fn try_once(
+    endpoint: &Endpoint,
+    message: Message<'_>,
+    limit: Duration,
+) -> Result<AttemptResult, Denied> {
     let Some(connection) = endpoint.connection() else {
-        return AttemptResult::Lost("the connection was lost".to_owned());
+        return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
     };
     let deadline = Instant::now() + limit;
     match timeout_at(
         deadline,
-        wire::execute(&connection, request, limit.mul_f64(SERVER_TIMEOUT_FRACTION)),
+        wire::execute(&connection, message, limit.mul_f64(SERVER_TIMEOUT_FRACTION)),
     )
     .await
     {
-        Ok(Ok(response)) => AttemptResult::Answered(response),
-        Ok(Err(CallError(why))) => AttemptResult::Lost(why),
-        Err(_) => AttemptResult::TimedOut,
+        Ok(Ok(response)) => response.map(AttemptResult::Answered),
+        Ok(Err(CallError(why))) => Ok(AttemptResult::Lost(why)),
+        Err(_) => Ok(AttemptResult::TimedOut),
     }
 }
 

@@ -49,9 +49,10 @@ use tokio::time::{Instant, timeout_at};
 pub use error::{ClientError, EndpointState, EndpointStatus, FailureDetails};
 pub use kvraft_engine::kv::prefix_end;
 
+use crate::login::Login;
 pub use crate::rpc::client_messages::Hello;
 use crate::tls::Credentials;
-use call::{Attempts, Reply};
+use call::Attempts;
 pub use kvraft_consensus::types::{NodeId, Revision};
 pub use kvraft_engine::config::Address;
 pub use kvraft_engine::kv::{
@@ -100,6 +101,7 @@ struct ClientState {
     session: RefCell<Option<Session>>,
     /// Notifies waiting writes when the session's window may have room again.
     window_available: Notify,
+    login: RefCell<Option<Login>>,
     random: Jitter,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -204,6 +206,7 @@ impl Client {
             pool: pool.clone(),
             session: RefCell::new(None),
             window_available: Notify::new(),
+            login: RefCell::new(None),
             random: Jitter::default(),
             tasks,
             options,
@@ -298,16 +301,6 @@ impl Client {
     /// Returns the leader, if the client knows one.
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.pool.leader()
-    }
-
-    async fn execute(
-        &self,
-        request: &Request,
-        choice: EndpointChoice,
-        attempts: &mut Attempts,
-    ) -> Result<Reply, ClientError> {
-        let inner = &*self.inner;
-        call::execute(&inner.pool, &inner.options, &inner.random, request, choice, attempts).await
     }
 
     /// Queries the state machine, and also returns the node that answered. If the result does not

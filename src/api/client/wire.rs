@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use crate::login::Login;
 use crate::observe::trace;
-use crate::rpc::client_messages::{Hello, read_response, write_request};
+use crate::rpc::client_messages::{Hello, MAX_TIMEOUT, read_response, write_request};
 use crate::rpc::{self, Limits, Socket};
 use crate::tls::Credentials;
 use kvraft_engine::config::Address;
 use kvraft_engine::replica::{Request, Response};
-use kvraft_schema::client_capnp;
+use kvraft_schema::client_capnp::{self, Denial};
 
 /// Capability that a node offers to its clients.
 pub(super) type Connection = client_capnp::client::Client;
@@ -46,14 +47,56 @@ pub(super) async fn hello(connection: &Connection) -> Result<Hello, CallError> {
     Hello::read(answer.get()?.get_hello()?).map_err(|error| CallError(error.to_string()))
 }
 
-/// Sends a request, which the node may process for `limit`.
+/// Content of a call.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Message<'a> {
+    /// Request with a token, which may be empty.
+    Request(&'a Request, &'a [u8]),
+    Login(&'a Login),
+}
+
+/// Refusal that concerns the caller, so that no other endpoint would answer differently.
+#[derive(Debug)]
+pub(super) struct Denied {
+    pub(super) denial: Denial,
+    pub(super) message: String,
+}
+
+/// Sends a message, which the node may process for `limit`.
 pub(super) async fn execute(
     connection: &Connection,
-    request: &Request,
+    message: Message<'_>,
     limit: Duration,
-) -> Result<Response, CallError> {
-    let mut call = connection.execute_request();
-    write_request(request, limit, trace::current(), call.get().init_request());
-    let answer = call.send().promise.await?;
-    read_response(answer.get()?.get_response()?).map_err(|error| CallError(error.to_string()))
+) -> Result<Result<Response, Denied>, CallError> {
+    let (response, denial) = match message {
+        Message::Request(request, token) => {
+            let mut call = connection.execute_request();
+            write_request(request, limit, trace::current(), call.get().init_request());
+            if !token.is_empty() {
+                call.get().set_token(token);
+            }
+            let answer = call.send().promise.await?;
+            (read_response(answer.get()?.get_response()?), answer.get()?.get_denial())
+        }
+        Message::Login(login) => {
+            let mut call = connection.authenticate_request();
+            call.get().set_user(login.user());
+            call.get().set_password(login.password());
+            call.get().set_timeout_millis(limit.min(MAX_TIMEOUT).as_millis().max(1) as u32);
+            let answer = match call.send().promise.await {
+                // A cluster with an older program cannot have users.
+                Err(error) if error.kind == capnp::ErrorKind::Unimplemented => {
+                    return Ok(Err(Denied { denial: Denial::NotEnabled, message: error.extra }));
+                }
+                answer => answer?,
+            };
+            (read_response(answer.get()?.get_response()?), answer.get()?.get_denial())
+        }
+    };
+    Ok(match (response.map_err(|error| CallError(error.to_string()))?, denial) {
+        (Response::Refused { message, .. }, Ok(denial)) if denial != Denial::None => {
+            Err(Denied { denial, message })
+        }
+        (response, _) => Ok(response),
+    })
 }

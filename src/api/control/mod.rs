@@ -25,9 +25,9 @@ pub mod payload;
 mod throughput;
 mod traffic;
 mod types;
-mod unix_time;
 mod verdict;
 
+pub use crate::unix_time::unix_millis;
 pub use admin::{
     MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, read_changes,
     write_outcome,
@@ -44,7 +44,6 @@ pub use types::{
     Action, ClusterStatus, Event, Health, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
     PeerStatus, Retired, Role, SnapshotResult, State, Stopped,
 };
-pub use unix_time::unix_millis;
 pub use verdict::VerdictReport;
 
 #[cfg(test)]

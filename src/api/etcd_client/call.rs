@@ -9,6 +9,7 @@
 use std::error::Error as _;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::Stream;
 use http::uri::PathAndQuery;
 use prost::Message;
@@ -20,6 +21,7 @@ use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::Client;
+use super::auth::needs_login;
 use super::error::{self, AttemptFailure, Error, Kind};
 use super::pool::EndpointChannel;
 
@@ -77,9 +79,30 @@ impl Client {
     {
         let mut retries = RetryState::new(self.options.timeout);
         let mut limit = self.options.attempt_timeout;
+        let mut may_log_in_again = true;
         loop {
             let target = self.responsive_endpoint().await;
-            let sent = unary(&target, method, message.clone(), retries.remaining());
+            let token = match self.token(&target, retries.remaining()).await {
+                Ok(token) => token,
+                Err(status) if error::classify(&status) == AttemptFailure::Refused => {
+                    return Err(retries.error(Kind::Refused, &target.name, &status));
+                }
+                Err(status) => {
+                    self.pool.failed(&target.name);
+                    match retries.back_off().await {
+                        true => continue,
+                        false => {
+                            return Err(retries.error(Kind::Unavailable, &target.name, &status));
+                        }
+                    }
+                }
+            };
+            let sent = unary(
+                &target,
+                method,
+                request(method, message.clone(), &token),
+                retries.remaining(),
+            );
             let tried = match method.kind {
                 CallKind::Wait => Ok(sent.await),
                 CallKind::Write => timeout(retries.remaining(), sent).await,
@@ -98,6 +121,12 @@ impl Client {
                     Status::deadline_exceeded("the server did not answer in time")
                 }
             };
+            if let Some(login) = self.login.as_ref().filter(|_| needs_login(status.message()))
+                && std::mem::take(&mut may_log_in_again)
+            {
+                login.forget(&token).await;
+                continue;
+            }
             let failure = match error::classify(&status) {
                 // The server has already created a key for a call that waits, and may still be
                 // cleaning it up. If the call were repeated elsewhere, that could delete the key
@@ -139,9 +168,10 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
+        let token = self.tested_token(target).await?;
         let opened = async {
             let (mut grpc, path) = ready(target, method).await?;
-            let request = request(method, messages);
+            let request = request(method, messages, &token);
             grpc.streaming(request, path, ProstCodec::<Q, A>::default()).await
         };
         let opened = match method.kind {
@@ -157,7 +187,7 @@ impl Client {
 pub(super) async fn unary<Q, A>(
     target: &EndpointChannel,
     method: Method,
-    message: Q,
+    mut request: Request<Q>,
     left: Duration,
 ) -> Result<A, Status>
 where
@@ -165,7 +195,6 @@ where
     A: Message + Default + 'static,
 {
     let (mut grpc, path) = ready(target, method).await?;
-    let mut request = request(method, message);
     if method.kind != CallKind::Wait {
         request.set_timeout(left);
     }
@@ -185,8 +214,12 @@ async fn ready(
     Ok((grpc, PathAndQuery::from_static(method.path)))
 }
 
-fn request<M>(method: Method, message: M) -> Request<M> {
+/// Creates a request with a token, which may be empty.
+pub(super) fn request<M>(method: Method, message: M, token: &Bytes) -> Request<M> {
     let mut request = Request::new(message);
+    if let (false, Ok(token)) = (token.is_empty(), MetadataValue::try_from(token.clone())) {
+        request.metadata_mut().insert("token", token);
+    }
     if method.needs_leader {
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     }

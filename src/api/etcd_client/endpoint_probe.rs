@@ -7,7 +7,7 @@
 //!
 //! # The rule
 //! Before the client sends anything to an endpoint that has not answered recently, it requests the
-//! endpoint's status. While that endpoint is silent, it asks the next one as well, and so on. It
+//! endpoint's health. While that endpoint is silent, it asks the next one as well, and so on. It
 //! uses the first endpoint that answers from then on.
 
 use std::rc::Rc;
@@ -17,11 +17,13 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use super::call::unary;
+use super::call::{Method, request, unary};
 use super::error::{self, AttemptFailure};
-use super::maintenance::STATUS;
 use super::pool::EndpointChannel;
-use super::{Client, pb};
+use super::{Bytes, Client};
+
+/// Needs no user, so a probe leaves no refusal in the audit log.
+const HEALTH: Method = Method::read("/grpc.health.v1.Health/Check");
 
 /// Time after an answer during which an endpoint is used without asking it first.
 const PROBE_AFTER_IDLE: Duration = Duration::from_secs(1);
@@ -63,8 +65,7 @@ impl Client {
 
 /// Returns true if a server answers there, even with a refusal.
 async fn probe(endpoint: Rc<EndpointChannel>, limit: Duration) -> (Rc<EndpointChannel>, bool) {
-    let asked =
-        unary::<_, pb::StatusResponse>(&endpoint, STATUS, pb::StatusRequest {}, limit).await;
+    let asked = unary::<(), ()>(&endpoint, HEALTH, request(HEALTH, (), &Bytes::new()), limit).await;
     let answers =
         asked.map_or_else(|status| error::classify(&status) == AttemptFailure::Refused, |_| true);
     if answers {

@@ -8,7 +8,7 @@ use super::{Client, Error, pb};
 use kvraft_consensus::types::{NodeId, Revision};
 use pb::alarm_request::AlarmAction;
 
-pub(super) const STATUS: Method = Method::read("/etcdserverpb.Maintenance/Status");
+const STATUS: Method = Method::read("/etcdserverpb.Maintenance/Status");
 const ALARM_GET: Method = Method::read("/etcdserverpb.Maintenance/Alarm");
 const ALARM: Method = Method::write("/etcdserverpb.Maintenance/Alarm");
 const DEFRAGMENT: Method = Method::write("/etcdserverpb.Maintenance/Defragment").with_leader(false);

@@ -22,11 +22,11 @@
 //! ([`crate::grpc::pb`]).
 //!
 //! # Caveats
-//! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`. It does not support
-//! users.
+//! A client is not `Send`: it lives on one thread, inside a tokio `LocalSet`.
 //!
 //! The front page of the crate `kvraft` has an example.
 
+mod auth;
 mod call;
 mod cluster;
 mod election;
@@ -53,12 +53,14 @@ pub use watch::{
 
 pub use tonic::Code;
 
+pub use crate::grpc::pb::authpb::{Permission, permission::Type as PermissionType};
 /// etcd's messages.
 pub use crate::grpc::pb::etcdserverpb as pb;
 pub use crate::grpc::pb::mvccpb::KeyValue;
 
 pub(crate) use crate::grpc::convert::revision;
 use crate::grpc::convert::signed;
+use crate::login::Login;
 use crate::tls::Credentials;
 pub use bytes::Bytes;
 pub use kvraft_consensus::types::{LeaseId, Revision};
@@ -85,6 +87,7 @@ impl Default for Options {
 pub struct Client {
     pool: Rc<Pool>,
     options: Options,
+    login: Option<Login>,
 }
 
 impl Client {
@@ -125,7 +128,9 @@ impl Client {
         let channels = channels.collect::<Result<Vec<_>, _>>()?;
         match channels.len() {
             0 => Err("no endpoints were specified".to_owned()),
-            1..=MAX_ENDPOINTS => Ok(Client { pool: Rc::new(Pool::new(channels)), options }),
+            1..=MAX_ENDPOINTS => {
+                Ok(Client { pool: Rc::new(Pool::new(channels)), options, login: None })
+            }
             many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }
     }
@@ -135,7 +140,7 @@ impl Client {
     pub fn each(&self) -> Vec<Client> {
         let one = |channel: &Rc<EndpointChannel>| Client {
             pool: Rc::new(Pool::new(vec![channel.clone()])),
-            options: self.options.clone(),
+            ..self.clone()
         };
         self.pool.endpoints.iter().map(one).collect()
     }
@@ -143,7 +148,13 @@ impl Client {
     /// Returns a client with the same endpoints and connections, but other time limits.
     #[must_use]
     pub fn with_options(&self, options: Options) -> Client {
-        Client { pool: self.pool.clone(), options }
+        Client { options, ..self.clone() }
+    }
+
+    /// Returns a client with the same endpoints and connections that acts as a user.
+    #[must_use]
+    pub fn with_login(&self, login: Option<Login>) -> Client {
+        Client { login, ..self.clone() }
     }
 
     /// Returns the endpoint for the next call, as `host:port`.

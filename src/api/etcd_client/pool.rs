@@ -35,6 +35,7 @@ pub(super) struct EndpointChannel {
     pub(super) name: String,
     /// Connects when it is first used, and again after the connection is lost.
     pub(super) channel: Channel,
+    pub(super) has_tls: bool,
     /// Time of the last answer.
     answered_at: Cell<Option<Instant>>,
 }
@@ -71,7 +72,12 @@ impl EndpointChannel {
                 endpoint.connect_with_connector_lazy(tower::service_fn(connect))
             }
         };
-        Ok(EndpointChannel { name: name.to_owned(), channel, answered_at: Cell::new(None) })
+        Ok(EndpointChannel {
+            name: name.to_owned(),
+            channel,
+            has_tls: tls.is_some(),
+            answered_at: Cell::new(None),
+        })
     }
 
     /// Records that a server has just answered there.

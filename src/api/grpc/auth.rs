@@ -1,170 +1,243 @@
-//! `etcdserverpb.Auth`, as etcd answers it while authentication is off and no users or roles exist.
+//! `etcdserverpb.Auth`: users, roles and logins.
 //!
-//! Users and roles are not supported. Requests to create one fail with UNIMPLEMENTED. All other
-//! requests are answered as if none existed. The server must not pretend to protect data that it
-//! does not protect.
+//! A change is an [`AuthOperation`] in the log. A read is linearizable, as in etcd.
 
 use std::rc::Rc;
+use std::time::Duration;
 
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Code, Status};
 
 use super::backend::Backend;
 use super::call::Call;
 use super::header::current_header;
+use super::pb::authpb::{self, permission::Type};
 use super::pb::etcdserverpb as pb;
+use crate::access::{Access, AccessError, Action};
+use kvraft_engine::kv::auth::{
+    AuthError, AuthOperation, AuthStore, PasswordHash, Permission, PermissionKind, ROOT,
+    Requirement,
+};
 
-/// Auth service of one connection.
+/// Auth service of one call.
 pub struct Auth {
     pub backend: Rc<dyn Backend>,
+    pub access: Access,
 }
 
-/// Revision of a user store that was never changed.
-const AUTH_REVISION: u64 = 1;
+type Header = Option<pb::ResponseHeader>;
 
 impl Auth {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
-        let it = self;
+    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+        /// Answers with a method of the service.
+        macro_rules! answer {
+            ($method:ident) => {
+                call.unary(async move |message, time| self.$method(message, time).await).await
+            };
+        }
+        /// Converts the request to an operation, and answers with only a header.
+        macro_rules! change {
+            ($request:pat => $operation:expr, $response:ident) => {
+                call.unary(async move |$request, time| {
+                    Ok(pb::$response { header: self.change($operation, time).await? })
+                })
+                .await
+            };
+        }
+        use AuthOperation as To;
         Some(match method {
-            "AuthEnable" => {
-                call.unary(async |_: pb::AuthEnableRequest, _| {
-                    failed_precondition::<pb::AuthEnableResponse>(
-                        "etcdserver: root user does not exist",
-                    )
-                })
-                .await
-            }
-            "AuthDisable" => {
-                call.unary(async move |_: pb::AuthDisableRequest, _| {
-                    Ok(pb::AuthDisableResponse { header: Some(current_header(&*it.backend)) })
-                })
-                .await
-            }
-            "AuthStatus" => {
-                call.unary(async move |_: pb::AuthStatusRequest, _| {
-                    let (header, auth_revision) =
-                        (Some(current_header(&*it.backend)), AUTH_REVISION);
-                    Ok(pb::AuthStatusResponse { header, enabled: false, auth_revision })
-                })
-                .await
-            }
-            "Authenticate" => {
-                call.unary(async |_: pb::AuthenticateRequest, _| {
-                    failed_precondition::<pb::AuthenticateResponse>(
-                        "etcdserver: authentication is not enabled",
-                    )
-                })
-                .await
-            }
-            "UserList" => {
-                call.unary(async move |_: pb::AuthUserListRequest, _| {
-                    Ok(pb::AuthUserListResponse {
-                        header: Some(current_header(&*it.backend)),
-                        users: Vec::new(),
-                    })
-                })
-                .await
-            }
-            "RoleList" => {
-                call.unary(async move |_: pb::AuthRoleListRequest, _| {
-                    Ok(pb::AuthRoleListResponse {
-                        header: Some(current_header(&*it.backend)),
-                        roles: Vec::new(),
-                    })
-                })
-                .await
-            }
-            method => return route_user_or_role(method, call).await,
+            "Authenticate" => answer!(authenticate),
+            "AuthStatus" => answer!(status),
+            "UserAdd" => answer!(add_user),
+            "UserGet" => answer!(user),
+            "UserList" => answer!(users),
+            "UserChangePassword" => answer!(change_password),
+            "RoleGet" => answer!(role),
+            "RoleList" => answer!(roles),
+            "AuthEnable" => change!(pb::AuthEnableRequest {} => To::Enable, AuthEnableResponse),
+            "AuthDisable" => change!(pb::AuthDisableRequest {} => To::Disable, AuthDisableResponse),
+            "UserDelete" => change!(
+                pb::AuthUserDeleteRequest { name } => To::DeleteUser { name },
+                AuthUserDeleteResponse
+            ),
+            "UserGrantRole" => change!(
+                pb::AuthUserGrantRoleRequest { user, role } => To::GrantRole { user, role },
+                AuthUserGrantRoleResponse
+            ),
+            "UserRevokeRole" => change!(
+                pb::AuthUserRevokeRoleRequest { name, role } => To::RevokeRole { user: name, role },
+                AuthUserRevokeRoleResponse
+            ),
+            "RoleAdd" => change!(
+                pb::AuthRoleAddRequest { name } => To::AddRole { name },
+                AuthRoleAddResponse
+            ),
+            "RoleDelete" => change!(
+                pb::AuthRoleDeleteRequest { role } => To::DeleteRole { name: role },
+                AuthRoleDeleteResponse
+            ),
+            "RoleGrantPermission" => change!(
+                pb::AuthRoleGrantPermissionRequest { name, perm } =>
+                    To::GrantPermission { role: name, permission: permission(perm)? },
+                AuthRoleGrantPermissionResponse
+            ),
+            "RoleRevokePermission" => change!(
+                pb::AuthRoleRevokePermissionRequest { role, key, range_end } =>
+                    To::RevokePermission { role, key, range_end },
+                AuthRoleRevokePermissionResponse
+            ),
+            _ => return None,
         })
     }
-}
 
-/// Answers methods that concern a single user or role.
-async fn route_user_or_role(method: &str, call: Call) -> Option<http::Response<Body>> {
-    Some(match method {
-        "UserAdd" => {
-            call.unary(async |request: pb::AuthUserAddRequest, _| {
-                unsupported::<pb::AuthUserAddResponse>(&request.name, "user")
-            })
-            .await
-        }
-        "RoleAdd" => {
-            call.unary(async |request: pb::AuthRoleAddRequest, _| {
-                unsupported::<pb::AuthRoleAddResponse>(&request.name, "role")
-            })
-            .await
-        }
-        "UserGet" => {
-            call.unary(async |_: pb::AuthUserGetRequest, _| no_user::<pb::AuthUserGetResponse>())
-                .await
-        }
-        "UserDelete" => {
-            call.unary(async |_: pb::AuthUserDeleteRequest, _| {
-                no_user::<pb::AuthUserDeleteResponse>()
-            })
-            .await
-        }
-        "UserChangePassword" => {
-            call.unary(async |_: pb::AuthUserChangePasswordRequest, _| {
-                no_user::<pb::AuthUserChangePasswordResponse>()
-            })
-            .await
-        }
-        "UserGrantRole" => {
-            call.unary(async |_: pb::AuthUserGrantRoleRequest, _| {
-                no_user::<pb::AuthUserGrantRoleResponse>()
-            })
-            .await
-        }
-        "UserRevokeRole" => {
-            call.unary(async |_: pb::AuthUserRevokeRoleRequest, _| {
-                no_user::<pb::AuthUserRevokeRoleResponse>()
-            })
-            .await
-        }
-        "RoleGet" => {
-            call.unary(async |_: pb::AuthRoleGetRequest, _| no_role::<pb::AuthRoleGetResponse>())
-                .await
-        }
-        "RoleDelete" => {
-            call.unary(async |_: pb::AuthRoleDeleteRequest, _| {
-                no_role::<pb::AuthRoleDeleteResponse>()
-            })
-            .await
-        }
-        "RoleGrantPermission" => {
-            call.unary(async |request: pb::AuthRoleGrantPermissionRequest, _| match request.perm {
-                Some(_) => no_role::<pb::AuthRoleGrantPermissionResponse>(),
-                None => Err(Status::invalid_argument("etcdserver: permission not given")),
-            })
-            .await
-        }
-        "RoleRevokePermission" => {
-            call.unary(async |_: pb::AuthRoleRevokePermissionRequest, _| {
-                no_role::<pb::AuthRoleRevokePermissionResponse>()
-            })
-            .await
-        }
-        _ => return None,
-    })
-}
-
-fn failed_precondition<A>(text: &str) -> Result<A, Status> {
-    Err(Status::new(Code::FailedPrecondition, text))
-}
-
-fn no_user<A>() -> Result<A, Status> {
-    failed_precondition("etcdserver: user name not found")
-}
-
-fn no_role<A>() -> Result<A, Status> {
-    failed_precondition("etcdserver: role name not found")
-}
-
-fn unsupported<A>(name: &str, what: &str) -> Result<A, Status> {
-    if name.is_empty() {
-        return Err(Status::invalid_argument(format!("etcdserver: {what} name is empty")));
+    async fn authenticate(
+        &self,
+        pb::AuthenticateRequest { name, password }: pb::AuthenticateRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthenticateResponse, Status> {
+        let token = self.access.connection.log_in(name, password, timeout).await?;
+        Ok(pb::AuthenticateResponse { header: self.header(), token })
     }
-    let text = format!("etcdserver: {what}s are not supported: kvraft has no access control yet");
-    Err(Status::unimplemented(text))
+
+    async fn status(
+        &self,
+        _: pb::AuthStatusRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthStatusResponse, Status> {
+        let auth = self.read(Requirement::Root, "AuthStatus", timeout).await?;
+        let (enabled, auth_revision) = (auth.is_enabled(), auth.revision());
+        Ok(pb::AuthStatusResponse { header: self.header(), enabled, auth_revision })
+    }
+
+    async fn add_user(
+        &self,
+        request: pb::AuthUserAddRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthUserAddResponse, Status> {
+        let pb::AuthUserAddRequest { name, password, options, hashed_password } = request;
+        let action = Action::Admin("UserAdd", Some(&name));
+        let password = match options.is_some_and(|options| options.no_password) {
+            true => None,
+            false => Some(self.hash((password, hashed_password), action, timeout).await?),
+        };
+        let header = self.change(AuthOperation::AddUser { name, password }, timeout).await?;
+        Ok(pb::AuthUserAddResponse { header })
+    }
+
+    async fn change_password(
+        &self,
+        request: pb::AuthUserChangePasswordRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthUserChangePasswordResponse, Status> {
+        let pb::AuthUserChangePasswordRequest { name, password, hashed_password } = request;
+        let action = Action::Admin("UserChangePassword", Some(&name));
+        let password = self.hash((password, hashed_password), action, timeout).await?;
+        let header = self.change(AuthOperation::ChangePassword { name, password }, timeout).await?;
+        Ok(pb::AuthUserChangePasswordResponse { header })
+    }
+
+    async fn hash(
+        &self,
+        (password, hashed_password): (String, String),
+        action: Action<'_>,
+        timeout: Duration,
+    ) -> Result<PasswordHash, Status> {
+        // Ignoring the hash would leave the user with an empty password.
+        if password.is_empty() && !hashed_password.is_empty() {
+            return Err(Status::unimplemented("etcdserver: send the password instead of its hash"));
+        }
+        Ok(self.access.hash_password(password, action, timeout).await?)
+    }
+
+    async fn user(
+        &self,
+        pb::AuthUserGetRequest { name }: pb::AuthUserGetRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthUserGetResponse, Status> {
+        let auth = self.read(Requirement::User(&name), "UserGet", timeout).await?;
+        let user = auth.user(&name).ok_or(AccessError::Denied(AuthError::UserNotFound))?;
+        let roles = user.roles.iter().cloned().collect();
+        Ok(pb::AuthUserGetResponse { header: self.header(), roles })
+    }
+
+    async fn users(
+        &self,
+        _: pb::AuthUserListRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthUserListResponse, Status> {
+        let auth = self.read(Requirement::Root, "UserList", timeout).await?;
+        let users = auth.user_names().cloned().collect();
+        Ok(pb::AuthUserListResponse { header: self.header(), users })
+    }
+
+    async fn role(
+        &self,
+        pb::AuthRoleGetRequest { role: name }: pb::AuthRoleGetRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthRoleGetResponse, Status> {
+        let auth = self.read(Requirement::Role(&name), "RoleGet", timeout).await?;
+        let role = auth.role(&name).ok_or(AccessError::Denied(AuthError::RoleNotFound))?;
+        let everything = || {
+            let (key, range_end) = (Default::default(), b"\0"[..].into());
+            authpb::Permission { perm_type: Type::Readwrite.into(), key, range_end }
+        };
+        let perm = match name == ROOT {
+            true => vec![everything()],
+            false => role.permissions().iter().map(permission_message).collect(),
+        };
+        Ok(pb::AuthRoleGetResponse { header: self.header(), perm })
+    }
+
+    async fn roles(
+        &self,
+        _: pb::AuthRoleListRequest,
+        timeout: Duration,
+    ) -> Result<pb::AuthRoleListResponse, Status> {
+        let auth = self.read(Requirement::Root, "RoleList", timeout).await?;
+        let roles = auth.role_names().cloned().collect();
+        Ok(pb::AuthRoleListResponse { header: self.header(), roles })
+    }
+
+    /// Returns the current users and roles, if the caller has the right.
+    async fn read(
+        &self,
+        needed: Requirement<'_>,
+        method: &str,
+        timeout: Duration,
+    ) -> Result<AuthStore, AccessError> {
+        self.access.connection.catch_up(timeout).await?;
+        self.access.check(needed, Action::Call(method))?;
+        self.access.connection.inspect(|machine| machine.auth().clone())
+    }
+
+    async fn change(&self, operation: AuthOperation, timeout: Duration) -> Result<Header, Status> {
+        self.access.change(operation, timeout).await?;
+        Ok(self.header())
+    }
+
+    fn header(&self) -> Header {
+        Some(current_header(&*self.backend))
+    }
+}
+
+fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
+    let missing = || Status::invalid_argument("etcdserver: permission not given");
+    let authpb::Permission { perm_type, key, range_end } = message.ok_or_else(missing)?;
+    let kind = match Type::try_from(perm_type) {
+        Ok(Type::Read) => PermissionKind::Read,
+        Ok(Type::Write) => PermissionKind::Write,
+        Ok(Type::Readwrite) => PermissionKind::ReadWrite,
+        Err(_) => return Err(AccessError::Denied(AuthError::InvalidManagement).into()),
+    };
+    Ok(Permission { key, range_end, kind })
+}
+
+fn permission_message(permission: &Permission) -> authpb::Permission {
+    let Permission { key, range_end, kind } = permission.clone();
+    let kind = match kind {
+        PermissionKind::Read => Type::Read,
+        PermissionKind::Write => Type::Write,
+        PermissionKind::ReadWrite => Type::Readwrite,
+    };
+    authpb::Permission { perm_type: kind.into(), key, range_end }
 }

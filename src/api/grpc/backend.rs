@@ -4,9 +4,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
+use futures::{FutureExt, TryFutureExt};
 
 use super::snapshot::SnapshotBytes;
 use super::watch::Hub;
+use crate::access::LocalReplica;
 use kvraft_consensus::types::{ClusterId, LeaseId, NodeId, Revision, Term};
 use kvraft_engine::kv::{Answer, Query, StateMachine};
 use kvraft_engine::quota::Quota;
@@ -40,6 +42,11 @@ pub trait Backend {
     /// Returns a copy of the local state, which costs next to nothing, or `None` while the log is
     /// being repaired.
     fn state(&self) -> Option<StateMachine>;
+
+    /// Calls `look` with the local state, unless the log is being repaired.
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.state().iter().for_each(look);
+    }
 
     /// True if this member has no vote and is not about to get one.
     fn is_learner(&self) -> bool;
@@ -77,6 +84,20 @@ pub trait Backend {
     /// limit.
     fn max_connections(&self) -> Option<usize> {
         None
+    }
+}
+
+impl LocalReplica for Rc<dyn Backend> {
+    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        Backend::ask(&**self, request, timeout)
+    }
+
+    fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>> {
+        self.look(Query::Revision, Consistency::Linearizable, timeout).map_ok(drop).boxed_local()
+    }
+
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        Backend::inspect(&**self, look);
     }
 }
 

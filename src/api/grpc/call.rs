@@ -26,6 +26,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
+use http::header::AUTHORIZATION;
 use http::{HeaderMap, Request};
 use tokio::sync::{mpsc, oneshot};
 use tonic::body::Body;
@@ -39,6 +40,7 @@ use super::backend::Backend;
 use super::call_metrics::CallTracker;
 use super::status;
 use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
+use crate::access::Meter;
 
 /// Timeout for calls that set none. Same as etcd's limit.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
@@ -60,6 +62,8 @@ pub struct Call {
     /// incomplete.
     pub limit: Duration,
     pub permit: Arc<CallPermit>,
+    /// Usage of the caller, if it has limits.
+    pub meter: Option<Rc<Meter>>,
 }
 
 /// Sender of a stream's answers.
@@ -82,6 +86,14 @@ impl Call {
     /// True if the caller prefers an error to waiting for a leader.
     pub fn wants_leader(&self) -> bool {
         self.request.headers().get("hasleader").is_some_and(|it| it == "true")
+    }
+
+    /// Returns the caller's token, which is empty if there is none.
+    pub fn token(&self) -> &[u8] {
+        let headers = self.request.headers();
+        let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let token = token.map_or(&[][..], |token| token.as_bytes());
+        token.strip_prefix(b"Bearer ").unwrap_or(token)
     }
 
     /// Answers the call with an error, without reading it.
@@ -123,8 +135,10 @@ impl Call {
         let (head, body) = self.request.into_parts();
         let received = tokio::time::timeout(self.limit, unary::receive(&head.headers, body)).await;
         let answered = async {
-            let message = received.unwrap_or_else(|_| Err(status::timed_out()))?;
+            let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
+            self.meter.iter().for_each(|meter| meter.count_bytes(message.encoded_len()));
             let answer = answer(message, timeout).await?.framed()?;
+            self.meter.iter().for_each(|meter| meter.count_bytes(answer.length()));
             self.permit.reserve_response(answer.length(), timeout).await?;
             Ok(unary::send(answer))
         };

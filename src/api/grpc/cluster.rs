@@ -17,9 +17,9 @@ use super::pb::etcdserverpb as pb;
 use super::{member, status};
 use kvraft_consensus::types::{NodeId, Revision};
 use kvraft_engine::kv::version::CLUSTER_INFO_VERSION;
-use kvraft_engine::replica::{MemberRequest, MemberResult, Request, Response};
+use kvraft_engine::replica::{MemberRequest, MemberResult, Response};
 
-/// Cluster service of one connection.
+/// Cluster service of one call.
 pub struct Cluster {
     pub backend: Rc<dyn Backend>,
     pub kv: Rc<Kv>,
@@ -116,7 +116,7 @@ impl Cluster {
             return Err(status::not_capable());
         }
         let removes_own = change == MemberRequest::Remove { node: self.backend.identity().node };
-        match self.backend.ask(Request::Member(change), timeout).await {
+        match self.kv.access.change_members(change, timeout).await? {
             Response::Member(MemberResult::Done { node }) => {
                 // The leader has applied the change, but this member may be behind. A member that
                 // removed itself receives no further entries, so it does not wait.

@@ -16,10 +16,12 @@ use super::lease::LeaseService;
 use super::lock::ensure_lease;
 use super::pb::v3electionpb as pb;
 use super::waiter_queue::{WaiterQueue, delete_created_at, is_created_at, with_unknown_code};
+use crate::access::Action;
 use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{KeyValue, PutRequest, RequestOp, Transaction};
 
-/// Election service of one connection.
+/// Election service of one call.
 pub struct Election {
     pub kv: Rc<Kv>,
     pub leases: Rc<LeaseService>,
@@ -146,17 +148,26 @@ impl Election {
             let current = (leader.key.clone(), leader.mod_revision);
             if current != last_sent {
                 last_sent = current;
+                self.may_observe(&queue)?;
                 if reply(&replies, self.leader_response(revision, leader)).await.is_err() {
                     return Ok(());
                 }
             }
             while let KeyEvent::Put(item) = watcher.next().await {
                 last_sent.1 = item.mod_revision;
+                self.may_observe(&queue)?;
                 if reply(&replies, self.leader_response(last_sent.1, item)).await.is_err() {
                     return Ok(());
                 }
             }
         }
+    }
+
+    /// Checks that the caller still may read the candidates' keys.
+    fn may_observe(&self, WaiterQueue { start, end, .. }: &WaiterQueue) -> Result<(), Status> {
+        let (access, action) = (&self.kv.access, Action::Watch { start, end });
+        let needed = Requirement::Read { start, end };
+        Ok(access.connection.inspect(|machine| access.recheck(machine, needed, action))??)
     }
 
     async fn resign(&self, request: pb::ResignRequest) -> Result<pb::ResignResponse, Status> {

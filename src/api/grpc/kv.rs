@@ -16,17 +16,20 @@ use super::pb::etcdserverpb::request_op;
 use super::query_offload::{QueryOffloader, into_result};
 use super::unary::{Framed, Reply};
 use super::{convert, range_stream, status};
+use crate::access::{Access, Action};
 use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{
     Answer, Command, DeleteRangeRequest, Operation, OperationResult, Outcome, PutRequest, Query,
     RangeRequest, Refusal, RequestOp, ResponseOp, Transaction, TransactionResult, is_one_key,
 };
-use kvraft_engine::replica::{Consistency, Request, Response};
+use kvraft_engine::replica::Consistency;
 
-/// KV service of one connection.
+/// KV service of one call.
 pub struct Kv {
     pub backend: Rc<dyn Backend>,
     pub offloader: Rc<QueryOffloader>,
+    pub access: Access,
 }
 
 impl Kv {
@@ -72,7 +75,7 @@ impl Kv {
         let write = move |answer| convert::range_response(header, answer).framed();
         match small {
             Some(answer) => write(answer),
-            None => self.offloader.answer(&*self.backend, query, timeout, write).await,
+            None => self.query_large(query, timeout, write).await,
         }
     }
 
@@ -175,8 +178,7 @@ impl Kv {
             let prev_kvs = found.items.into_iter().map(convert::key_value).collect();
             pb::DeleteRangeResponse { prev_kvs, ..done }.framed()
         };
-        let written =
-            self.offloader.answer(&*self.backend, Query::Range(range), timeout, write).await;
+        let written = self.query_large(Query::Range(range), timeout, write).await;
         written.map_err(|error| match error.message() == status::compacted().message() {
             // The original error would suggest that nothing was deleted.
             true => Status::unknown("etcdserver: keys deleted, but their values are compacted"),
@@ -259,19 +261,14 @@ impl Kv {
 
     /// Waits until this member has applied every write acknowledged so far.
     pub async fn catch_up(&self, timeout: Duration) -> Result<(), Status> {
-        let query = Query::Get { key: Bytes::from_static(b"\0") };
-        self.query(query, Consistency::Linearizable, timeout).await.map(drop)
+        Ok(self.access.connection.catch_up(timeout).await?)
     }
 
     /// Writes through the log. Does not retry, because etcd's clients do so themselves.
     pub async fn write(&self, operation: Operation, timeout: Duration) -> Result<Outcome, Status> {
         let command = Command { session: None, operation };
         command.validate().map_err(|invalid| status::from_invalid(&invalid))?;
-        let request = Request::Write { command: command.encode() };
-        let written = match self.backend.ask(request, timeout).await {
-            Response::Written(bytes) => bytes,
-            other => return Err(status::from_response(&other)),
-        };
+        let written = self.access.write(command.encode(), timeout).await?;
         let outcome = decoded(Outcome::decode(&written))?;
         match outcome.effect {
             OperationResult::Refused(refusal) => Err(status::from_refusal(refusal)),
@@ -288,7 +285,7 @@ impl Kv {
     ) -> Result<Answer, Status> {
         match self.query_small(&query, consistency, timeout).await? {
             Some(answer) => Ok(answer),
-            None => self.offloader.answer(&*self.backend, query, timeout, Ok).await,
+            None => self.query_large(query, timeout, Ok).await,
         }
     }
 
@@ -303,7 +300,21 @@ impl Kv {
         query.validate().map_err(|invalid| status::from_invalid(&invalid))?;
         let looked = self.backend.look(query.clone(), consistency, timeout).await;
         let answer = looked.map_err(|response| status::from_response(&response))?;
+        // Nothing is awaited in between, so this is the state that answered.
+        self.access.check(Requirement::Query(query), Action::Query(query))?;
         answer.map(into_result).transpose()
+    }
+
+    /// Answers an expensive query on another thread, and passes the answer to `make` there.
+    pub async fn query_large<T: Send + 'static>(
+        &self,
+        query: Query,
+        timeout: Duration,
+        make: impl FnOnce(Answer) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let job = self.offloader.begin(&*self.backend, timeout).await?;
+        self.access.recheck(&job.state, Requirement::Query(&query), Action::Query(&query))?;
+        job.answer(query, make).await
     }
 }
 

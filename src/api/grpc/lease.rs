@@ -18,10 +18,12 @@ use super::header::header;
 use super::kv::{Kv, decoded, unexpected_response};
 use super::pb::etcdserverpb as pb;
 use super::status;
+use crate::access::Action;
 use kvraft_consensus::types::LeaseId;
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::limits::MAX_LEASE_TTL;
 use kvraft_engine::kv::{Answer, Operation, Outcome, Query, Refusal};
-use kvraft_engine::replica::{Consistency, LeaseRequest, RefusalReason, Request, Response};
+use kvraft_engine::replica::{Consistency, LeaseRequest, RefusalReason, Response};
 
 /// Minimum duration of a lease in seconds. Same as in etcd with its default election timeout.
 const MIN_TTL: u64 = 2;
@@ -32,7 +34,7 @@ const MAX_ID_ATTEMPTS: u32 = 3;
 /// Maximum number of keep-alives in flight on one stream. The next is read when one is answered.
 const MAX_IN_FLIGHT: usize = 64;
 
-/// Lease service of one connection.
+/// Lease service of one call.
 pub struct LeaseService {
     pub kv: Rc<Kv>,
 }
@@ -54,7 +56,9 @@ impl LeaseService {
             "LeaseTimeToLive" => {
                 call.unary(async move |message, time| it.time_to_live(message, time).await).await
             }
-            "LeaseLeases" => call.unary(async move |message, _| it.leases(message)).await,
+            "LeaseLeases" => {
+                call.unary(async move |message, time| it.leases(message, time).await).await
+            }
             _ => return None,
         })
     }
@@ -136,6 +140,9 @@ impl LeaseService {
     }
 
     async fn renew(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
+        if let Some(meter) = &self.kv.access.meter {
+            meter.wait_for_admission().await;
+        }
         let answer = self.ask_leader(id, LeaseRequest::KeepAlive, TIMEOUT).await?;
         Ok(pb::LeaseKeepAliveResponse {
             header: Some(header(&*self.kv.backend, answer.revision)),
@@ -186,7 +193,13 @@ impl LeaseService {
         }
     }
 
-    fn leases(&self, _: pb::LeaseLeasesRequest) -> Result<pb::LeaseLeasesResponse, Status> {
+    async fn leases(
+        &self,
+        _: pb::LeaseLeasesRequest,
+        timeout: Duration,
+    ) -> Result<pb::LeaseLeasesResponse, Status> {
+        let query = Query::Leases { after: LeaseId(0) };
+        self.kv.access.require(Requirement::Query(&query), Action::Query(&query), timeout).await?;
         let (revision, leases) = self.kv.backend.leases();
         Ok(pb::LeaseLeasesResponse {
             header: Some(header(&*self.kv.backend, revision)),
@@ -201,8 +214,7 @@ impl LeaseService {
         ask: LeaseRequest,
         timeout: Duration,
     ) -> Result<Answer, Status> {
-        let request = Request::Lease { id: lease_id(id), ask };
-        let answer = match self.kv.backend.ask(request, timeout).await {
+        let answer = match self.kv.access.ask_about_lease(lease_id(id), ask, timeout).await? {
             Response::Answer(bytes) => decoded(Answer::decode(&bytes))?,
             // The leader runs an older program, which does not know the request.
             Response::Refused { why: RefusalReason::Invalid, .. } => {

@@ -16,7 +16,7 @@ use super::waiter_queue::{WaiterQueue, with_unknown_code};
 /// Time to live, in seconds, of the lease created for a client that has none.
 const TTL: u64 = 60;
 
-/// Lock service of one connection.
+/// Lock service of one call.
 pub struct Lock {
     pub kv: Rc<Kv>,
     pub leases: Rc<LeaseService>,

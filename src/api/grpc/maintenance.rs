@@ -16,7 +16,9 @@ use super::pb::etcdserverpb as pb;
 use super::pb::etcdserverpb::alarm_request::AlarmAction;
 use super::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use super::{snapshot, status};
+use crate::access::Action;
 use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{
     Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
 };
@@ -35,7 +37,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(25);
 /// Number of keys to hash before the next check that the client still waits.
 const HASH_BATCH_KEYS: usize = 4096;
 
-/// Maintenance service of one connection.
+/// Maintenance service of one call.
 pub struct Maintenance {
     pub backend: Rc<dyn Backend>,
     pub kv: Rc<Kv>,
@@ -60,6 +62,11 @@ impl Maintenance {
                 let backend = Rc::clone(&it.backend);
                 call.server_stream(async move |_: pb::SnapshotRequest, replies| {
                     it.take_snapshot().await?;
+                    // The snapshot may be of a later state than the one that allowed the call.
+                    let (access, action) = (&it.kv.access, Action::Admin("Snapshot", None));
+                    access
+                        .connection
+                        .inspect(|it| access.recheck(it, Requirement::Root, action))??;
                     snapshot::send(&*backend, &replies).await
                 })
                 .await
@@ -171,7 +178,8 @@ impl Maintenance {
             state.finish_deletions(usize::MAX);
             Ok((state.revision(), state.state_hash()))
         };
-        let (revision, hash) = self.kv.offloader.compute(&*self.backend, timeout, hash).await?;
+        let (revision, hash) =
+            self.kv.offloader.begin(&*self.backend, timeout).await?.compute(hash).await?;
         let header = Some(header(&*self.backend, revision));
         Ok(pb::HashResponse { header, hash: fold_hash(hash) })
     }
@@ -193,7 +201,7 @@ impl Maintenance {
             };
             Ok((now, revision, hash, compacted))
         };
-        let hashed = self.kv.offloader.compute(&*self.backend, timeout, hash).await?;
+        let hashed = self.kv.offloader.begin(&*self.backend, timeout).await?.compute(hash).await?;
         let (now, revision, hash, compacted) = hashed;
         Ok(pb::HashKvResponse {
             header: Some(header(&*self.backend, now)),

@@ -24,9 +24,6 @@
 //! A node is single-threaded. Generated services require futures that can move between threads, so
 //! every request would have to be passed to the node's thread and back. The lower layers of tonic
 //! have no such requirement; only the table of methods (`routes.rs`) is written by hand.
-//!
-//! # Not implemented
-//! Users and roles: see `auth.rs`.
 
 mod admission;
 mod auth;

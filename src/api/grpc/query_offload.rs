@@ -29,7 +29,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::Status;
 
 use super::backend::Backend;
@@ -51,20 +51,35 @@ impl Default for QueryOffloader {
     }
 }
 
+/// Permit for a thread, and the state of the moment when the permit was free.
+pub struct Job {
+    pub state: StateMachine,
+    permit: OwnedSemaphorePermit,
+}
+
 impl QueryOffloader {
-    /// Answers a valid query on another thread and passes the answer to `make` there. The state is
-    /// that of the moment when a permit is free. Waits for a permit for at most `timeout`.
+    /// Waits for a permit for at most `timeout`, and copies the state.
     ///
     /// # Errors
-    /// No permit in time, no local state, a refusal by the state machine, or an error from `make`.
+    /// No permit in time, or no local state.
+    pub async fn begin(&self, backend: &dyn Backend, timeout: Duration) -> Result<Job, Status> {
+        let permit = tokio::time::timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
+        let permit = permit.map_err(|_| status::timed_out())?.map_err(|_| status::stopped())?;
+        Ok(Job { state: backend.state().ok_or_else(status::no_leader)?, permit })
+    }
+}
+
+impl Job {
+    /// Answers a valid query on another thread and passes the answer to `make` there.
+    ///
+    /// # Errors
+    /// A refusal by the state machine, or an error from `make`.
     pub async fn answer<T: Send + 'static>(
-        &self,
-        backend: &dyn Backend,
+        self,
         query: Query,
-        timeout: Duration,
         make: impl FnOnce(Answer) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        self.compute(backend, timeout, move |copy, should_continue| {
+        self.compute(move |copy, should_continue| {
             let answer = copy.query_whole(&query, should_continue);
             // Dropped on this thread, because the copy may be the last owner of much replaced data.
             drop(copy);
@@ -77,23 +92,15 @@ impl QueryOffloader {
         .await
     }
 
-    /// Runs `work` on a copy of the state in the same way.
-    ///
-    /// # Errors
-    /// No permit in time, no local state, or an error from `work`.
+    /// Runs `work` on the copy of the state, on another thread.
     pub async fn compute<T: Send + 'static>(
-        &self,
-        backend: &dyn Backend,
-        timeout: Duration,
+        self,
         work: impl FnOnce(StateMachine, CancelCheck<'_>) -> Result<T, Status> + Send + 'static,
     ) -> Result<T, Status> {
-        let permit = tokio::time::timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
-        let permit = permit.map_err(|_| status::timed_out())?.map_err(|_| status::stopped())?;
-        let copy = backend.state().ok_or_else(status::no_leader)?;
-        let (sender, result) = oneshot::channel();
+        let (Job { state, permit }, (sender, result)) = (self, oneshot::channel());
         tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let result = work(copy, &|| !sender.is_closed());
+            let result = work(state, &|| !sender.is_closed());
             let _ = sender.send(result);
         });
         let lost = |_| Err(Status::internal("etcdserver: the query thread exited unexpectedly"));

@@ -51,7 +51,9 @@ pub async fn serve(
     let query = Query::Range(convert::range(request)?);
     let mut answer = kv.query(query, consistency, timeout).await?;
     let items = std::mem::take(&mut answer.items);
-    permit.reserve_stream(items.iter().map(size).sum(), timeout).await?;
+    let bytes = items.iter().map(size).sum();
+    kv.access.count_bytes(|| bytes);
+    permit.reserve_stream(bytes, timeout).await?;
     let mut items = items.into_iter().peekable();
     loop {
         let mut kvs = Vec::new();

@@ -15,52 +15,30 @@ use super::call::Call;
 use super::call_metrics::CallMetrics;
 use super::cluster::Cluster;
 use super::election::Election;
+use super::gateway::InternalCall;
 use super::health::Health;
 use super::kv::Kv;
 use super::lease::LeaseService;
 use super::lock::Lock;
 use super::maintenance::Maintenance;
+use super::query_offload::QueryOffloader;
 use super::reflection::Reflection;
 use super::startup_grace::StartupGrace;
 use super::status;
 use super::watch::WatchService;
+use crate::access::{Access, AccessError, Action, ConnectionAccess};
+use kvraft_engine::kv::auth::Requirement;
 
 /// Services of one connection.
 pub struct Routes {
-    backend: Rc<dyn Backend>,
-    call_metrics: Rc<CallMetrics>,
-    startup_grace: Rc<StartupGrace>,
-    kv: Rc<Kv>,
-    leases: Rc<LeaseService>,
-    lock: Rc<Lock>,
-    election: Rc<Election>,
-    cluster: Rc<Cluster>,
-    maintenance: Rc<Maintenance>,
-    watch: Rc<WatchService>,
-    auth: Rc<Auth>,
+    pub backend: Rc<dyn Backend>,
+    pub access: Rc<ConnectionAccess>,
+    pub offloader: Rc<QueryOffloader>,
+    pub call_metrics: Rc<CallMetrics>,
+    pub startup_grace: Rc<StartupGrace>,
 }
 
 impl Routes {
-    pub fn new(kv: Kv, call_metrics: Rc<CallMetrics>, startup_grace: Rc<StartupGrace>) -> Routes {
-        let (backend, kv) = (Rc::clone(&kv.backend), Rc::new(kv));
-        let leases = Rc::new(LeaseService { kv: Rc::clone(&kv) });
-        let own = (Rc::clone(&kv), Rc::clone(&leases));
-        let (election, lock) = (own.clone(), own);
-        Routes {
-            lock: Rc::new(Lock { kv: lock.0, leases: lock.1 }),
-            election: Rc::new(Election { kv: election.0, leases: election.1 }),
-            leases,
-            cluster: Rc::new(Cluster { backend: Rc::clone(&backend), kv: Rc::clone(&kv) }),
-            maintenance: Rc::new(Maintenance { backend: Rc::clone(&backend), kv: Rc::clone(&kv) }),
-            kv,
-            watch: Rc::new(WatchService { backend: Rc::clone(&backend) }),
-            auth: Rc::new(Auth { backend: Rc::clone(&backend) }),
-            backend,
-            call_metrics,
-            startup_grace,
-        }
-    }
-
     /// Answers one call. Its message must arrive within `limit`.
     pub async fn answer(
         &self,
@@ -73,7 +51,7 @@ impl Routes {
         let path = uri.path();
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let (backend, tracker) = (Rc::clone(&self.backend), self.call_metrics.begins(path));
-        let call = Call { request, backend, tracker, limit, permit };
+        let mut call = Call { request, backend, tracker, limit, permit, meter: None };
         if call.wants_leader() && self.backend.leader().is_none() {
             return call.refuse(status::no_leader());
         }
@@ -86,15 +64,36 @@ impl Routes {
         if path == "/etcdserverpb.Cluster/MemberList" {
             self.startup_grace.wait_for_member_names(&*self.backend).await;
         }
+        let access = match self.admit(service, method, &call).await {
+            Ok(access) => access,
+            Err(error) => return call.refuse(error.into()),
+        };
+        call.meter.clone_from(&access.meter);
+        let (backend, offloader) = (Rc::clone(&self.backend), Rc::clone(&self.offloader));
+        let kv = Rc::new(Kv { backend, offloader, access });
+        let backend = || Rc::clone(&self.backend);
+        let leases = || Rc::new(LeaseService { kv: Rc::clone(&kv) });
         let answered = match service {
-            "etcdserverpb.KV" => self.kv.clone().route(method, call).await,
-            "etcdserverpb.Lease" => self.leases.clone().route(method, call).await,
-            "v3lockpb.Lock" => self.lock.clone().route(method, call).await,
-            "v3electionpb.Election" => self.election.clone().route(method, call).await,
-            "etcdserverpb.Cluster" => self.cluster.clone().route(method, call).await,
-            "etcdserverpb.Maintenance" => self.maintenance.clone().route(method, call).await,
-            "etcdserverpb.Watch" => self.watch.clone().route(method, call).await,
-            "etcdserverpb.Auth" => self.auth.clone().route(method, call).await,
+            "etcdserverpb.KV" => kv.route(method, call).await,
+            "etcdserverpb.Lease" => leases().route(method, call).await,
+            "v3lockpb.Lock" => Rc::new(Lock { leases: leases(), kv }).route(method, call).await,
+            "v3electionpb.Election" => {
+                Rc::new(Election { leases: leases(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Cluster" => {
+                Rc::new(Cluster { backend: backend(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Maintenance" => {
+                Rc::new(Maintenance { backend: backend(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Watch" => {
+                WatchService { backend: backend(), access: kv.access.clone() }
+                    .route(method, call)
+                    .await
+            }
+            "etcdserverpb.Auth" => {
+                Auth { backend: backend(), access: kv.access.clone() }.route(method, call).await
+            }
             "grpc.health.v1.Health" => Health.route(method, call).await,
             "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {
                 Reflection.route(method, call).await
@@ -102,6 +101,36 @@ impl Routes {
             _ => return status::unknown_service(service).into_http(),
         };
         answered.unwrap_or_else(|| status::unknown_method(service, method).into_http())
+    }
+
+    /// Identifies the caller and checks its limits, and the rights that do not depend on the
+    /// message. The services check all others.
+    async fn admit(&self, service: &str, method: &str, call: &Call) -> Result<Access, AccessError> {
+        if call.request.extensions().get::<InternalCall>().is_some() {
+            return Ok(self.access.as_system());
+        }
+        // A client that logs in again may still send its old token.
+        if method == "Authenticate" || service.starts_with("grpc.") {
+            return Ok(self.access.without_token());
+        }
+        let access = match call.token() {
+            [] => self.access.without_token(),
+            token => self.access.identify(token, call.timeout()).await?,
+        };
+        let action = Action::Call(method);
+        access.admit(action)?;
+        match (service, method) {
+            ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
+                // Not `require`: a node that has no state still reports its status and members.
+                access.precheck(Requirement::Login, action, call.timeout()).await?;
+            }
+            ("etcdserverpb.Maintenance", _) => {
+                let action = Action::Admin(method, None);
+                access.require(Requirement::Root, action, call.timeout()).await?;
+            }
+            _ => {}
+        }
+        Ok(access)
     }
 }
 

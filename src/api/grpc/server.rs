@@ -30,12 +30,12 @@ use super::byte_counter::CountedStream;
 use super::call_metrics::CallMetrics;
 use super::frames::FrameFilter;
 use super::gateway::{Gateway, MetricsPage, UpgradeTask};
-use super::kv::Kv;
 use super::query_offload::QueryOffloader;
 use super::routes::Routes;
 use super::stall_detector::{StallDetector, TrackedBody};
 use super::startup_grace::StartupGrace;
 use super::unvectored::Unvectored;
+use crate::access::{AccessControl, ConnectionAccess, Remote};
 use crate::connection_limit::{Connection, Connections};
 use crate::observe::{ExtraRoutes, RouteBody, trace};
 use crate::origin_policy::OriginPolicy;
@@ -128,6 +128,7 @@ pub struct Server {
     offloader: Rc<QueryOffloader>,
     policy: OriginPolicy,
     acceptor: Rc<Acceptor>,
+    access: Rc<AccessControl>,
 }
 
 impl Server {
@@ -149,6 +150,7 @@ impl Server {
             offloader,
             policy: OriginPolicy::default(),
             acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
+            access: Rc::default(),
         }
     }
 
@@ -160,6 +162,11 @@ impl Server {
     /// Makes [`Server::serve`] pass its connections through `acceptor`.
     pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
         Server { acceptor, ..self }
+    }
+
+    /// Uses the node's tokens, limits and audit log. The rights of users apply in any case.
+    pub fn with_access(self, access: Rc<AccessControl>) -> Server {
+        Server { access, ..self }
     }
 
     /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
@@ -234,34 +241,47 @@ impl Server {
             () = connection.evicted() => return,
         };
         let scheme = stream.scheme();
+        let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
         let (reader, writer) = tokio::io::split(stream);
         let reader = Cursor::new(preface).chain(reader);
         match is_http2 {
-            true => self.http2(tokio::io::join(reader, writer), &connection).await,
+            true => self.http2(tokio::io::join(reader, writer), remote, &connection).await,
             false => {
                 let mut writer = TimeoutWriter::new(writer);
                 writer.set_timeout(Some(self.limits.stall));
-                self.http1(tokio::io::join(reader, Box::pin(writer)), scheme, &connection).await;
+                self.http1(tokio::io::join(reader, Box::pin(writer)), scheme, remote, &connection)
+                    .await;
             }
         }
     }
 
     /// Creates the routes of one connection.
-    fn routes(&self) -> Rc<Routes> {
-        let (call_metrics, startup_grace) =
-            (Rc::clone(&self.call_metrics), Rc::clone(&self.startup_grace));
-        let kv = Kv { backend: (self.backends)(), offloader: Rc::clone(&self.offloader) };
-        Rc::new(Routes::new(kv, call_metrics, startup_grace))
+    fn routes(&self, api: &'static str, remote: Remote) -> Rc<Routes> {
+        let backend = (self.backends)();
+        Rc::new(Routes {
+            access: ConnectionAccess::new(
+                Rc::clone(&self.access),
+                Rc::clone(&backend),
+                api,
+                remote,
+            ),
+            backend,
+            offloader: Rc::clone(&self.offloader),
+            call_metrics: Rc::clone(&self.call_metrics),
+            startup_grace: Rc::clone(&self.startup_grace),
+        })
     }
 
     async fn http2(
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        remote: Remote,
         connection: &Rc<Connection>,
     ) {
         let stream = CountedStream { socket: stream, metrics: Rc::clone(&self.call_metrics) };
         let stream = Unvectored(FrameFilter::new(stream));
-        let (routes, stall_detector) = (self.routes(), Rc::new(StallDetector::default()));
+        let (routes, stall_detector) =
+            (self.routes("grpc", remote), Rc::new(StallDetector::default()));
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
             let (routes, stall_detector) = (Rc::clone(&routes), Rc::clone(&stall_detector));
             let (admitted, limit) = (self.admission.admit(), self.limits.call);
@@ -321,9 +341,10 @@ impl Server {
         &self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         scheme: &str,
+        remote: Remote,
         connection: &Rc<Connection>,
     ) {
-        let (gateway, stall_detector) = (self.gateway(), Rc::new(StallDetector::default()));
+        let (gateway, stall_detector) = (self.gateway(remote), Rc::new(StallDetector::default()));
         let upgrade_task = UpgradeTask::default();
         let service = hyper::service::service_fn(|request: Request<Incoming>| {
             let (guard, request) = (connection.request(), request.map(Body::new));
@@ -363,8 +384,8 @@ impl Server {
     }
 
     /// Creates the gateway of one connection.
-    fn gateway(&self) -> Gateway {
-        let routes = self.routes();
+    fn gateway(&self, remote: Remote) -> Gateway {
+        let routes = self.routes("json", remote);
         Gateway {
             calls: Rc::new(move |request, limit, permit| {
                 let routes = Rc::clone(&routes);
@@ -378,6 +399,7 @@ impl Server {
             admission: Arc::clone(&self.admission),
             limit: self.limits.call,
             metrics: Rc::clone(&self.metrics),
+            is_internal: false,
         }
     }
 }
@@ -392,7 +414,7 @@ impl ExtraRoutes for Server {
     }
 
     fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
-        let gateway = self.gateway();
+        let gateway = self.gateway(request.extensions().get().cloned().unwrap_or_default());
         async move {
             let answer = gateway.answer(request.map(Body::new)).await;
             answer.map(|body| body.map_err(Into::into).boxed_unsync())

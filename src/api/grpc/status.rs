@@ -4,6 +4,8 @@
 
 use tonic::{Code, Status};
 
+use crate::access::AccessError;
+use kvraft_engine::kv::auth::AuthError;
 use kvraft_engine::kv::{Refusal, ValidationError};
 use kvraft_engine::replica::{MemberRefusal, RefusalReason, Response};
 
@@ -136,6 +138,38 @@ pub fn from_response(response: &Response) -> Status {
         }
     };
     Status::new(why.0, why.1)
+}
+
+impl From<AccessError> for Status {
+    fn from(error: AccessError) -> Status {
+        let code = match &error {
+            AccessError::Denied(error) => code_of(*error),
+            AccessError::Limit(_) => Code::ResourceExhausted,
+            AccessError::Unsupported => return not_capable(),
+            AccessError::Replica(response) => return from_response(response),
+        };
+        Status::new(code, format!("etcdserver: {error}"))
+    }
+}
+
+fn code_of(error: AuthError) -> Code {
+    use AuthError::{EmptyRoleName, InvalidManagement, InvalidName, LoginFailed, NoUser};
+    match error {
+        NoUser | LoginFailed | EmptyRoleName | InvalidManagement | InvalidName => {
+            Code::InvalidArgument
+        }
+        AuthError::InvalidToken => Code::Unauthenticated,
+        AuthError::PermissionDenied => Code::PermissionDenied,
+        AuthError::TooMany => Code::ResourceExhausted,
+        _ => Code::FailedPrecondition,
+    }
+}
+
+/// Returns the reason for a refused or cancelled watch. Clients compare it with the text that Go
+/// gives the error.
+pub fn cancel_reason(error: AccessError) -> String {
+    let status = Status::from(error);
+    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 /// Converts the refusal of a membership change.

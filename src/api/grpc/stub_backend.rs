@@ -10,6 +10,7 @@ use futures::future::LocalBoxFuture;
 use super::backend::{Backend, Identity};
 use super::snapshot::SnapshotBytes;
 use super::watch::Hub;
+use crate::access::{Access, ConnectionAccess, Remote};
 use kvraft_consensus::types::{ClusterId, LeaseId, NodeId, Revision, Term};
 use kvraft_engine::kv::{Answer, Query, StateMachine};
 use kvraft_engine::replica::{
@@ -30,6 +31,12 @@ pub fn node(hub: Option<&Rc<Hub>>) -> Rc<dyn Backend> {
 /// Creates the same node without a hub. `answers` answers its queries.
 pub fn with_answers(answers: fn(Query) -> Answer) -> Rc<dyn Backend> {
     Rc::new(StubBackend { hub: None, identity: identity(), answers: Some(answers) })
+}
+
+/// Returns the access of an anonymous call to `backend`.
+pub fn anonymous(backend: &Rc<dyn Backend>) -> Access {
+    ConnectionAccess::new(Rc::default(), Rc::clone(backend), "grpc", Remote::default())
+        .without_token()
 }
 
 fn identity() -> Identity {
@@ -63,6 +70,13 @@ impl Backend for StubBackend {
 
     fn state(&self) -> Option<StateMachine> {
         None
+    }
+
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        match self.hub.as_ref().and_then(|hub| hub.peek(&mut *look)) {
+            Some(()) => {}
+            None => look(&StateMachine::new()),
+        }
     }
 
     fn is_learner(&self) -> bool {

@@ -38,6 +38,7 @@ use tokio_io_timeout::TimeoutWriter;
 
 use super::Registry;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
+use crate::access::Remote;
 use crate::origin_policy::OriginPolicy;
 use crate::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 
@@ -296,10 +297,11 @@ async fn serve_request(
     permits: Arc<Semaphore>,
 ) {
     let (scheme, is_anonymous) = (stream.scheme(), stream.is_tls() && stream.remote().is_none());
+    let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
     // Permit of an extra route's request, held until the connection ends.
     let held_permit: RefCell<Option<OwnedSemaphorePermit>> = RefCell::default();
     let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
-        let (handlers, permits, held_permit) = (&handlers, &permits, &held_permit);
+        let (handlers, permits, held_permit, remote) = (&handlers, &permits, &held_permit, &remote);
         async move {
             if let Some(refusal) = handlers.access.policy.refusal(request.headers(), scheme) {
                 return Ok(refusal.map(boxed_body));
@@ -314,6 +316,7 @@ async fn serve_request(
                 return Ok(reply(StatusCode::FORBIDDEN, TEXT, why).map(boxed_body));
             }
             request.extensions_mut().insert(RequestScheme(scheme));
+            request.extensions_mut().insert(remote.clone());
             let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
                 let why = "too many requests are in flight\n";
                 return Ok(reply(StatusCode::TOO_MANY_REQUESTS, TEXT, why).map(boxed_body));

@@ -110,12 +110,17 @@ pub fn write_request(
     }
 }
 
-/// Reads a request. Limits its timeout to the maximum.
-pub fn read_request(from: schema::request::Reader<'_>) -> Result<ReceivedRequest, CodecError> {
-    let timeout = match from.get_timeout_millis() {
+/// Converts a client's timeout, and limits it to the maximum.
+pub fn timeout_of(millis: u32) -> Duration {
+    match millis {
         0 => DEFAULT_TIMEOUT,
         millis => Duration::from_millis(millis.into()).min(MAX_TIMEOUT),
-    };
+    }
+}
+
+/// Reads a request.
+pub fn read_request(from: schema::request::Reader<'_>) -> Result<ReceivedRequest, CodecError> {
+    let timeout = timeout_of(from.get_timeout_millis());
     let request = match from.which()? {
         schema::request::Write(command) => Request::Write { command: bounded(command?)? },
         schema::request::Read(read) if read.has_lease() => {

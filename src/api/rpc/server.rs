@@ -2,14 +2,14 @@
 
 use std::cell::Cell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::{JoinError, JoinSet};
 
 use super::{Limits, Listener, LogThrottle, Socket, Stream, serve};
+use crate::access::Remote;
 use crate::connection_limit::{Connection, Connections};
-use crate::tls::{AcceptError, Acceptor, RemoteCertificate, until_rejected};
+use crate::tls::{AcceptError, Acceptor, until_rejected};
 
 const LOG_TARGET: &str = "kvraft::rpc::server";
 
@@ -92,13 +92,13 @@ impl Server {
     /// Serves until it is dropped. `bootstrap` creates the capability for each connection, which is
     /// dropped when the connection ends.
     pub async fn run(self, mut bootstrap: impl FnMut() -> capnp::capability::Client) {
-        self.run_with_certificates(|_| bootstrap()).await;
+        self.run_with_remotes(|_| bootstrap()).await;
     }
 
-    /// Same as [`Server::run`], but `bootstrap` gets the certificate of the connection's client.
-    pub async fn run_with_certificates(
+    /// Same as [`Server::run`], but `bootstrap` gets the connection's client.
+    pub async fn run_with_remotes(
         self,
-        mut bootstrap: impl FnMut(Option<Arc<RemoteCertificate>>) -> capnp::capability::Client,
+        mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
     ) {
         let mut connections = JoinSet::new();
         loop {
@@ -115,7 +115,9 @@ impl Server {
             };
             if let Some((socket, slot)) = established {
                 let (remote, limits) = (socket.remote(), self.options.limits);
-                let served = serve(socket, bootstrap(remote.clone()), limits);
+                let client =
+                    Remote { address: socket.remote_address(), certificate: remote.clone() };
+                let served = serve(socket, bootstrap(client), limits);
                 connections.spawn_local(async move {
                     tokio::select! {
                         ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),

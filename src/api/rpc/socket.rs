@@ -51,6 +51,17 @@ impl Socket {
         }
     }
 
+    /// Describes the other end: its IP address and port, or its user and process.
+    pub fn remote_address(&self) -> String {
+        let address = match &self.0 {
+            Inner::Tls(stream) => return stream.borrow().remote_address(),
+            Inner::Plain(Stream::Tcp(stream)) => stream.peer_addr().map(|it| it.to_string()),
+            Inner::Plain(Stream::Unix(stream)) => (stream.peer_cred())
+                .map(|it| format!("uid {} pid {}", it.uid(), it.pid().unwrap_or_default())),
+        };
+        address.unwrap_or_default()
+    }
+
     /// Returns the certificate of the other end, if it has presented one.
     pub fn remote(&self) -> Option<Arc<RemoteCertificate>> {
         match &self.0 {

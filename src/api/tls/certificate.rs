@@ -5,6 +5,7 @@ use std::fmt;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
 use super::PeerName;
+use kvraft_engine::kv::auth::validate_name;
 
 /// Maximum number of characters that are shown of a name.
 const MAX_NAME_CHARS: usize = 100;
@@ -56,6 +57,15 @@ impl CertificateInfo {
             false => format!("for {}", names.join(" and ")),
         }
     }
+}
+
+/// Returns the subject's common name if it is a valid name of a user. A subject with several is
+/// ambiguous, and names no user.
+pub(super) fn user_name(der: &[u8]) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let mut names = certificate.subject().iter_common_name();
+    let name = names.next().filter(|_| names.next().is_none())?.as_str().ok()?;
+    (!name.is_empty() && validate_name(name).is_ok()).then(|| name.to_owned())
 }
 
 /// Anyone can present a certificate, so its names must not forge or flood the lines of a log.

@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::sync::watch;
 
 use super::CertificateInfo;
+use super::certificate::user_name;
 use super::trust::Trust;
 
 /// Verified certificate of the other end. All connections with the same chain share one, so ten
@@ -14,6 +15,8 @@ use super::trust::Trust;
 #[derive(Debug)]
 pub struct RemoteCertificate {
     pub info: CertificateInfo,
+    /// User that the certificate names: its exact common name, if a user can have that name.
+    pub user: Option<String>,
     chain: Vec<CertificateDer<'static>>,
     /// Unix time at which the first certificate of the chain expires.
     expires: u64,
@@ -78,6 +81,7 @@ impl RemoteCertificates {
         let certificate = Arc::new(RemoteCertificate {
             expires: others.map(|it| it.not_after).fold(info.not_after, u64::min),
             info,
+            user: user_name(&chain[0]),
             chain: chain.to_vec(),
             verified_by: Mutex::new(trust.clone()),
             rejection: watch::Sender::new(None),

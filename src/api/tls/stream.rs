@@ -36,6 +36,15 @@ impl MaybeTlsStream {
         MaybeTlsStream { inner: Inner::Tls(Box::new(stream)), remote }
     }
 
+    /// Returns the IP address and port of the other end, or nothing if it has disconnected.
+    pub fn remote_address(&self) -> String {
+        let socket = match &self.inner {
+            Inner::Plain(socket) => socket,
+            Inner::Tls(stream) => stream.get_ref().0,
+        };
+        socket.peer_addr().map(|address| address.to_string()).unwrap_or_default()
+    }
+
     pub fn is_tls(&self) -> bool {
         matches!(self.inner, Inner::Tls(_))
     }

@@ -1,4 +1,5 @@
-//! Expensive reads of the native API, which are answered outside the node's thread.
+//! Reads of the native API that the node answers from the state itself: expensive ones, and those
+//! whose rights it must check.
 //!
 //! # The problem
 //! The size of an answer is limited, but not the work of finding it. For the newest ten of a
@@ -20,75 +21,67 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
+use kvraft_api::access::{Access, AccessError, Action};
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{Query, StateMachine};
 use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// Maximum number of answers that are computed at the same time.
 const MAX_CONCURRENT: usize = 2;
 
-/// Function that returns a copy of the state, if there is one.
-pub type StateSource = Box<dyn Fn() -> Option<StateMachine>>;
-
-/// Answers expensive reads outside the node's thread.
+/// Answers reads from the state, and expensive ones outside the node's thread.
 pub struct LongReads {
     in_flight: Rc<InFlightRequests>,
-    state: StateSource,
     permits: Arc<Semaphore>,
 }
 
 impl LongReads {
     /// Creates a reader whose requests go through `in_flight`.
-    pub fn new(in_flight: Rc<InFlightRequests>, state: StateSource) -> LongReads {
-        LongReads { in_flight, state, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+    pub fn new(in_flight: Rc<InFlightRequests>) -> LongReads {
+        LongReads { in_flight, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
     }
 
-    /// Returns the query of a request, if it may be expensive.
-    pub fn wanted(request: &Request) -> Option<(Query, Consistency)> {
-        let Request::Read { query, consistency } = request else { return None };
-        let query = Query::decode(query).ok()?;
-        (query.may_take_long() && query.validate().is_ok()).then_some((query, *consistency))
-    }
-
-    /// Answers an expensive query.
+    /// Answers a valid query.
     pub async fn answer(
         &self,
+        access: &Access,
         share: &Rc<ConnectionShare>,
         (query, consistency): (Query, Consistency),
         timeout: Duration,
-    ) -> Response {
+    ) -> Result<Response, AccessError> {
         let deadline = Instant::now() + timeout;
         let request = Request::Read { query: Query::Revision.encode(), consistency };
         // Kept until the end, so that the read counts as a request in flight.
-        let mut confirmed = match self.in_flight.submit(share, request, timeout) {
-            Ok(asked) => asked,
-            Err(response) => return response,
-        };
-        match (&mut confirmed).await {
+        let _reserved =
+            self.in_flight.reserve(share, query.encoded_bytes()).map_err(AccessError::Replica)?;
+        match self.in_flight.submit(share, request, timeout).map_err(AccessError::Replica)?.await {
             Response::Answer(_) => {}
-            other => return other,
+            other => return Ok(other),
         }
-        let unavailable =
-            || refused(RefusalReason::Stopping, "this node's state is unavailable; try another");
-        let Some(state) = (self.state)() else { return unavailable() };
-        if let Some(answer) = state.query_small(&query) {
-            return Response::Answer(answer.encode());
+        let (needed, action) = (Requirement::Query(&query), Action::Query(&query));
+        access.check(needed, action)?;
+        if let Some(answer) = access.connection.inspect(|state| state.query_small(&query))? {
+            return Ok(Response::Answer(answer.encode()));
         }
-        drop(state);
-        let late =
-            || refused(RefusalReason::TimedOut, "the read timed out behind other expensive reads");
+        let timed_out = |message| Ok(refused(RefusalReason::TimedOut, message));
         let permit = match timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await {
             Ok(Ok(permit)) => permit,
-            Ok(Err(_)) | Err(_) => return late(),
+            Ok(Err(_)) | Err(_) => {
+                return timed_out("the read timed out behind other expensive reads");
+            }
         };
-        let Some(state) = (self.state)() else { return unavailable() };
+        let state = access.connection.inspect(StateMachine::clone)?;
+        access.recheck(&state, needed, action)?;
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             state.query(&query).encode()
         });
         match timeout_at(deadline, task).await {
-            Ok(Ok(answer)) => Response::Answer(answer),
-            Ok(Err(_)) => unavailable(),
-            Err(_) => refused(RefusalReason::TimedOut, "the read is expensive and timed out"),
+            Ok(Ok(answer)) => Ok(Response::Answer(answer)),
+            Ok(Err(_)) => {
+                Ok(refused(RefusalReason::Stopping, "this node is stopping; try another"))
+            }
+            Err(_) => timed_out("the read is expensive and timed out"),
         }
     }
 }
@@ -98,8 +91,10 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
+    use crate::client_server::local_replica::{FixedState, NodeReplica};
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
+    use kvraft_api::access::{ConnectionAccess, Remote};
     use kvraft_engine::kv::{Command, Operation, RangeRequest, SortTarget};
     use kvraft_engine::replica::Event;
 
@@ -137,15 +132,14 @@ mod tests {
     async fn ask(keys: usize) -> tokio::task::JoinHandle<Response> {
         let inbox = Rc::new(Inbox::default());
         let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
-        let machine = machine(keys);
-        let reads = LongReads::new(in_flight.clone(), Box::new(move || Some(machine.clone())));
-        let request =
-            Request::Read { query: query().encode(), consistency: Consistency::Linearizable };
-        let wanted = LongReads::wanted(&request).unwrap();
-        let asking =
-            tokio::task::spawn_local(
-                async move { reads.answer(&Rc::default(), wanted, TIMEOUT).await },
-            );
+        let (share, state) = (Rc::default(), Rc::new(FixedState(machine(keys))));
+        let replica = NodeReplica { in_flight: in_flight.clone(), share, state };
+        let connection = ConnectionAccess::new(Rc::default(), replica, "native", Remote::default());
+        let reads = LongReads::new(in_flight.clone());
+        let asking = tokio::task::spawn_local(async move {
+            let (access, read) = (connection.without_token(), (query(), Consistency::Linearizable));
+            reads.answer(&access, &Rc::default(), read, TIMEOUT).await.unwrap()
+        });
         let ticket = loop {
             match inbox.pop() {
                 Some(Event::Client { ticket, .. }) => break ticket,
@@ -182,14 +176,5 @@ mod tests {
             let answer = machine(100).query(&query()).encode();
             assert_eq!(ask(100).await.await.unwrap(), Response::Answer(answer));
         });
-    }
-
-    #[test]
-    fn simple_queries_bypass_the_offloading() {
-        let consistency = Consistency::Stale;
-        for query in [Query::Get { key: "k".into() }, Query::Range(RangeRequest::default())] {
-            let request = Request::Read { query: query.encode(), consistency };
-            assert!(LongReads::wanted(&request).is_none(), "{query:?}");
-        }
     }
 }

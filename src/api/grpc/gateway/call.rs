@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use super::descriptors::{Method, descriptors};
 use super::json_encoder::JsonEncoder;
 use super::json_stream::{MAX_VALUE_BYTES, too_large};
-use super::{Gateway, HttpResponse, json_decoder, success};
+use super::{Gateway, HttpResponse, InternalCall, json_decoder, success};
 use crate::grpc::admission::CallPermit;
 use crate::grpc::status;
 use crate::grpc::unary::PREFIX_BYTES;
@@ -89,6 +89,9 @@ impl Gateway {
         *request.method_mut() = Verb::POST;
         *request.uri_mut() = Uri::try_from(&method.path).map_err(|e| internal(&e))?;
         *request.headers_mut() = metadata(headers);
+        if self.is_internal {
+            request.extensions_mut().insert(InternalCall);
+        }
         let response = (self.calls)(request, self.limit, permit).await;
         match Status::from_header_map(response.headers()) {
             Some(status) if status.code() != tonic::Code::Ok => Err(status),

@@ -78,7 +78,8 @@ impl Gateway {
         let method = descriptors().method(path);
         let method = method.ok_or_else(|| internal(format!("no {path} in the schema")))?;
         let body = Body::new(Full::new(framed(&request.encode_to_vec())?));
-        let answer = self.call(method, &HeaderMap::new(), body, self.admission.admit()?).await?;
+        let gateway = Gateway { is_internal: true, ..self.clone() };
+        let answer = gateway.call(method, &HeaderMap::new(), body, self.admission.admit()?).await?;
         A::decode(answer).map_err(internal)
     }
 }

@@ -73,7 +73,13 @@ pub struct Gateway {
     /// Time limit for a request to arrive.
     pub limit: Duration,
     pub metrics: MetricsPage,
+    /// True only in the copy that makes the calls of a health check.
+    pub is_internal: bool,
 }
+
+/// Extension of a request that the node makes itself. No client can set one.
+#[derive(Clone, Copy)]
+pub struct InternalCall;
 
 impl Gateway {
     /// True if a path belongs to the API itself, not to a server's own pages.

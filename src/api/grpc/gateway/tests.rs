@@ -30,10 +30,11 @@ where
     Gateway {
         calls: Rc::new(move |request, limit, permit| {
             let (backend, tracker) = (stub_backend::node(None), CallTracker::untracked());
-            answer(Call { request, backend, tracker, limit, permit }).boxed_local()
+            answer(Call { request, backend, tracker, limit, permit, meter: None }).boxed_local()
         }),
         admission: Arc::new(AdmissionControl::new(PERMITS, BUDGET)),
         limit,
+        is_internal: false,
         metrics: Rc::new(|| Response::new(Full::from("figures\n"))),
     }
 }

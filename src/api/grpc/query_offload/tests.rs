@@ -73,6 +73,9 @@ impl Backend for Node {
         self.copies.set(self.copies.get() + 1);
         Some(self.machine.borrow().clone())
     }
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        look(&self.machine.borrow());
+    }
     fn ask(&self, _: Request, _: Duration) -> LocalBoxFuture<'static, Response> {
         panic!("not used by these tests")
     }
@@ -122,7 +125,8 @@ impl Fixture {
         (2..=LATEST_VERSION).for_each(|to| node.apply(Operation::RaiseVersion { to }));
         (0..keys).for_each(|number| node.put(&key(number), &value(number)));
         let (backend, large) = (Rc::clone(&node) as Rc<dyn Backend>, Rc::default());
-        Fixture { node, kv: Rc::new(Kv { backend, offloader: large }) }
+        let access = crate::grpc::stub_backend::anonymous(&backend);
+        Fixture { node, kv: Rc::new(Kv { backend, offloader: large, access }) }
     }
 
     /// Sends a request and waits until its copy of the state was taken.
@@ -431,7 +435,7 @@ fn a_query_is_abandoned_when_its_client_disconnects() {
                     made.store(true, Ordering::SeqCst);
                     Ok(())
                 };
-                kv.offloader.answer(&*kv.backend, query, TIMEOUT, make).await
+                kv.query_large(query, TIMEOUT, make).await
             });
             let asking = fixture.copied(asking).await;
             if !stays {

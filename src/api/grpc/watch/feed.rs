@@ -117,6 +117,11 @@ impl Feed {
         true
     }
 
+    /// Returns the number and range of each watch.
+    pub fn ranges(&self) -> impl Iterator<Item = (u64, &KeyRange)> {
+        self.watches.iter().map(|(number, watch)| (*number, &watch.range))
+    }
+
     /// Waits until there is something to deliver.
     pub async fn notified(&self) {
         self.queue.wakeup.notified().await;

@@ -80,6 +80,9 @@ pub struct Hub {
     last_revision: Cell<Revision>,
     wakeup: Notify,
     idle: Notify,
+    /// Generation of the users and roles when it was last reported.
+    last_rights: Cell<(u64, bool)>,
+    rights_changed: Notify,
     /// Permit to read the history.
     readers: Arc<Semaphore>,
     feeds: Cell<u64>,
@@ -136,6 +139,8 @@ impl Hub {
             last_revision: Cell::default(),
             wakeup: Notify::new(),
             idle: Notify::new(),
+            last_rights: Cell::default(),
+            rights_changed: Notify::new(),
             readers: Arc::new(Semaphore::new(1)),
             feeds: Cell::default(),
             behind: Cell::default(),
@@ -154,6 +159,19 @@ impl Hub {
         {
             self.wakeup.notify_one();
         }
+    }
+
+    /// Reports the [generation](kvraft_engine::kv::auth::AuthStore::generation) of the users and
+    /// roles. Must be called after every turn of the event loop.
+    pub fn report_rights(&self, generation: (u64, bool)) {
+        if self.last_rights.replace(generation) != generation {
+            self.rights_changed.notify_waiters();
+        }
+    }
+
+    /// Waits until users or roles have changed.
+    pub(super) async fn rights_changed(&self) {
+        self.rights_changed.notified().await;
     }
 
     /// Delivers changes whenever there are any. Never returns.

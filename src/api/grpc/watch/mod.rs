@@ -33,6 +33,9 @@
 //! synced watch that is late by only a few thousand entries continues: compacted changes are
 //! deleted gradually, and the hub delivers them as long as its next change exists.
 //!
+//! A stream checks its watches whenever users or roles have changed, before it creates its next
+//! message. It cancels those whose keys its caller may no longer read.
+//!
 //! # Memory limits
 //!
 //! - The node accepts at most 100,000 watches, and 64 MiB of their ranges. It refuses more and
@@ -74,19 +77,20 @@ pub use watcher::Changes;
 
 use super::backend::Backend;
 use super::call::Call;
+use crate::access::Access;
 
-/// Watch service of one connection.
+/// Watch service of one call.
 pub struct WatchService {
     pub backend: Rc<dyn Backend>,
+    pub access: Access,
 }
 
 impl WatchService {
-    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
-        let backend = Rc::clone(&self.backend);
+    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
         Some(match method {
             "Watch" => {
                 call.stream(async move |incoming, replies| {
-                    stream::serve(backend, incoming, replies).await
+                    stream::serve(self.backend, self.access, incoming, replies).await
                 })
                 .await
             }

@@ -61,6 +61,14 @@ impl KeyRange {
         &self.end
     }
 
+    /// Returns the start and the end, which is empty if there is no upper bound.
+    pub(super) fn bounds(&self) -> (&[u8], &[u8]) {
+        match &self.end {
+            UpperBound::Key(end) => (&self.start, end),
+            UpperBound::End => (&self.start, &[]),
+        }
+    }
+
     /// Returns the size of the range in memory.
     pub fn bytes(&self) -> usize {
         let end = match &self.end {

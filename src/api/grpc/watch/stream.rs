@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::Permit;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
@@ -17,14 +18,16 @@ use super::hub::{Hub, WatchRefusal};
 use super::message::{self, FRAGMENT_BYTES, NO_ID};
 use super::range::{EventFilter, KeyRange};
 use super::watcher::Changes;
+use crate::access::{Access, AccessError, Action, WatchPermit};
 use crate::grpc::backend::Backend;
-use crate::grpc::call::{ClientGone, Replies};
+use crate::grpc::call::{ClientGone, Replies, TIMEOUT};
 use crate::grpc::convert::signed;
 use crate::grpc::pb::etcdserverpb as pb;
 use crate::grpc::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::grpc::status;
 use kvraft_consensus::types::Revision;
+use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{Refusal, StateMachine};
 
 /// Number of waiting answers at which the stream stops reading requests.
@@ -33,13 +36,14 @@ const MAX_PENDING_RESPONSES: usize = 16;
 /// Serves a stream until the client leaves.
 pub async fn serve(
     backend: Rc<dyn Backend>,
+    access: Access,
     mut incoming: Streaming<pb::WatchRequest>,
     replies: Replies<pb::WatchResponse>,
 ) -> Result<(), Status> {
     let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
     let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut stream = WatchStream::new(backend);
+    let mut stream = WatchStream::new(backend, access);
     let mut is_open = true;
     loop {
         let has_more = stream.has_more();
@@ -50,6 +54,7 @@ pub async fn serve(
                 let message = stream.next();
                 let should_yield = message.is_none() || read_permit.is_some();
                 if let Some(message) = message {
+                    stream.access.count_bytes(|| message.encoded_len());
                     permit.send(Ok(message));
                 }
                 if should_yield {
@@ -58,11 +63,15 @@ pub async fn serve(
             }
             request = incoming.message(), if is_open && stream.has_room() => {
                 match request.map_err(with_etcd_message)? {
-                    Some(request) => stream.handle_request(request)?,
+                    Some(request) => {
+                        stream.prepare(&request).await;
+                        stream.handle_request(request)?;
+                    }
                     None => is_open = false,
                 }
             }
             () = stream.feed.notified(), if !has_more => {}
+            () = stream.hub.rights_changed(), if !has_more => {}
             () = stream.hub.idle(), if !has_more && waits_for_hub => {}
             _ = ticks.tick() => stream.tick(),
         }
@@ -75,6 +84,9 @@ async fn ready<'a>(
     stream: &WatchStream,
 ) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
     let Ok(room) = replies.reserve().await else { return (Err(ClientGone), None) };
+    if let Some(meter) = &stream.access.meter {
+        meter.wait_for_bytes().await;
+    }
     (Ok(room), stream.read_permit().await)
 }
 
@@ -88,8 +100,15 @@ fn with_etcd_message(status: Status) -> Status {
     }
 }
 
+fn current_rights(hub: &Hub) -> Option<(u64, bool)> {
+    hub.peek(|machine| machine.auth().generation())
+}
+
 pub struct WatchStream {
     backend: Rc<dyn Backend>,
+    access: Access,
+    /// Generation of the users and roles against which the watches were last checked.
+    checked_rights: Option<(u64, bool)>,
     hub: Rc<Hub>,
     feed: Feed,
     /// Watches, by their number in the feed.
@@ -114,15 +133,18 @@ struct Watch {
     /// `None` if the client does not want progress notifications. True if the watch has sent
     /// nothing since the last one was due.
     is_silent: Option<bool>,
+    _permit: Option<WatchPermit>,
 }
 
 impl WatchStream {
-    pub fn new(backend: Rc<dyn Backend>) -> WatchStream {
+    pub fn new(backend: Rc<dyn Backend>, access: Access) -> WatchStream {
         let hub = Rc::clone(backend.hub());
         WatchStream {
             feed: Feed::new(&hub),
+            checked_rights: current_rights(&hub),
             hub,
             backend,
+            access,
             watches: BTreeMap::new(),
             numbers: BTreeMap::new(),
             next_id: 0,
@@ -141,12 +163,49 @@ impl WatchStream {
             || self.feed.has_more()
             || !self.due.is_empty()
             || self.progress().is_some()
+            || self.checked_rights != current_rights(&self.hub)
+    }
+
+    /// Waits until the caller's limits allow a request. If a new watch would be denied, also waits
+    /// until this node has caught up, because it may lack the grant.
+    async fn prepare(&self, request: &pb::WatchRequest) {
+        let Some(RequestUnion::CreateRequest(create)) = &request.request_union else { return };
+        if let Some(meter) = &self.access.meter {
+            meter.wait_for_admission().await;
+        }
+        let Some(range) = KeyRange::of(&create.key, &create.range_end) else { return };
+        let (start, end) = range.bounds();
+        if self.access.is_denied(Requirement::Read { start, end }) {
+            // Without a quorum, the local state decides.
+            let _ = self.access.connection.catch_up(TIMEOUT).await;
+        }
+    }
+
+    /// Cancels the watches that the caller has lost the right to.
+    fn cancel_forbidden_watches(&mut self) {
+        let rights = current_rights(&self.hub);
+        if std::mem::replace(&mut self.checked_rights, rights) == rights {
+            return;
+        }
+        let forbidden = self.hub.peek(|machine| {
+            let check = |(number, range): (u64, &KeyRange)| {
+                let (start, end) = range.bounds();
+                let (needed, action) =
+                    (Requirement::Read { start, end }, Action::Watch { start, end });
+                let error = self.access.recheck(machine, needed, action).err()?;
+                Some((self.watches.get(&number)?.id, status::cancel_reason(error)))
+            };
+            self.feed.ranges().filter_map(check).collect::<Vec<_>>()
+        });
+        forbidden.into_iter().flatten().for_each(|(id, reason)| self.cancel(id, reason));
     }
 
     pub fn handle_request(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(request)) => self.create(request)?,
-            Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
+            Some(RequestUnion::CancelRequest(request)) => {
+                self.cancel(request.watch_id, String::new())
+            }
             Some(RequestUnion::ProgressRequest(_)) if !self.feed.is_empty() => {
                 self.progress_target = self.hub.peek(StateMachine::revision);
             }
@@ -159,6 +218,14 @@ impl WatchStream {
     fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
         let Some(range) = KeyRange::of(&request.key, &request.range_end) else {
             return self.refuse("mvcc: watcher range is empty");
+        };
+        let (start, end) = range.bounds();
+        let action = Action::Watch { start, end };
+        let allowed = self.access.check(Requirement::Read { start, end }, action);
+        let _permit = match allowed.and_then(|()| self.access.open_watch(action)) {
+            Ok(permit) => permit,
+            Err(error @ AccessError::Replica(_)) => return Err(error.into()),
+            Err(error) => return self.refuse(&status::cancel_reason(error)),
         };
         if request.watch_id != 0 && self.numbers.contains_key(&request.watch_id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream");
@@ -198,7 +265,7 @@ impl WatchStream {
         self.numbers.insert(id, number);
         let pb::WatchCreateRequest { prev_kv, fragment, .. } = request;
         let is_silent = request.progress_notify.then_some(true);
-        self.watches.insert(number, Watch { id, prev_kv, fragment, is_silent });
+        self.watches.insert(number, Watch { id, prev_kv, fragment, is_silent, _permit });
         Ok(())
     }
 
@@ -219,13 +286,13 @@ impl WatchStream {
         self.next_id - 1
     }
 
-    fn cancel(&mut self, id: i64) {
+    fn cancel(&mut self, id: i64, cancel_reason: String) {
         let Some(number) = self.numbers.remove(&id) else { return };
         self.watches.remove(&number);
         self.feed.cancel(number);
         self.drop_progress_request_if_empty();
         let canceled = message::empty(&*self.backend, id);
-        self.outbox.push_back(pb::WatchResponse { canceled: true, ..canceled });
+        self.outbox.push_back(pb::WatchResponse { canceled: true, cancel_reason, ..canceled });
     }
 
     fn drop_progress_request_if_empty(&mut self) {
@@ -248,6 +315,7 @@ impl WatchStream {
 
     /// Returns the next message, or `None` if it is not ready.
     pub fn next(&mut self) -> Option<pb::WatchResponse> {
+        self.cancel_forbidden_watches();
         if let Some(message) = self.outbox.pop_front() {
             return Some(message);
         }

@@ -29,7 +29,8 @@ impl TestClient {
     fn with(options: HubOptions) -> TestClient {
         let store = TestStore::new();
         let hub = Rc::new(Hub::new(store.clone(), options));
-        let stream = WatchStream::new(stub_backend::node(Some(&hub)));
+        let backend = stub_backend::node(Some(&hub));
+        let stream = WatchStream::new(Rc::clone(&backend), stub_backend::anonymous(&backend));
         TestClient { store, hub, stream }
     }
 

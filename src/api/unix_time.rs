@@ -1,4 +1,4 @@
-//! Time format of the control interface.
+//! Time format of the control interface, tokens and audit records.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

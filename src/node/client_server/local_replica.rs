@@ -1,0 +1,50 @@
+//! The replica as the access control of a native connection uses it.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{LocalBoxFuture, ready};
+
+use crate::in_flight::{ConnectionShare, InFlightRequests};
+use kvraft_api::access::LocalReplica;
+use kvraft_api::grpc::watch::Source;
+use kvraft_engine::kv::{Query, StateMachine};
+use kvraft_engine::replica::{Consistency, Request, Response};
+
+pub struct NodeReplica {
+    pub in_flight: Rc<InFlightRequests>,
+    pub share: Rc<ConnectionShare>,
+    pub state: Rc<dyn Source>,
+}
+
+impl LocalReplica for NodeReplica {
+    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        match self.in_flight.submit(&self.share, request, timeout) {
+            Ok(response) => response.boxed_local(),
+            Err(response) => ready(response).boxed_local(),
+        }
+    }
+
+    fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>> {
+        let (query, consistency) = (Query::Revision.encode(), Consistency::Linearizable);
+        let confirmed = |response| match response {
+            Response::Answer(_) => Ok(()),
+            other => Err(other),
+        };
+        self.ask(Request::Read { query, consistency }, timeout).map(confirmed).boxed_local()
+    }
+
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.state.look(look);
+    }
+}
+
+/// State that never changes, for a server that cannot see the replica's.
+pub struct FixedState(pub StateMachine);
+
+impl Source for FixedState {
+    fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
+        look(&self.0);
+    }
+}

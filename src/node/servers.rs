@@ -1,0 +1,244 @@
+//! The sockets of a node, and the servers behind them.
+
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::task::AbortHandle;
+
+use super::NodeError;
+use super::admin_metrics::AdminMetrics;
+use super::admin_requests::InFlightAdminRequests;
+use super::audit_files::AuditFiles;
+use super::audited_control::AuditedControl;
+use super::auth_metrics::AuthMetrics;
+use super::client_metrics::ClientMetrics;
+use super::client_server::{ClientServer, ClientServices, LongReads};
+use super::control_server::ControlServer;
+use super::event_loop::log_throttle;
+use super::faults::Faults;
+use super::grpc_backend::{GrpcBackend, ServedState};
+use super::in_flight::InFlightRequests;
+use super::inbox::Inbox;
+use super::metrics::NodeMetrics;
+use super::peer_server::PeerServer;
+use super::peers::Peers;
+use super::probe::NodeProbe;
+use super::read_batcher::ReadBatcher;
+use super::sender::PEER_LIMITS;
+use super::shutdown::Shutdown;
+use super::status::NodeView;
+use super::tls::NodeSecurity;
+use super::watch_metrics::WatchMetrics;
+use kvraft_api::access::AccessControl;
+use kvraft_api::control::ServedRequests;
+use kvraft_api::grpc::watch::Hub;
+use kvraft_api::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
+use kvraft_api::observe::{
+    self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, Registry,
+    TlsMetrics,
+};
+use kvraft_api::origin_policy::OriginPolicy;
+use kvraft_api::rpc::{Limits, Server, ServerOptions, listen_within};
+use kvraft_engine::config::{Address, NodeConfig};
+use kvraft_engine::storage::Disk;
+
+/// Time for which an occupied address is retried, because its previous owner may be exiting.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum numbers of open connections, by socket.
+const MAX_CLIENTS: usize = 1024;
+const MAX_PEERS: usize = 64;
+const MAX_OPERATORS: usize = 32;
+
+/// Components that the parts of a node share.
+pub struct NodeParts<D: Disk> {
+    pub config: NodeConfig,
+    pub security: NodeSecurity,
+    pub view: Rc<NodeView<D>>,
+    pub inbox: Rc<Inbox>,
+    pub in_flight: Rc<InFlightRequests>,
+    pub operators: Rc<InFlightAdminRequests>,
+    pub peers: Rc<RefCell<Peers>>,
+    pub peer_server: Rc<PeerServer>,
+    pub faults: Rc<Faults>,
+    pub stop: Rc<Shutdown>,
+    pub registry: Rc<Registry>,
+    pub metrics: Rc<NodeMetrics>,
+    pub calls: Rc<CallMetrics>,
+    pub hub: Rc<Hub>,
+    pub access: Rc<AccessControl>,
+    pub audit: Rc<AuditFiles>,
+}
+
+pub fn client_url(config: &NodeConfig, address: SocketAddr) -> String {
+    let mode = config.tls.as_ref().map(|tls| tls.mode).unwrap_or_default();
+    format!("{}://{address}", mode.scheme())
+}
+
+/// Task that is aborted when this value is dropped.
+pub struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Opens every socket.
+pub async fn serve<D: Disk + 'static>(
+    node: &NodeParts<D>,
+) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
+    let mut servers = Vec::new();
+    let mut sockets = Vec::new();
+    let peer_server = node.peer_server.clone();
+    let peer = bind(&node.config.peer, "peers", MAX_PEERS, PEER_LIMITS).await?;
+    sockets.push(("peer", peer.counters()));
+    let peer = peer.with_tls(node.security.peer.clone());
+    servers
+        .push(spawn(peer.run_with_remotes(move |it| peer_server.capability_for(it.certificate))));
+
+    let metrics = Rc::new(ClientMetrics::new(&node.registry)?);
+    let (view, peers) = (node.view.clone(), node.peers.clone());
+    let (clients, node_metrics) = (metrics.clone(), node.metrics.clone());
+    let control = Rc::new(ControlServer {
+        status: Box::new(move || {
+            let (commits, commit_micros) = node_metrics.commits();
+            let served = ServedRequests { commits, commit_micros, ..clients.served() };
+            view.node_status(peers.borrow().traffic(), served)
+        }),
+        stop: node.stop.clone(),
+        operators: node.operators.clone(),
+        faults: node.faults.clone(),
+        metrics: AdminMetrics::new(&node.registry)?,
+        directory: node.config.directory.clone(),
+    });
+    let view = node.view.clone();
+    let services = Rc::new(ClientServices {
+        in_flight: node.in_flight.clone(),
+        long_reads: Some(LongReads::new(node.in_flight.clone())),
+        state: Rc::new(ServedState(node.view.clone())),
+        access: node.access.clone(),
+        greeting: Rc::new(move || view.hello()),
+        metrics: metrics.clone(),
+    });
+    let server = bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;
+    sockets.push(("control", server.counters()));
+    let shared = services.clone();
+    servers.push(spawn(server.run_with_remotes(move |remote| {
+        let access = shared.access_of("control", remote, Rc::default());
+        AuditedControl { server: control.clone(), access }.into_capability()
+    })));
+
+    let client = bind(&node.config.client, "clients", MAX_CLIENTS, Limits::default()).await?;
+    let client = client.with_tls(node.security.client.clone());
+    sockets.push(("client", client.counters()));
+    let for_connection = move |remote| ClientServer::for_connection(services.clone(), remote);
+    servers.push(spawn(client.run_with_remotes(for_connection)));
+
+    let probe = NodeProbe {
+        view: node.view.clone(),
+        metrics: node.metrics.clone(),
+        peers: node.peers.clone(),
+        peer_server: node.peer_server.clone(),
+        hub: node.hub.clone(),
+        watch_metrics: WatchMetrics::new(&node.registry)?,
+        tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
+        auth_metrics: AuthMetrics::new(&node.registry, node.access.clone(), node.audit.clone())?,
+        sockets,
+    };
+    let probe: Rc<dyn ProbeSource> = Rc::new(probe);
+    let mut routes: Option<Rc<dyn ExtraRoutes>> = None;
+    if let Some(address) = node.config.grpc {
+        let (server, tasks) = serve_grpc(node, address, metrics, probe.clone()).await?;
+        servers.extend(tasks);
+        routes = Some(server);
+    }
+    let http = serve_http(node, probe, routes).await?;
+    Ok((servers, http))
+}
+
+pub fn spawn(server: impl Future<Output = ()> + 'static) -> AbortOnDrop {
+    AbortOnDrop(tokio::task::spawn_local(server).abort_handle())
+}
+
+async fn bind(
+    address: &Address,
+    whom: &'static str,
+    max_connections: usize,
+    limits: Limits,
+) -> Result<Server, NodeError> {
+    let listener = listen_within(address, LISTEN_TIMEOUT).await?;
+    Ok(Server::new(listener, ServerOptions { whom, max_connections, limits }))
+}
+
+/// Serves etcd's API on a socket of its own. The HTTP port also serves its gateway.
+async fn serve_grpc<D: Disk + 'static>(
+    node: &NodeParts<D>,
+    address: SocketAddr,
+    metrics: Rc<ClientMetrics>,
+    probe: Rc<dyn ProbeSource>,
+) -> Result<(Rc<grpc::Server>, [AbortOnDrop; 2]), NodeError> {
+    let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
+    let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
+    let listener = listener.into_tcp().ok_or_else(no_tcp)?;
+    let identity = Rc::new(Identity {
+        cluster: node.config.cluster,
+        node: node.config.node,
+        url: client_url(&node.config, address),
+    });
+    let (in_flight, view, hub) = (node.in_flight.clone(), node.view.clone(), node.hub.clone());
+    let operators = node.operators.clone();
+    let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
+    let batcher = spawn(reads.clone().run());
+    let throttle = Rc::new(log_throttle());
+    let backends: Backends = Rc::new(move || {
+        Rc::new(GrpcBackend {
+            desk: in_flight.clone(),
+            share: Rc::default(),
+            reads: reads.clone(),
+            window: view.clone(),
+            operators: operators.clone(),
+            metrics: metrics.clone(),
+            identity: identity.clone(),
+            hub: hub.clone(),
+            complaint: throttle.clone(),
+        })
+    });
+    let registry = node.registry.clone();
+    let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
+    let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
+    let server = server.with_policy(OriginPolicy::new(&node.config.clients));
+    let server = server.with_access(node.access.clone());
+    let server = Rc::new(server.with_tls(node.security.grpc.clone()));
+    Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
+}
+
+/// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.
+async fn serve_http<D: Disk>(
+    node: &NodeParts<D>,
+    probe: Rc<dyn ProbeSource>,
+    routes: Option<Rc<dyn ExtraRoutes>>,
+) -> Result<HttpServer, NodeError> {
+    const RETRY: Duration = Duration::from_millis(100);
+    let end = tokio::time::Instant::now() + LISTEN_TIMEOUT;
+    loop {
+        let (registry, probe) = (node.registry.clone(), probe.clone());
+        let (address, limits) = (node.config.http, HttpLimits::default());
+        let access = HttpAccess {
+            policy: OriginPolicy::new(&node.config.clients),
+            acceptor: node.security.http.clone(),
+            routes_need_certificate: node.security.needs_client_certificates,
+        };
+        match HttpServer::start_with(address, limits, registry, probe, routes.clone(), access) {
+            Err(HttpError::Listen { source, .. })
+                if source.kind() == std::io::ErrorKind::AddrInUse
+                    && tokio::time::Instant::now() + RETRY < end =>
+            {
+                tokio::time::sleep(RETRY).await;
+            }
+            other => return Ok(other?),
+        }
+    }
+}
