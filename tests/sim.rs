@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{Bug, EnabledBug};
-use kvraft::sim::bug_search::search_for;
+use kvraft::known_bugs::{AccessBug, Bug, EnabledBug};
+use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::{self, Coverage, CoverageEvent, Report, SimulationOptions};
 
@@ -157,6 +157,18 @@ fn known_bugs_are_caught() {
         // Without the bug, the biased search must find nothing.
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
         (0..2).for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
+    }
+}
+
+#[test]
+fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
+    let plan = SimulationOptions { duration: Duration::from_secs(10), ..Default::default() };
+    sim::users::SEEDS.take(12).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    for bug in AccessBug::ALL {
+        let search = search_for_access(*bug);
+        let mut seeds = sim::users::SEEDS.take(search.seeds as usize);
+        let caught = seeds.find_map(|seed| sim::run(seed, &search.plan).broken);
+        assert_eq!(caught.map(|(it, _)| it.rule.name), Some("access control"), "{bug:?}");
     }
 }
 

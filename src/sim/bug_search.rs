@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::fault_patterns::FaultPattern;
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_consensus::known_bugs::{Bug, EnabledBug};
+use kvraft_consensus::known_bugs::{AccessBug, Bug, EnabledBug};
 use kvraft_scenario::{self as scenario, Source};
 
 /// Search plan for a known bug.
@@ -42,6 +42,20 @@ pub fn search_for(bug: Bug) -> BugSearch {
         _ => SimulationOptions { nodes, bias, ..unbiased },
     };
     BugSearch { plan, seeds, bias: description }
+}
+
+/// Returns the search plan for a bug of access control. It needs [seeds with users](super::users).
+pub fn search_for_access(bug: AccessBug) -> BugSearch {
+    let (bugs, duration) = (EnabledBug::only_access(bug), Duration::from_secs(10));
+    let (bias, description) = match bug {
+        AccessBug::RightsLostInRestore => (
+            Bias { snapshots: true, kinds: SNAPSHOTS, ..Bias::default() },
+            "snapshots all the time",
+        ),
+        _ => (Bias::default(), ""),
+    };
+    let plan = SimulationOptions { duration, bugs, bias, ..SimulationOptions::default() };
+    BugSearch { plan, seeds: 100, bias: description }
 }
 
 /// An unnecessary election violates no property of figure 3; only an explicit expectation can

@@ -6,22 +6,24 @@
 //! write whose outcome is unknown, and the history records it as unknown. Values are unique, so a
 //! history shows which write a read observed.
 
+mod responses;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::coverage::{Coverage, CoverageEvent};
 use super::format;
-use super::properties::linearizability::{answer_is_fresh, history_is_linearizable};
-use super::properties::{PropertyResult, PropertyViolation};
-use super::response::{ClientOutcome, interpret};
+use super::properties::PropertyResult;
+use super::properties::linearizability::history_is_linearizable;
 use super::schedule::{ClientPlan, Schedule};
 use super::simulation::{ScheduledEvent, Simulation};
-use super::trace::Trace;
+use super::users;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
 use kvraft_consensus::types::{Instant, LogIndex, Random, RequestId, Revision};
+use kvraft_engine::kv::auth::Caller;
+use kvraft_engine::kv::version::AUTH_VERSION;
 use kvraft_engine::kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
@@ -36,6 +38,7 @@ pub struct Clients {
     /// Newest revision returned to any client.
     newest: Revision,
     requests: u64,
+    has_users: bool,
     /// Prevents clients other than probe clients from starting new operations.
     pub closing: bool,
     pub acknowledged: u64,
@@ -99,6 +102,7 @@ impl Clients {
             histories: BTreeMap::new(),
             newest: Revision(0),
             requests: 0,
+            has_users: users::has_users(schedule),
             closing: false,
             acknowledged: 0,
             undecided: 0,
@@ -180,7 +184,10 @@ impl Clients {
             if closing && !client.is_prober || client.begun >= client.plan.operations {
                 return None;
             }
-            client.begin(index, now, newest, keys_and_size);
+            match self.has_users {
+                true => client.begin_as_user(index, now),
+                false => client.begin(index, now, newest, keys_and_size),
+            }
         }
         let node = client.node;
         let pending = client.pending.as_mut()?;
@@ -266,6 +273,26 @@ impl SimClient {
         });
     }
 
+    fn begin_as_user(&mut self, index: usize, called: Instant) {
+        self.begun += 1;
+        let mut random = Random::from_seed(self.random.bits());
+        let command = match self.is_prober {
+            true => self.command(users::probe()),
+            false => users::next_entry(index, self.begun, &mut random, |it| self.command(it)),
+        };
+        // Like an unanswered read, the operation is omitted from the history.
+        let (request, action, seen) = (Request::Write { command }, Action::Get, Revision(0));
+        self.pending = Some(PendingOperation {
+            key: 0,
+            action,
+            request,
+            called,
+            seen,
+            ticket: None,
+            tries: 0,
+        });
+    }
+
     fn write(&mut self, key: u64, name: Bytes, value: Bytes) -> (Action, Operation) {
         match self.random.below(10) {
             0 => (Action::Delete, Operation::Delete { key: name }),
@@ -322,9 +349,17 @@ impl Simulation {
     pub fn client_acts(&mut self, client: usize) -> PropertyResult {
         let (now, setting) = (self.now, &self.schedule.setting);
         let values = (setting.keys, setting.value_bytes);
-        let Some((ticket, node, request)) = self.clients.next(client, now, values) else {
+        let Some((ticket, node, mut request)) = self.clients.next(client, now, values) else {
             return Ok(());
         };
+        let state = self.nodes[node].replica.as_ref().and_then(|replica| replica.state());
+        if let Request::Write { command } = &mut request
+            && self.clients.has_users
+            && self.clients.clients[client].is_prober
+            && state.is_some_and(|state| state.version() >= AUTH_VERSION)
+        {
+            *command = Caller::System.wrap(command);
+        }
         let timeout = self.clients.clients[client].plan.timeout;
         self.story.record(now, || {
             format!("client {client} asks {}: {}", node + 1, format::request(&request))
@@ -373,103 +408,3 @@ fn node_down() -> Response {
 
 /// Time that a client waits beyond the timeout it gives the node.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
-
-impl Clients {
-    /// Processes a response. Returns the delay before the client's next action.
-    fn handle_response(
-        &mut self,
-        index: usize,
-        now: Instant,
-        response: &Response,
-        nodes: u64,
-        coverage: &mut Coverage,
-        story: &mut Trace,
-    ) -> Result<Duration, PropertyViolation> {
-        let client = &mut self.clients[index];
-        let Some(mut pending) = client.pending.take() else { return Ok(Duration::ZERO) };
-        pending.ticket = None;
-        let prober = client.is_prober;
-        let session = client.session.is_some() && pending.request.is_write();
-        story.record(now, || format!("client {index} receives: {}", format::response(response)));
-        let wait = client.random.duration(client.plan.pause.clone());
-        match interpret(&pending.request, response)? {
-            ClientOutcome::Done(result, revision, changes) => {
-                count(coverage, &pending, &result);
-                // A retried write may have taken effect at any attempt, so `seen` is the newest
-                // revision known before the first one.
-                answer_is_fresh(
-                    format_args!("client {index}'s {:?} of k{}", pending.action, pending.key),
-                    pending.seen,
-                    revision,
-                    changes,
-                )?;
-                client.learn(&pending, &result);
-                self.newest = self.newest.max(revision);
-                self.acknowledged += u64::from(pending.request.is_write());
-                self.answered.push((pending.called, now, pending.request.is_write()));
-                let end = now.0.as_nanos() as u64;
-                record(&mut self.histories, &pending, Some((result, revision)), end);
-                return Ok(wait);
-            }
-            ClientOutcome::Stale => {
-                coverage.count(CoverageEvent::StaleRead);
-                return Ok(wait);
-            }
-            ClientOutcome::Compacted => return Ok(wait),
-            ClientOutcome::Unsupported => {
-                record(&mut self.histories, &pending, None, u64::MAX);
-                return Ok(wait);
-            }
-            ClientOutcome::NoEffect => {
-                coverage.count(CoverageEvent::Refused);
-                let full =
-                    matches!(response, Response::Refused { why: RefusalReason::NoSpace, .. });
-                coverage.add(CoverageEvent::NoSpace, u64::from(full));
-                // A refusal says nothing about earlier attempts, so a write with a session is
-                // retried.
-                if session {
-                    client.pending = Some(pending);
-                } else if prober {
-                    client.begun = 0;
-                }
-            }
-            ClientOutcome::Unknown => {
-                coverage.count(CoverageEvent::Unknown);
-                if session {
-                    coverage.count(CoverageEvent::Retry);
-                    client.pending = Some(pending);
-                } else {
-                    record(&mut self.histories, &pending, None, u64::MAX);
-                }
-            }
-        }
-        if !prober {
-            client.node = client.random.below(nodes) as usize;
-        }
-        Ok(wait.max(MIN_RETRY_DELAY))
-    }
-}
-
-/// Minimum delay before a retry.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(10);
-
-impl SimClient {
-    fn learn(&mut self, pending: &PendingOperation, result: &RegisterResponse) {
-        let value = match (&pending.action, result) {
-            (_, RegisterResponse::Found(value)) => value.clone(),
-            (Action::Put(value), _) => Some(value.clone()),
-            (Action::CompareAndSwap { value, .. }, _) => value.clone(),
-            (Action::Delete | Action::Append(_) | Action::Get, _) => None,
-        };
-        self.last_seen.insert(pending.key, value);
-    }
-}
-
-fn count(coverage: &mut Coverage, pending: &PendingOperation, result: &RegisterResponse) {
-    coverage.count(match (&pending.action, result) {
-        (Action::Get, _) => CoverageEvent::Read,
-        (Action::CompareAndSwap { .. }, RegisterResponse::Swapped) => CoverageEvent::Swap,
-        (Action::CompareAndSwap { .. }, _) => CoverageEvent::NoSwap,
-        _ => CoverageEvent::Write,
-    });
-}

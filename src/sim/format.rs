@@ -6,6 +6,7 @@ use std::time::Duration;
 use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
 use kvraft_consensus::types::{NodeId, Term};
 use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use kvraft_engine::kv::auth::{Caller, Envelope, Receipt};
 use kvraft_engine::kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
     Transaction, after,
@@ -151,6 +152,13 @@ fn text(bytes: &[u8]) -> String {
 
 /// Describes the operation of a command.
 pub fn command(bytes: &[u8]) -> String {
+    match Envelope::open(bytes) {
+        Envelope { caller: Caller::Anonymous, .. } => {}
+        Envelope { caller, operation, command: bytes } => {
+            let what = operation.map_or_else(|| command(bytes), |it| format!("{it:?}"));
+            return format!("{what} (by {})", caller.user().unwrap_or("the cluster"));
+        }
+    }
     match Command::decode(bytes).map(|command| command.operation) {
         Ok(Operation::Put { key, value }) => format!("{} := {}", text(&key), text(&value)),
         Ok(Operation::Delete { key }) => format!("delete {}", text(&key)),
@@ -326,6 +334,11 @@ pub fn request(request: &Request) -> String {
 /// Describes the response to a client.
 pub fn response(response: &Response) -> String {
     match response {
+        Response::Written(bytes)
+            if let Ok(Receipt { outcome: Err(why), .. }) = Receipt::decode(bytes.clone()) =>
+        {
+            format!("refused: {why}")
+        }
         Response::Written(outcome) => match Outcome::decode(outcome) {
             Ok(Outcome { revision, effect: OperationResult::Unchanged { found } }) => {
                 let found = found.map_or("absent".to_owned(), |found| text(&found.value));

@@ -23,6 +23,7 @@
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
 //! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
 //! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
+//! Some seeds have [`users`] with different rights.
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
@@ -52,6 +53,7 @@ pub mod simulation;
 pub mod swarm;
 pub mod trace;
 pub mod trace_logs;
+pub mod users;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

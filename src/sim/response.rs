@@ -16,6 +16,8 @@ pub enum ClientOutcome {
     /// The history is compacted, by this request or an earlier one. This proves nothing about any
     /// key.
     Compacted,
+    /// In a run with users: the command was applied or denied.
+    Decided,
     /// The state machine's version is too old for the operation. The outcome is unknown, because an
     /// earlier attempt may arrive after an upgrade.
     Unsupported,

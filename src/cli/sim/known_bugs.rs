@@ -7,9 +7,62 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
-use kvraft_consensus::known_bugs::{self, Bug, EnabledBug};
-use kvraft_sim::bug_search::{BugSearch, search_for};
+use kvraft_consensus::known_bugs::{self, AccessBug, Bug, BugDescription, EnabledBug};
+use kvraft_sim::bug_search::{BugSearch, search_for, search_for_access};
 use kvraft_sim::{self as sim, SimulationOptions};
+
+/// Known bug of consensus and storage, or of access control.
+#[derive(Clone, Copy, Debug)]
+pub enum KnownBug {
+    Raft(Bug),
+    Access(AccessBug),
+}
+
+/// Number of the first bug of access control.
+const FIRST_ACCESS_NUMBER: u32 = 101;
+
+impl KnownBug {
+    pub fn all() -> impl Iterator<Item = KnownBug> {
+        let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
+        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access)
+    }
+
+    pub fn slug(self) -> &'static str {
+        match self {
+            KnownBug::Raft(bug) => bug.slug(),
+            KnownBug::Access(bug) => bug.slug(),
+        }
+    }
+
+    fn number(self) -> u32 {
+        match self {
+            KnownBug::Raft(bug) => bug.number(),
+            KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
+        }
+    }
+
+    fn describe(self) -> BugDescription {
+        match self {
+            KnownBug::Raft(bug) => known_bugs::describe(bug),
+            KnownBug::Access(bug) => bug.describe(),
+        }
+    }
+
+    fn search(self) -> BugSearch {
+        match self {
+            KnownBug::Raft(bug) => search_for(bug),
+            KnownBug::Access(bug) => search_for_access(bug),
+        }
+    }
+
+    /// Returns the first seed of the search.
+    fn first_seed(self, command: &Sim) -> u64 {
+        match self {
+            KnownBug::Raft(_) => command.from,
+            KnownBug::Access(_) => super::with_users(command.from),
+        }
+    }
+}
 
 /// Result of the search for a run in which a bug does harm.
 #[derive(Serialize)]
@@ -40,17 +93,18 @@ const MIN_CONTROL_SEEDS: u64 = 100;
 async fn find_bug(
     interrupt: &mut Interrupt,
     command: &Sim,
-    bug: Bug,
+    bug: KnownBug,
     search: &BugSearch,
 ) -> Result<(SearchResult, bool), Failure> {
+    let from = bug.first_seed(command);
     let seeds = match command.seed {
         Some(seed) => seed..seed.saturating_add(1),
-        None => command.from..command.from.saturating_add(search.seeds),
+        None => from..from.saturating_add(search.seeds),
     };
     let from = seeds.start;
     let (plan, jobs, what) = (&search.plan, command.jobs(), bug.slug());
     let totals = pool::run(interrupt, seeds, plan, jobs, what, true).await?;
-    let text = known_bugs::describe(bug);
+    let text = bug.describe();
     let first = totals.violations.first();
     let result = SearchResult {
         bug: bug.slug(),
@@ -72,11 +126,12 @@ async fn find_bug(
 async fn run_without_bug(
     interrupt: &mut Interrupt,
     command: &Sim,
+    from: u64,
     result: &mut SearchResult,
     search: &BugSearch,
 ) -> Result<bool, Failure> {
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
-    let seeds = command.from..command.from.saturating_add(result.tried.max(MIN_CONTROL_SEEDS));
+    let seeds = from..from.saturating_add(result.tried.max(MIN_CONTROL_SEEDS));
     let what = format!("without {}", result.bug);
     let totals = pool::run(interrupt, seeds, &plan, command.jobs(), &what, true).await?;
     result.honest = Some(totals.seeds);
@@ -93,11 +148,12 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
     let mut results = Vec::new();
     let mut interrupt = Interrupt::new()?;
     let interrupt = &mut interrupt;
-    for bug in Bug::ALL {
-        let search = search_for(*bug);
-        let (mut result, mut interrupted) = find_bug(interrupt, command, *bug, &search).await?;
+    for bug in KnownBug::all() {
+        let search = bug.search();
+        let (mut result, mut interrupted) = find_bug(interrupt, command, bug, &search).await?;
         if !interrupted {
-            interrupted = run_without_bug(interrupt, command, &mut result, &search).await?;
+            let from = bug.first_seed(command);
+            interrupted = run_without_bug(interrupt, command, from, &mut result, &search).await?;
         }
         if interrupted {
             output::warn("interrupted: these are the results so far");
@@ -114,7 +170,7 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
         output::json(&serde_json::json!({ "bugs": results }))?;
     }
     let failed = results.iter().any(SearchResult::failed);
-    Ok(match (failed, results.len() < Bug::ALL.len()) {
+    Ok(match (failed, results.len() < KnownBug::all().count()) {
         (true, _) => Exit::Violated as u8,
         (false, true) => Exit::Interrupted as u8,
         (false, false) => 0,
@@ -143,8 +199,8 @@ impl SearchResult {
 }
 
 /// Shows one bug: its description, and the smallest run in which it does harm.
-pub async fn show_one(global: &Global, command: &Sim, bug: Bug) -> CommandResult {
-    let mut search = search_for(bug);
+pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandResult {
+    let mut search = bug.search();
     if let Some(duration) = command.duration {
         search.plan.duration = duration;
     }
@@ -166,10 +222,10 @@ pub async fn show_one(global: &Global, command: &Sim, bug: Bug) -> CommandResult
             return Ok(code);
         }
     }
-    let text = known_bugs::describe(bug);
-    output::line(format!("{bug} (bug {} of the list)\n\n{}\n", bug.number(), text.what))?;
+    let (text, number, bug) = (bug.describe(), bug.number(), bug.slug());
+    output::line(format!("{bug} (bug {number} of the list)\n\n{}\n", text.what))?;
     output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
-    output::line(format!("CoverageEvent in: {}.", text.seen))?;
+    output::line(format!("Seen in: {}.", text.seen))?;
     if !search.bias.is_empty() {
         output::line(format!("The search favours these conditions: {}.", search.bias))?;
     }

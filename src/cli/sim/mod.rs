@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
+use self::known_bugs::KnownBug;
 use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::units;
-use kvraft_consensus::known_bugs::Bug;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_sim::{Report, Schedule, SimulationOptions};
@@ -37,6 +37,7 @@ Examples:
   kvctl sim --seed 7 --shrink --save life.json
   kvctl sim --life life.json --trace   repeat the saved run, even if seed 7 has changed since
   kvctl sim --scenario ops/scenarios/half-dead-leader.toml --seeds 100
+  kvctl sim --users                    run seeds whose clients have different rights
   kvctl sim --bug figure-8             enable a known bug and show its effect
   kvctl sim --bugs                     check that each known bug is caught, with no false alarms
 
@@ -58,6 +59,10 @@ pub struct Sim {
     /// First seed to run
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub from: u64,
+    /// Run the seeds from 7000000000000000 on, whose clients write as users while their roles
+    /// change
+    #[arg(long, conflicts_with_all = ["seed", "life", "scenario", "bug", "bugs"])]
+    pub users: bool,
     /// Seed to run alone
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "from", "bugs"])]
     pub seed: Option<u64>,
@@ -91,16 +96,16 @@ pub struct Sim {
     /// describes it
     #[arg(long, value_name = "BUG", value_parser = bug_parser(),
           conflicts_with_all = ["seeds", "nodes", "bugs"])]
-    pub bug: Option<Bug>,
+    pub bug: Option<KnownBug>,
     /// Enable each known bug in turn, and check that it is caught
     #[arg(long, conflicts_with_all = ["seeds", "nodes"])]
     pub bugs: bool,
 }
 
 /// Returns a parser for the names of the known bugs.
-fn bug_parser() -> impl TypedValueParser<Value = Bug> {
-    let names = Bug::ALL.iter().map(|bug| bug.slug());
-    PossibleValuesParser::new(names).try_map(|name| name.parse::<Bug>())
+fn bug_parser() -> impl TypedValueParser<Value = KnownBug> {
+    let names = PossibleValuesParser::new(KnownBug::all().map(KnownBug::slug));
+    names.try_map(|name| KnownBug::all().find(|bug| bug.slug() == name).ok_or("unknown bug"))
 }
 
 /// Parses a number of nodes or a range: `5`, `3..7` or `3-7`.
@@ -138,7 +143,10 @@ impl Sim {
     }
 }
 
-pub async fn run(global: &Global, command: Sim) -> CommandResult {
+pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
+    if command.users {
+        command.from = with_users(command.from);
+    }
     let is_one = command.seed.is_some() || command.life.is_some();
     if (command.trace || command.shrink) && !is_one && command.bug.is_none() {
         return Err(Failure::usage("--trace and --shrink need one run: add --seed N"));
@@ -162,6 +170,12 @@ pub async fn run(global: &Global, command: Sim) -> CommandResult {
         (None, None) => return run_many(global, &command).await,
     };
     run_one(global, &command, schedule, replay).await
+}
+
+/// Returns the seed with users that corresponds to `seed`.
+fn with_users(seed: u64) -> u64 {
+    let seeds = kvraft_sim::users::SEEDS;
+    seeds.start + seed % (seeds.end - seeds.start)
 }
 
 /// Runs one simulation. `replay` is the command that repeats it.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
 use kvraft_consensus::types::LogIndex;
+use kvraft_engine::kv::auth::Envelope;
 use kvraft_engine::kv::{Command, OperationResult, Outcome, SessionId};
 
 /// Rule that this module checks.
@@ -35,7 +36,9 @@ impl ExactlyOnce {
         command: &[u8],
         outcome: &Outcome,
     ) -> PropertyResult {
-        let Ok(Command { session: Some(stamp), .. }) = Command::decode(command) else {
+        let Ok(Command { session: Some(stamp), .. }) =
+            Command::decode(Envelope::open(command).command)
+        else {
             return Ok(());
         };
         if matches!(outcome.effect, OperationResult::Refused(_)) {
@@ -47,7 +50,10 @@ impl ExactlyOnce {
             return Ok(());
         };
         self.repeated += 1;
-        if before == outcome {
+        // A user's retry lacks the keys that the user may no longer read.
+        if before == outcome
+            || (Envelope::is_present(command) && before.revision == outcome.revision)
+        {
             return Ok(());
         }
         RULE.violated(format!(

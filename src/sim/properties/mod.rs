@@ -19,6 +19,7 @@
 //! at once. A run with a deliberately enabled bug checks only for harm, because it is meant to show
 //! the harm that the bug does.
 
+pub mod access_control;
 pub mod check_quorum;
 pub mod durability;
 pub mod election_safety;
@@ -82,6 +83,7 @@ pub struct Properties {
     committed: state_machine_safety::Committed,
     durability: durability::Promises,
     exactly_once: exactly_once::ExactlyOnce,
+    access_control: access_control::AccessControl,
     replica_equality: replica_equality::ReplicaEquality,
 }
 
@@ -97,6 +99,7 @@ impl Properties {
             committed: Default::default(),
             durability: Default::default(),
             exactly_once: Default::default(),
+            access_control: Default::default(),
             replica_equality: Default::default(),
         }
     }
@@ -213,12 +216,14 @@ impl Properties {
             Observation::Installed { index } => self.committed.installed(id, model, *index),
             Observation::Applied { index, term, payload, outcome } => {
                 let new = self.committed.applied(id, model, (*index, *term), payload)?;
-                match (new, payload, outcome) {
-                    (true, Payload::Command(command), Some(outcome)) => {
-                        self.exactly_once.applied(*index, command, outcome)
-                    }
-                    _ => Ok(()),
+                let Payload::Command(command) = payload else { return Ok(()) };
+                if new {
+                    self.access_control.committed(*index, command, outcome.as_ref())?;
+                    outcome
+                        .iter()
+                        .try_for_each(|it| self.exactly_once.applied(*index, command, it))?;
                 }
+                self.access_control.decided(id, *index, outcome.is_some())
             }
         }
     }
