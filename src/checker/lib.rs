@@ -19,6 +19,7 @@
 //!
 //! [`generate`] creates correct histories, to test the checker.
 
+pub mod access;
 pub mod explanation;
 pub mod generate;
 pub mod history;

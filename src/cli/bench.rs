@@ -172,6 +172,8 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
             Err(error) => return Err(cluster.explain(error).await),
         }
     }
+    let login = global.login.get()?;
+    clients.iter().for_each(|client| client.set_login(login.clone()));
     let workload = Workload {
         mix: command.op.mix(),
         clients: command.clients.into(),

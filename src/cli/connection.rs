@@ -162,16 +162,18 @@ pub async fn connect_with<'a>(
         // The cluster is probably down: fail fast.
         options.connect_timeout = options.connect_timeout.min(Duration::from_millis(300));
     }
-    let tls = global.tls.credentials(directory.as_ref())?;
+    let (tls, login) = (global.tls.credentials(directory.as_ref())?, global.login.get()?);
     let client = match Client::connect_with_tls(&addresses, options, tls.clone()).await {
         Ok(client) => client,
         Err(error) => return Err(explain(global, directory.as_ref(), node, error).await),
     };
     let cluster = ClusterConnection { client, tls, global, directory, node };
-    match node {
-        Some(node) if cluster.directory.is_none() => restrict_to_node(cluster, node, reach).await,
-        _ => Ok(cluster),
-    }
+    let cluster = match node {
+        Some(node) if cluster.directory.is_none() => restrict_to_node(cluster, node, reach).await?,
+        _ => cluster,
+    };
+    cluster.client.set_login(login);
+    Ok(cluster)
 }
 
 /// Returns the endpoints from the command line. If there are none and the command line names no
@@ -456,6 +458,7 @@ mod tests {
             name: Default::default(),
             is_named,
             output: Format::Table,
+            login: Default::default(),
             tls: Default::default(),
         };
         let reach = |endpoints| ConnectOptions { endpoints, timeout: Duration::from_secs(1) };

@@ -49,6 +49,7 @@ pub fn client<'a>(
     let options = Options { timeout: reach.timeout, ..Options::default() };
     let tls = global.tls.credentials(directory.as_ref())?;
     let client = Client::with_tls(endpoints, options, tls.as_ref()).map_err(Failure::usage)?;
+    let client = client.with_login(global.login.get()?);
     Ok(EtcdConnection { client, global, directory })
 }
 
@@ -71,6 +72,14 @@ fn cluster_endpoints(
 }
 
 impl EtcdConnection<'_> {
+    /// Waits for a call, and [explains](EtcdConnection::explain) its error.
+    pub async fn run<T>(&self, call: impl Future<Output = Result<T, Error>>) -> Result<T, Failure> {
+        match call.await {
+            Ok(answer) => Ok(answer),
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: Error) -> Failure {
         let exit = match (error.kind, error.code) {

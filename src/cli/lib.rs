@@ -7,6 +7,8 @@
 //! documented in the help of each command.
 
 mod alarm;
+mod audit;
+mod auth;
 mod bench;
 mod cas;
 mod certs;
@@ -36,6 +38,7 @@ mod lease;
 mod listing;
 mod lock;
 mod log;
+mod login_options;
 mod member;
 mod node;
 mod node_or_directory;
@@ -67,6 +70,7 @@ use tokio::task::LocalSet;
 
 use failure::{CommandResult, Failure};
 use kvraft_engine::config::ClusterName;
+use login_options::LoginOptions;
 use output::Format;
 use tls_options::TlsOptions;
 
@@ -116,6 +120,8 @@ pub struct GlobalArguments {
     )]
     pub output: Format,
     #[command(flatten)]
+    pub login: LoginOptions,
+    #[command(flatten)]
     pub tls: TlsOptions,
 }
 
@@ -126,6 +132,7 @@ pub struct Global {
     /// True if the command line named the cluster. Endpoints in the environment are then ignored.
     pub is_named: bool,
     pub output: Format,
+    pub login: LoginOptions,
     pub tls: TlsOptions,
 }
 
@@ -141,7 +148,7 @@ impl GlobalArguments {
                 .map_err(|error| Failure::usage(format!("KVRAFT_NAME: {error}")))?,
             (None, _) => ClusterName::default(),
         };
-        Ok(Global { name, is_named, output: self.output, tls: self.tls })
+        Ok(Global { name, is_named, output: self.output, login: self.login, tls: self.tls })
     }
 }
 
@@ -179,6 +186,16 @@ pub enum Command {
     /// Issue, list, rotate and revoke the certificates for TLS
     #[command(subcommand)]
     Certs(certs::Certs),
+    /// Enable and disable authentication, and get a token
+    #[command(subcommand)]
+    Auth(auth::Auth),
+    /// Add and delete users, and grant them roles
+    #[command(subcommand)]
+    User(auth::User),
+    /// Add and delete roles, and grant them keys
+    #[command(subcommand)]
+    Role(auth::Role),
+    Audit(audit::Audit),
     Put(put::Put),
     Get(get::Get),
     Del(del::Del),
@@ -236,6 +253,7 @@ fn run(global: GlobalArguments, command: Command) -> CommandResult {
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();
+    let outcome = outcome.map_err(|failure| login_options::add_hints(&global, failure));
     outcome.map_err(|failure| unresponsive_supervisor::explain(&global, failure))
 }
 
@@ -255,6 +273,10 @@ async fn dispatch(global: &Global, command: Command) -> CommandResult {
         Command::Leader(command) => leader::run(global, command).await,
         Command::Snapshot(command) => snapshot::run(global, command).await,
         Command::Certs(command) => certs::run(global, command),
+        Command::Auth(command) => auth::run(global, command).await,
+        Command::User(command) => auth::user::run(global, command).await,
+        Command::Role(command) => auth::role::run(global, command).await,
+        Command::Audit(command) => audit::run(global, &command),
         Command::Put(command) => put::run(global, command).await,
         Command::Get(command) => get::run(global, command).await,
         Command::Del(command) => del::run(global, command).await,

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::client::perform;
+use super::credentials::ClientCredentials;
 use super::generator::{lease_id_range, lock_service_prefix};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, RecordedHistory};
@@ -21,7 +22,6 @@ use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_api::client::prefix_end;
 use kvraft_api::control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_api::etcd_client::{Client, Options, pb};
-use kvraft_api::tls::Credentials;
 use kvraft_checker::history::{Call, Outcome};
 use kvraft_consensus::types::{LogIndex, NodeId, Revision};
 use kvraft_engine::config::Address;
@@ -77,20 +77,19 @@ pub async fn run_final_checks(
     let recovery = check_recovery(supervisor).await;
     let can_see = recovery.held != ExpectationResult::Unknown;
     let worked = Duration::from_nanos(history_handle.now());
-    let credentials = load.tls.clone();
-    let tls = credentials.as_ref();
+    let credentials = &load.credentials.clone();
     let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
     let nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
     let mut expectations = vec![recovery];
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
-            check_leases_expire(&prefix, &nodes, tls, history_handle).await,
+            check_leases_expire(&prefix, &nodes, credentials, history_handle).await,
         ));
     }
     let mut seen = None;
     if let Some(watchers) = watchers {
-        let last = match etcd(&nodes, tls) {
+        let last = match etcd(&nodes, credentials) {
             Some(client) => last_revision(&client).await,
             None => Err("no node serves etcd's API".to_owned()),
         };
@@ -99,7 +98,8 @@ pub async fn run_final_checks(
         expectations.push(watched.1);
     }
     let keys = history_handle.keys();
-    expectations.push(read_everywhere(&keys, &nodes, tls, lane, history_handle, can_see).await);
+    expectations
+        .push(read_everywhere(&keys, &nodes, credentials, lane, history_handle, can_see).await);
     expectations.push(replicas_agree(supervisor).await);
     expectations.push(monitor.one_leader_a_term());
     FinalChecks { worked, expectations, seen }
@@ -113,9 +113,9 @@ async fn running(supervisor: &Address) -> Option<Vec<NodeEndpoints>> {
 }
 
 /// Returns a client that tries all nodes with etcd's API, one after the other.
-fn etcd(nodes: &[NodeEndpoints], tls: Option<&Credentials>) -> Option<Client> {
+fn etcd(nodes: &[NodeEndpoints], credentials: &ClientCredentials) -> Option<Client> {
     let all = nodes.iter().filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
-    Client::with_tls(all, Options { timeout: READ_TIMEOUT, ..Options::default() }, tls).ok()
+    credentials.etcd_client(all, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
 }
 
 /// Returns the store's last revision, as confirmed by the leader.
@@ -132,11 +132,11 @@ async fn last_revision(client: &Client) -> Result<Revision, String> {
 async fn check_leases_expire(
     prefix: &str,
     nodes: &[NodeEndpoints],
-    tls: Option<&Credentials>,
+    credentials: &ClientCredentials,
     history_handle: &HistoryHandle,
 ) -> Result<String, Unmet> {
     let began = Instant::now();
-    let Some(client) = etcd(nodes, tls) else {
+    let Some(client) = etcd(nodes, credentials) else {
         return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
     };
     let ours = lease_id_range(history_handle.began_unix_millis());
@@ -199,14 +199,14 @@ async fn check_recovery(supervisor: &Address) -> TrialCheck {
 async fn read_everywhere(
     keys: &[String],
     nodes: &[NodeEndpoints],
-    tls: Option<&Credentials>,
+    credentials: &ClientCredentials,
     lane: u64,
     history_handle: &HistoryHandle,
     seen: bool,
 ) -> TrialCheck {
     let readers =
         (lane..).zip(nodes).map(|(lane, NodeEndpoints { node, client, .. })| async move {
-            let missing = read_at(keys, *node, client, tls, lane, history_handle).await;
+            let missing = read_at(keys, *node, client, credentials, lane, history_handle).await;
             (missing > 0).then(|| format!("node {node} left {missing} unanswered"))
         });
     let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
@@ -229,11 +229,11 @@ async fn read_at(
     keys: &[String],
     node: NodeId,
     address: &Address,
-    tls: Option<&Credentials>,
+    credentials: &ClientCredentials,
     lane: u64,
     history_handle: &HistoryHandle,
 ) -> usize {
-    let Some(client) = connect(address, tls.cloned(), READ_TIMEOUT, READ_TIMEOUT).await else {
+    let Some(client) = connect(address, credentials, READ_TIMEOUT, READ_TIMEOUT).await else {
         return keys.len();
     };
     let process = history_handle.process(lane);

@@ -39,13 +39,15 @@
 //! the leaders and the disruptions of the nodes. Each is started and stopped separately, so that a
 //! scenario can combine the same clients with other faults. A [`Trial`] combines them all. If a
 //! [scenario](kvraft_scenario) determines the faults, a [`LiveScenarioRunner`] replaces the
-//! nemesis. The result is a [`TrialRecording`], judged in a [`TrialResult`].
+//! nemesis. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with changing
+//! rights can run beside a trial ([`users`]).
 //!
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.
 
 pub mod admin_action;
 pub mod client;
+pub mod credentials;
 mod deprecated;
 pub mod disruptions;
 pub mod drill;
@@ -66,6 +68,7 @@ pub mod report;
 pub mod run;
 pub mod scenario_runner;
 pub mod statistics;
+pub mod users;
 pub mod verdict;
 pub mod watchers;
 pub mod workload;

@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::client::perform;
+use super::credentials::ClientCredentials;
 use super::etcd;
 use super::generator::{Generator, KeyPool, lease_id_range};
 use super::history_handle::HistoryHandle;
@@ -27,7 +28,6 @@ use super::watchers::Watchers;
 use super::workload::Workload;
 use kvraft_api::client::{Client, Options};
 use kvraft_api::etcd_client;
-use kvraft_api::tls::Credentials;
 use kvraft_checker::history::Outcome;
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_engine::config::Address;
@@ -47,7 +47,7 @@ pub struct LoadGenerator {
     stop: watch::Sender<bool>,
     clients: Tasks,
     remainder: StoppedLoad,
-    pub(super) tls: Option<Credentials>,
+    pub(super) credentials: ClientCredentials,
 }
 
 /// Remains of the load after the clients have ended.
@@ -72,24 +72,24 @@ impl LoadGenerator {
         nodes: &[NodeEndpoints],
         history_handle: &HistoryHandle,
     ) -> LoadGenerator {
-        LoadGenerator::start_with_tls(workload, seed, prefix, nodes, history_handle, None)
+        LoadGenerator::start_with(workload, seed, prefix, nodes, history_handle, Default::default())
     }
 
-    /// Same as [`LoadGenerator::start`], but the clients use TLS if there are credentials.
-    pub fn start_with_tls(
+    /// Same as [`LoadGenerator::start`], but the clients identify themselves.
+    pub fn start_with(
         workload: &Workload,
         seed: u64,
         prefix: &str,
         nodes: &[NodeEndpoints],
         history_handle: &HistoryHandle,
-        tls: Option<Credentials>,
+        credentials: ClientCredentials,
     ) -> LoadGenerator {
         let (stop, stopped) = watch::channel(false);
         let leases = lease_id_range(history_handle.began_unix_millis());
         let keys = Rc::new(RefCell::new(KeyPool::new(prefix, leases, workload)));
         let watchers = workload.is_watched().then(|| {
             let lane = u64::from(workload.clients);
-            Watchers::start_with_tls(seed, prefix, &keys, nodes, lane, history_handle, tls.as_ref())
+            Watchers::start_with(seed, prefix, &keys, nodes, lane, history_handle, &credentials)
         });
         let worker = |number: u32| Worker {
             lane: number.into(),
@@ -99,7 +99,7 @@ impl LoadGenerator {
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
-            tls: tls.clone(),
+            credentials: credentials.clone(),
             workload: workload.clone(),
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
@@ -113,7 +113,7 @@ impl LoadGenerator {
             lane: clients_lanes + watcher_lanes,
             onlookers: watchers,
         };
-        LoadGenerator { stop, clients: Tasks(clients), remainder: left, tls }
+        LoadGenerator { stop, clients: Tasks(clients), remainder: left, credentials }
     }
 
     /// Returns the number of lanes for the clients and for the watch clients.
@@ -150,7 +150,7 @@ impl Drop for Tasks {
 /// Connects to one node and to no other. Returns `None` if that fails.
 pub(super) async fn connect(
     address: &Address,
-    tls: Option<Credentials>,
+    credentials: &ClientCredentials,
     timeout: Duration,
     connect_timeout: Duration,
 ) -> Option<Client> {
@@ -161,7 +161,9 @@ pub(super) async fn connect(
         connect_timeout,
         max_in_flight: 1,
     };
-    Client::connect_with_tls(std::slice::from_ref(address), options, tls).await.ok()
+    let client =
+        Client::connect_with_tls(std::slice::from_ref(address), options, credentials.tls.clone());
+    client.await.ok().inspect(|client| client.set_login(credentials.login.clone()))
 }
 
 /// Connections of one client to one node.
@@ -189,11 +191,11 @@ impl NodeClients {
 /// Creates a client for etcd's API, without connecting yet.
 pub(super) fn new_etcd_client(
     grpc: Option<std::net::SocketAddr>,
-    tls: Option<&Credentials>,
+    credentials: &ClientCredentials,
     timeout: Duration,
 ) -> Option<etcd_client::Client> {
     let options = etcd_client::Options { timeout, attempt_timeout: timeout / 3 };
-    etcd_client::Client::with_tls([grpc?.to_string()], options, tls).ok()
+    credentials.etcd_client([grpc?.to_string()], options).ok()
 }
 
 /// One client, and the processes that replace it.
@@ -204,7 +206,7 @@ struct Worker {
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
     nodes: Vec<NodeEndpoints>,
-    tls: Option<Credentials>,
+    credentials: ClientCredentials,
     workload: Workload,
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
@@ -247,13 +249,14 @@ impl Worker {
             let NodeEndpoints { node, client, grpc } = self.nodes[index].clone();
             let most = self.workload.timeout();
             let timeout = self.random.duration(most / 4..most);
-            let connecting = connect(&client, self.tls.clone(), timeout, CONNECT_TIMEOUT);
+            let credentials = self.credentials.clone();
+            let connecting = connect(&client, &credentials, timeout, CONNECT_TIMEOUT);
             match self.unless_stopped(connecting).await? {
                 Some(native) => {
                     return Some(NodeClients {
                         node,
                         native,
-                        etcd: new_etcd_client(grpc, self.tls.as_ref(), timeout),
+                        etcd: new_etcd_client(grpc, &self.credentials, timeout),
                     });
                 }
                 None => self.unless_stopped(sleep(RECONNECT_DELAY)).await?,

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use super::credentials::ClientCredentials;
 use super::final_checks::{self, FinalChecks};
 use super::history_handle::HistoryHandle;
 use super::history_writer::TrialProgress;
@@ -14,10 +15,10 @@ use super::nemesis::plan::NemesisPlan;
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
 use super::workload::Workload;
+use kvraft_api::Login;
 use kvraft_api::control::{ControlError, SupervisorClient};
-use kvraft_api::tls::cluster_credentials;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{Address, ClusterDirectory};
+use kvraft_engine::config::Address;
 
 /// Reason why there is no record.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +67,11 @@ pub struct Trial {
 impl Trial {
     /// Starts the trial. Must run on a `LocalSet`.
     pub async fn start(setup: TrialOptions) -> Result<Trial, TrialError> {
+        Trial::start_as(setup, None).await
+    }
+
+    /// Same as [`Trial::start`], but the clients log in.
+    pub async fn start_as(setup: TrialOptions, login: Option<Login>) -> Result<Trial, TrialError> {
         let TrialOptions { seed, workload, faults, supervisor, yes, history } = setup;
         workload.validate().map_err(TrialError::Invalid)?;
         let status = SupervisorClient::connect(&supervisor).await?.status().await?;
@@ -80,9 +86,8 @@ impl Trial {
             let why = format!("node {node} does not serve etcd's API, which workload {kind} needs");
             return Err(TrialError::NotNow(why));
         }
-        let directory = ClusterDirectory::at(&status.directory);
-        let tls = directory.map_or(Ok(None), |directory| cluster_credentials(&directory));
-        let tls = tls.map_err(|error| TrialError::NotNow(error.to_string()))?;
+        let credentials = ClientCredentials::of(&status, login)?;
+        credentials.test(&nodes, "verify/").await?;
         let (clients, watchers) = LoadGenerator::lanes(&workload, &nodes);
         let lanes = clients + watchers + nodes.len() as u64;
         let history_handle = HistoryHandle::start(lanes, history);
@@ -91,13 +96,13 @@ impl Trial {
         let prefix = format!("verify/{}/", history_handle.began_unix_millis());
         Ok(Trial {
             monitor: LeaderMonitor::start(&supervisor, &history_handle),
-            load: LoadGenerator::start_with_tls(
+            load: LoadGenerator::start_with(
                 &workload,
                 seed,
                 &prefix,
                 &nodes,
                 &history_handle,
-                tls,
+                credentials,
             ),
             nemesis: Nemesis::start(
                 plan,

@@ -125,7 +125,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     // Keep the text constant, so that it does not reveal when the failure begins.
     let progress = Progress::spinner("the drill is running");
     let mut drill = {
-        let mut beginning = pin!(Drill::begin(plan));
+        let mut beginning = pin!(Drill::begin_as(plan, global.login.get()?));
         loop {
             tokio::select! {
                 begun = &mut beginning => break begun?,

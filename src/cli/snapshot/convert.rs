@@ -105,6 +105,9 @@ fn convert(
     mut output: File,
 ) -> Result<std::io::Result<ConversionSummary>, BackupError> {
     let (facts, machine) = source.read(backup::load)?;
+    if machine.auth().user_names().len() + machine.auth().role_names().len() > 0 {
+        output::warn("users and roles are not converted: etcd will allow every request");
+    }
     let written = etcd_database::write(&machine, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));
     let (revision, keys, leases) = (facts.revision, facts.keys, machine.leases());

@@ -27,11 +27,11 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
-use kvraft_api::client::Range;
 use kvraft_api::control::{
     NodeClient, NodeState, NodeStatus, SnapshotDescription, SupervisorClient,
 };
 use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
+use kvraft_engine::kv::Query;
 use kvraft_engine::replica::{AdminRequest, AdminResult, Consistency};
 use kvraft_supervisor::backup::SnapshotVerifier;
 
@@ -164,9 +164,8 @@ async fn newest_revision(global: &Global, timeout: Duration) -> Result<Revision,
     // Select this cluster even if KVRAFT_ENDPOINTS names another.
     let global = &Global { is_named: true, ..global.clone() };
     let connected = connection::connect(global, &reach, None).await?;
-    let range = Range { limit: 1, keys_only: true, ..Range::prefix("") };
-    match connected.client.range(range, Consistency::Linearizable).await {
-        Ok(read) => Ok(read.answer.revision),
+    match connected.client.query(&Query::Revision, Consistency::Linearizable).await {
+        Ok((answer, _)) => Ok(answer.revision),
         Err(error) => Err(connected.explain(error).await),
     }
 }

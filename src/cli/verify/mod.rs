@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::future::OptionFuture;
+
 use self::output_files::{OutputFileArgs, OutputFiles};
 use self::supervisor_watchdog::SupervisorWatchdog;
 use super::check::{CheckResult, render as checked, run_blocking};
@@ -22,11 +24,13 @@ use super::interrupt::Interrupt;
 use super::output::{self, Progress};
 use super::units;
 use super::{Global, cluster, connection};
-use kvraft_api::control::VerdictReport;
+use kvraft_api::control::{ClusterStatus, VerdictReport};
 use kvraft_checker::judge::{self, Limits};
+use kvraft_engine::config::ClusterDirectory;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::nemesis::fault_kinds::{self, NemesisFaultKind};
+use kvraft_trial::users::UserTrial;
 use kvraft_trial::{
     Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult, TrialVerdict,
     Workload, WorkloadKind, WorkloadReads, report,
@@ -50,6 +54,7 @@ Examples:
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
   kvctl verify --faults none --rate 5000 -o json
+  kvctl verify --users                          also check the rights of users while roles change
   kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
 
 Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appends, deletes) use the
@@ -68,8 +73,8 @@ the files of the last five runs are kept. `kvctl check HISTORY` checks a history
 
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
-replicas that differ, two leaders in one term); 5 unknown (out of time or steps, or the cluster is
-gone).
+replicas that differ, two leaders in one term, a wrong decision about a right); 5 unknown (out of
+time or steps, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -106,6 +111,10 @@ pub struct Verify {
     /// Consistency of the clients' reads
     #[arg(long, value_enum, default_value_t = ReadConsistencyArg::Linearizable)]
     pub reads: ReadConsistencyArg,
+    /// Also run users whose roles keep changing, and check every answer and refusal. Enables
+    /// authentication for the run, if it is disabled
+    #[arg(long)]
+    pub users: bool,
     /// Seed for faults and operations [default: a new one each time, which is printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -200,11 +209,24 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         yes: command.yes,
         history: Some(Box::new(history) as Box<dyn Write>),
     };
-    let mut trial = Trial::start(setup).await?;
-    let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
-    let interrupted =
-        wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;
-    let record = finish(global, trial, &mut interrupt, &output_files).await?;
+    let users = match command.users {
+        true => Some(start_users(global, &directory, &supervisor.status().await?, seed).await?),
+        false => None,
+    };
+    let login =
+        users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
+    let worked = async {
+        let mut trial = Trial::start_as(setup, login).await?;
+        let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
+        let interrupted =
+            wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;
+        finish(global, trial, &mut interrupt, &output_files).await.map(|it| (it, interrupted))
+    };
+    let worked = worked.await;
+    // Even after an error, because the users' setup may lock out other clients.
+    let user_checks = OptionFuture::from(users.map(UserTrial::finish)).await;
+    let (mut record, interrupted) = worked?;
+    record.expectations.extend(user_checks.into_iter().flatten());
     let (record, judgement, took) =
         check_with_progress(record, command.check_timeout, &mut interrupt).await?;
     let statistics = Statistics::of(&record);
@@ -238,6 +260,20 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         TrialVerdict::Violation => Exit::Violated as u8,
         TrialVerdict::Unknown => Exit::Undecided as u8,
     })
+}
+
+async fn start_users(
+    global: &Global,
+    directory: &ClusterDirectory,
+    status: &ClusterStatus,
+    seed: u64,
+) -> Result<UserTrial, Failure> {
+    let (operator, recovery) = (global.login.get()?, directory.path().join("verify-login.json"));
+    let progress = Progress::spinner("setting up users");
+    let users = UserTrial::start(status, operator, &recovery, seed).await?;
+    drop(progress);
+    output::note(format!("if this command is killed, log in with {}", recovery.display()));
+    Ok(users)
 }
 
 /// Converts the verdict into the form that the supervisor expects.

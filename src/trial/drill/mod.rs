@@ -28,6 +28,7 @@ use self::operator_actions::{OperatorAction, action_from_event};
 use super::nemesis::{InjectedFault, heal_all_of};
 use super::run::{Trial, TrialError, TrialOptions};
 use super::workload::Workload;
+use kvraft_api::Login;
 use kvraft_api::control::{ControlError, Event, State, SupervisorClient};
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_engine::chaos::{Fault, FaultId, Injection, NodeSelector};
@@ -92,17 +93,25 @@ pub struct Score {
 
 impl Drill {
     /// Starts a drill, and returns when the fault has begun. Must run on a `LocalSet`.
-    pub async fn begin(mut plan: DrillOptions) -> Result<Drill, TrialError> {
+    pub async fn begin(plan: DrillOptions) -> Result<Drill, TrialError> {
+        Drill::begin_as(plan, None).await
+    }
+
+    /// Same as [`Drill::begin`], but the clients log in.
+    pub async fn begin_as(
+        mut plan: DrillOptions,
+        login: Option<Login>,
+    ) -> Result<Drill, TrialError> {
         check_preconditions(&SupervisorClient::connect(&plan.supervisor).await?).await?;
-        let trial = Trial::start(TrialOptions {
+        let options = TrialOptions {
             seed: plan.seed,
             workload: Workload { clients: 5, rate: 100, ..Workload::default() },
             faults: Vec::new(),
             supervisor: plan.supervisor.clone(),
             yes: plan.yes,
             history: plan.history.take(),
-        })
-        .await?;
+        };
+        let trial = Trial::start_as(options, login).await?;
         let mut random = Random::from_seed(plan.seed ^ u64::from_le_bytes(*b"a drill!"));
         let least = Duration::from_millis(100).min(plan.within);
         sleep(random.duration(least..plan.within + Duration::from_millis(1))).await;

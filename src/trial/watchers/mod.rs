@@ -33,11 +33,11 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use self::watch_client::WatchClient;
+use super::credentials::ClientCredentials;
 use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{TrialCheck, Unmet};
-use kvraft_api::tls::Credentials;
 use kvraft_consensus::types::{NodeId, Random, Revision};
 
 /// Number of watch clients per node.
@@ -113,17 +113,17 @@ impl Watchers {
         lane: u64,
         history_handle: &HistoryHandle,
     ) -> Watchers {
-        Watchers::start_with_tls(seed, prefix, keys, nodes, lane, history_handle, None)
+        Watchers::start_with(seed, prefix, keys, nodes, lane, history_handle, &Default::default())
     }
 
-    pub(super) fn start_with_tls(
+    pub(super) fn start_with(
         seed: u64,
         prefix: &str,
         keys: &Rc<RefCell<KeyPool>>,
         nodes: &[NodeEndpoints],
         lane: u64,
         history_handle: &HistoryHandle,
-        tls: Option<&Credentials>,
+        credentials: &ClientCredentials,
     ) -> Watchers {
         let (last, end) = watch::channel(None);
         let seen = Rc::new(RefCell::new(WatchObservations::default()));
@@ -135,7 +135,7 @@ impl Watchers {
             prefix: prefix.to_owned(),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
-            tls: tls.cloned(),
+            credentials: credentials.clone(),
             history_handle: history_handle.clone(),
             seen: seen.clone(),
             end: end.clone(),

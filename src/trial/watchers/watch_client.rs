@@ -10,12 +10,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::WatchObservations;
 use super::history_lines::{WatchLineWriter, WatchTarget};
+use crate::credentials::ClientCredentials;
 use crate::generator::KeyPool;
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_api::client::prefix_end;
-use kvraft_api::etcd_client::{Client, Options, WatchError, WatchOptions, WatchResponse, Watcher};
-use kvraft_api::tls::Credentials;
+use kvraft_api::etcd_client::{Options, WatchError, WatchOptions, WatchResponse, Watcher};
 use kvraft_consensus::types::{Random, Revision};
 
 /// Time for which a roaming watch client watches the same range.
@@ -38,7 +38,7 @@ pub struct WatchClient {
     pub prefix: String,
     pub keys: Rc<RefCell<KeyPool>>,
     pub nodes: Vec<NodeEndpoints>,
-    pub tls: Option<Credentials>,
+    pub credentials: ClientCredentials,
     pub history_handle: HistoryHandle,
     pub seen: Rc<RefCell<WatchObservations>>,
     /// Last revision to reach, and the time limit for it.
@@ -114,7 +114,7 @@ impl WatchClient {
         let (before, after) = self.nodes.split_at(self.home);
         let all =
             after.iter().chain(before).filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
-        let client = Client::with_tls(all, Options::default(), self.tls.as_ref())?;
+        let client = self.credentials.etcd_client(all, Options::default())?;
         let key = Bytes::from(target.name.clone());
         let range_end = if target.is_prefix { prefix_end(&key) } else { Bytes::new() };
         let options =

@@ -21,13 +21,13 @@ use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
 use kvraft_api::control::SupervisorClient;
-use kvraft_api::tls::cluster_credentials;
 use kvraft_checker::judge::SubjectVerdict;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_scenario::lint::check_cluster;
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_trial::credentials::ClientCredentials;
 use kvraft_trial::final_checks::FinalChecks;
 use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage};
 use kvraft_trial::verdict::{ClusterDescription, Unmet};
@@ -217,7 +217,8 @@ async fn run_scenario(
     let supervisor = directory.supervisor_address();
     let status = SupervisorClient::connect(&supervisor).await?.status().await?;
     let nodes = NodeEndpoints::running(&status);
-    let tls = cluster_credentials(directory)?;
+    let credentials = ClientCredentials::of(&status, global.login.get()?)?;
+    credentials.test(&nodes, "scenario/").await?;
     let workload = workload(&scenario);
     workload.validate().map_err(Failure::usage)?;
     let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
@@ -229,7 +230,7 @@ async fn run_scenario(
     let prefix = format!("scenario/{}/", history_handle.began_unix_millis());
     let monitor = LeaderMonitor::start(&supervisor, &history_handle);
     let load =
-        LoadGenerator::start_with_tls(&workload, seed, &prefix, &nodes, &history_handle, tls);
+        LoadGenerator::start_with(&workload, seed, &prefix, &nodes, &history_handle, credentials);
     let mut runner =
         LiveScenarioRunner::start(&scenario, &supervisor, command.yes, &history_handle).await?;
     let mut events = Vec::new();

@@ -1,0 +1,70 @@
+//! Certificate and login of a trial's clients.
+
+use std::time::Duration;
+
+use super::load_generator::connect;
+use super::node_endpoints::NodeEndpoints;
+use super::run::TrialError;
+use kvraft_api::Login;
+use kvraft_api::client::{ClientError, Consistency, Range};
+use kvraft_api::control::ClusterStatus;
+use kvraft_api::etcd_client::{Client, Options};
+use kvraft_api::tls::{Credentials, cluster_credentials};
+use kvraft_engine::config::ClusterDirectory;
+
+/// Time limit for testing the credentials.
+const TEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, Default)]
+pub struct ClientCredentials {
+    pub tls: Option<Credentials>,
+    pub login: Option<Login>,
+}
+
+impl ClientCredentials {
+    /// Returns the cluster's own certificate, if it uses TLS, together with `login`.
+    pub fn of(
+        status: &ClusterStatus,
+        login: Option<Login>,
+    ) -> Result<ClientCredentials, TrialError> {
+        let directory = ClusterDirectory::at(&status.directory);
+        let tls = directory.map_or(Ok(None), |directory| cluster_credentials(&directory));
+        Ok(ClientCredentials {
+            tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
+            login,
+        })
+    }
+
+    /// Fails if the cluster denies these clients the keys of `prefix`. A trial would then consist
+    /// of refusals, and prove nothing.
+    pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
+        let range = Range { count_only: true, ..Range::prefix(prefix.to_owned()) };
+        let read = |node: &NodeEndpoints| {
+            let (address, range) = (node.client.clone(), range.clone());
+            Box::pin(async move {
+                let client = connect(&address, self, TEST_TIMEOUT, TEST_TIMEOUT).await.ok_or(())?;
+                match client.range(range, Consistency::Stale).await {
+                    Err(ClientError::Refused(why)) => Ok(Some(why)),
+                    other => other.map(|_| None).map_err(drop),
+                }
+            })
+        };
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        // The first answer counts, because some nodes may be paused.
+        match futures::future::select_ok(nodes.iter().map(read)).await {
+            Ok((Some(why), _)) => Err(TrialError::NotNow(format!("cannot read {prefix}: {why}"))),
+            Ok((None, _)) | Err(()) => Ok(()),
+        }
+    }
+
+    /// Creates a client of etcd's API, without connecting yet.
+    pub fn etcd_client(
+        &self,
+        endpoints: impl IntoIterator<Item = impl AsRef<str>>,
+        options: Options,
+    ) -> Result<Client, String> {
+        Ok(Client::with_tls(endpoints, options, self.tls.as_ref())?.with_login(self.login.clone()))
+    }
+}

@@ -1,0 +1,151 @@
+//! Clients with different rights, while roles change: `kvctl verify --users`.
+//!
+//! An administrator grants and revokes rights to a few areas of keys (`role_changes`). Users keep
+//! reading, writing and watching all areas, through every node and both protocols (`tenant`). The
+//! [checker](kvraft_checker::access) then compares each response with the rights of its moment.
+//! `accounts` creates the users, and restores the cluster's settings afterwards.
+
+mod accounts;
+mod role_changes;
+mod tenant;
+
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use tokio::task::JoinSet;
+
+use super::credentials::ClientCredentials;
+use super::node_endpoints::NodeEndpoints;
+use super::run::TrialError;
+use super::verdict::{TrialCheck, Unmet};
+use accounts::Accounts;
+use kvraft_api::Login;
+use kvraft_api::control::{ClusterStatus, unix_millis};
+use kvraft_checker::access::{Decision, Grant, Observation, violations};
+use kvraft_consensus::types::Random;
+use tenant::Tenant;
+
+const USERS: u8 = 3;
+const AREAS: u8 = 4;
+
+/// Maximum number of recorded responses: more than a day's worth.
+const MAX_OBSERVATIONS: usize = 20_000_000;
+
+/// Users and their clients.
+pub struct UserTrial {
+    accounts: Accounts,
+    ledger: Rc<Ledger>,
+    tasks: JoinSet<()>,
+}
+
+/// Everything that the clients have done and seen.
+struct Ledger {
+    /// Prefix of all keys.
+    prefix: String,
+    began: Instant,
+    grants: RefCell<Vec<Grant>>,
+    observations: RefCell<Vec<Observation>>,
+    /// First refusal of a valid login or a fresh token.
+    failed_login: RefCell<Option<String>>,
+    ended_watches: Cell<u64>,
+}
+
+impl Ledger {
+    fn now(&self) -> u64 {
+        self.began.elapsed().as_nanos() as u64
+    }
+
+    /// Returns the key at which an area begins, and the previous one ends.
+    fn area(&self, area: u8) -> Bytes {
+        format!("{}{area}", self.prefix).into()
+    }
+
+    fn observe(&self, observation: Observation) {
+        let mut all = self.observations.borrow_mut();
+        if all.len() < MAX_OBSERVATIONS {
+            all.push(observation);
+        }
+    }
+}
+
+impl UserTrial {
+    /// Creates the users, enables authentication if necessary, and starts the clients. `operator`
+    /// must have the role root if authentication is enabled. The administrator's credentials are in
+    /// the file `recovery` for as long as they exist. Must run on a `LocalSet`.
+    pub async fn start(
+        status: &ClusterStatus,
+        operator: Option<Login>,
+        recovery: &Path,
+        seed: u64,
+    ) -> Result<UserTrial, TrialError> {
+        let mut nodes = NodeEndpoints::running(status);
+        nodes.retain(|node| node.grpc.is_some());
+        let credentials = ClientCredentials::of(status, operator)?;
+        let accounts = Accounts::create(&credentials, &nodes, recovery).await?;
+        let ledger = Rc::new(Ledger {
+            prefix: format!("verify/users-{}/", unix_millis()),
+            began: Instant::now(),
+            grants: RefCell::default(),
+            observations: RefCell::default(),
+            failed_login: RefCell::default(),
+            ended_watches: Cell::default(),
+        });
+        let (mut tasks, mut random) = (JoinSet::new(), Random::from_seed(!seed));
+        for (user, login) in (0..).zip(&accounts.users) {
+            let credentials =
+                ClientCredentials { login: Some(login.clone()), ..credentials.clone() };
+            let mut tenant = || {
+                let (credentials, nodes, ledger) =
+                    (credentials.clone(), nodes.clone(), Rc::clone(&ledger));
+                Tenant {
+                    user,
+                    credentials,
+                    nodes,
+                    ledger,
+                    random: Random::from_seed(random.bits()),
+                }
+            };
+            tasks.spawn_local(tenant().send_requests());
+            tasks.spawn_local(tenant().watch());
+            let (admin, random) = (accounts.admin_client.clone(), Random::from_seed(random.bits()));
+            let name = login.user().to_owned();
+            tasks.spawn_local(role_changes::run(admin, (user, name), Rc::clone(&ledger), random));
+        }
+        Ok(UserTrial { accounts, ledger, tasks })
+    }
+
+    /// Returns a login with the role root, for the other clients of a trial.
+    pub fn admin(&self) -> Login {
+        self.accounts.admin.clone()
+    }
+
+    /// Stops the clients, removes the users and roles, and judges the responses.
+    pub async fn finish(mut self) -> [TrialCheck; 2] {
+        self.tasks.shutdown().await;
+        let removed = self.accounts.remove().await.map_err(Unmet::Unseen);
+        [TrialCheck::new("rights", judge(&self.ledger)), TrialCheck::new("users removed", removed)]
+    }
+}
+
+fn judge(ledger: &Ledger) -> Result<String, Unmet> {
+    let (grants, observations) = (ledger.grants.borrow(), ledger.observations.borrow());
+    let mut wrong = violations(&grants, &observations);
+    wrong.extend(ledger.failed_login.take());
+    if let Some(first) = wrong.first() {
+        return Err(Unmet::Broken(format!("{} wrong decisions; the first: {first}", wrong.len())));
+    }
+    let is_allowed = |it: &&Observation| matches!(it.decision, Decision::Allowed { .. });
+    let allowed = observations.iter().filter(is_allowed).count();
+    let (refused, ended) = (observations.len() - allowed, ledger.ended_watches.get());
+    let counts = format!(
+        "{allowed} answers and {refused} refusals match {} grants; {ended} watches were ended",
+        grants.len()
+    );
+    match allowed > 0 && refused > 0 {
+        true => Ok(counts),
+        false => Err(Unmet::Unseen(format!("too few responses: {counts}"))),
+    }
+}
