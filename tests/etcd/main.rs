@@ -9,6 +9,7 @@ mod etcd_client;
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
 
+mod auth;
 mod check;
 mod cluster_pair;
 mod differential;

@@ -75,6 +75,8 @@ impl Home {
                 "KVRAFT_CERT",
                 "KVRAFT_KEY",
                 "KVRAFT_SANDBOX",
+                "KVRAFT_USER",
+                "KVRAFT_PASSWORD",
                 "TRACEPARENT",
             ];
             if is_ours.contains(&&*name) || name.starts_with("OTEL_") {
