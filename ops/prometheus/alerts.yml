@@ -424,6 +424,33 @@ groups:
             earlier contents, and may fail at its next start.
           runbook: ops/runbooks/certificates.md
 
+  - name: kvraft.access
+    rules:
+      # Expired tokens and requests without a user are left out: clients cause both routinely,
+      # just before they log in.
+      - alert: KvraftAccessRefused
+        expr: |
+          sum by (cluster, reason) (
+            rate(kvraft_auth_refusals_total{reason=~"login_failed|permission_denied|limit"}[5m])
+          ) > 1
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Cluster {{ $labels.cluster }} keeps refusing users.
+          description: >-
+            {{ $value | humanize }} requests per second end with {{ $labels.reason }}.
+          runbook: ops/runbooks/access.md
+
+      - alert: KvraftAuditRecordsLost
+        expr: sum by (cluster, node) (increase(kvraft_audit_lost_records_total[5m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: The audit log of cluster {{ $labels.cluster }} is incomplete.
+          description: Node {{ $labels.node }} serves requests that it cannot record.
+          runbook: ops/runbooks/access.md
+
   - name: kvraft.chaos
     rules:
       # Grouped by kind, so a fault with two kinds appears twice. Drills use the kind `hidden`.

@@ -7,6 +7,7 @@ mod monitored_cluster;
 #[path = "../prometheus_api/mod.rs"]
 mod prometheus_api;
 
+mod access;
 mod certificates;
 mod clients;
 mod data;
@@ -20,6 +21,7 @@ mod rolled_back;
 fn every_alert_has_a_test() {
     let alerts = include_str!("../../ops/prometheus/alerts.yml");
     let sources = [
+        include_str!("access.rs"),
         include_str!("certificates.rs"),
         include_str!("clients.rs"),
         include_str!("data.rs"),
