@@ -12,8 +12,8 @@ use kvraft::retention::Retention;
 use tokio::task::JoinSet;
 
 use crate::grpc::{self, Connection};
-use crate::network;
 use crate::system::System;
+use crate::{network, users};
 
 /// Maximum time to wait for a cluster that should be working.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -157,7 +157,7 @@ impl Member {
     }
 
     async fn connect(&self) -> Result<Connection> {
-        Connection::open(&self.address()).await
+        Connection::open_as_user(&self.address()).await
     }
 }
 
@@ -201,6 +201,9 @@ impl Etcd {
         let mut etcd = Etcd { members: running, started_in: Duration::ZERO, directory };
         etcd.first_write(began).await.with_context(|| etcd.log_tail())?;
         etcd.started_in = began.elapsed();
+        if network::has_auth() {
+            users::enable(&etcd.members[0].address()).await?;
+        }
         Ok(etcd)
     }
 
@@ -213,7 +216,7 @@ impl Etcd {
     async fn first_write(&self, began: Instant) -> Result<()> {
         for attempt in 0.. {
             let member = &self.members[attempt % self.members.len()];
-            if let Ok(connection) = member.connect().await
+            if let Ok(connection) = Connection::open(&member.address()).await
                 && connection.put_one("first".into(), "write".into()).await.is_ok()
             {
                 break;

@@ -22,8 +22,8 @@ use kvraft::tls::Protocol;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::network;
 use crate::system::CompareAndSwap;
+use crate::{network, users};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -49,6 +49,7 @@ const CONNECTIONS_PER_MEMBER: usize = 4;
 pub struct Connection {
     requests: SendRequest<Bytes>,
     authority: Authority,
+    token: Option<HeaderValue>,
 }
 
 /// Opens connections for `clients` clients, to each of `addresses` in turn. The leader comes first,
@@ -63,7 +64,7 @@ pub async fn connections(
     for address in
         addresses.iter().cycle().take(clients.min(CONNECTIONS_PER_MEMBER * addresses.len()))
     {
-        connections.push(Connection::open(address).await?);
+        connections.push(Connection::open_as_user(address).await?);
     }
     Ok(connections)
 }
@@ -93,10 +94,16 @@ impl Connection {
                 }
                 None => handshake(stream).await?,
             };
-            anyhow::Ok(Connection { requests, authority: address.parse()? })
+            anyhow::Ok(Connection { requests, authority: address.parse()?, token: None })
         };
         let connected = tokio::time::timeout(TIMEOUT, connect).await;
         connected.with_context(|| format!("{address} does not answer"))?
+    }
+
+    /// Connects, and logs in if this run has authentication.
+    pub async fn open_as_user(address: &str) -> Result<Connection> {
+        let token = users::token(address).await?.map(HeaderValue::try_from).transpose()?;
+        Ok(Connection { token, ..Connection::open(address).await? })
     }
 
     pub async fn put_one(&self, key: Bytes, value: Bytes) -> Result<i64, String> {
@@ -147,10 +154,13 @@ impl Connection {
         parts.scheme = Some(Scheme::HTTP);
         parts.authority = Some(self.authority.clone());
         parts.path_and_query = Some(PathAndQuery::from_static(path));
-        let request = Request::post(Uri::from_parts(parts)?)
+        let mut request = Request::post(Uri::from_parts(parts)?)
             .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
             .header(TE, HeaderValue::from_static("trailers"))
             .body(())?;
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("token", token.clone());
+        }
         let mut requests = self.requests.clone().ready().await?;
         let (response, mut body) = requests.send_request(request, false)?;
         body.send_data(message, true)?;

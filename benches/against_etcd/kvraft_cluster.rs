@@ -17,8 +17,8 @@ use kvraft::retention::Retention;
 use kvraft::types::Revision;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::network;
 use crate::system::{CompareAndSwap, System};
+use crate::{network, users};
 
 const NAME: &str = "bench";
 
@@ -74,6 +74,10 @@ impl System for KvraftCluster {
         let client = ours.client().await?;
         client.put("first", "write").await.context("the first write")?;
         ours.started_in = began.elapsed();
+        if network::has_auth() {
+            let address = ours.status().await?.nodes.iter().find_map(|node| node.grpc);
+            users::enable(&address.context("no node serves etcd's API")?.to_string()).await?;
+        }
         Ok(ours)
     }
 
@@ -192,7 +196,9 @@ impl KvraftCluster {
         let status = self.status().await?;
         let endpoints: Vec<Address> = status.nodes.into_iter().map(|node| node.client).collect();
         let options = Options { timeout: Duration::from_secs(10), ..Options::default() };
-        Ok(Client::connect_with_tls(&endpoints, options, network::credentials()).await?)
+        let client = Client::connect_with_tls(&endpoints, options, network::credentials()).await?;
+        client.set_login(users::login());
+        Ok(client)
     }
 }
 

@@ -32,6 +32,7 @@ mod retention_memory;
 mod sample;
 mod system;
 mod throughput;
+mod users;
 mod watchers;
 
 use std::path::PathBuf;
@@ -67,6 +68,9 @@ pub struct Options {
     /// Require TLS and client certificates on every TCP port of both systems.
     #[arg(long, conflicts_with = "watchers")]
     tls: bool,
+    /// Enable authentication in both systems; the clients send the token of a user with one role.
+    #[arg(long, conflicts_with_all = ["watchers", "forgetting"])]
+    auth: bool,
     /// Sizes of the clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [3, 5])]
     members: Vec<usize>,
@@ -208,7 +212,7 @@ async fn run_all(options: &Options) -> Result<()> {
         .prefix("against-etcd-")
         .tempdir_in(std::env::current_exe()?.with_file_name(""))
         .context("creating a temporary directory in the build directory")?;
-    network::configure(options.transport, options.tls, directory.path())?;
+    network::configure(options, directory.path())?;
     let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
     report.print_header();
     match options.over {

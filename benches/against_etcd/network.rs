@@ -1,4 +1,4 @@
-//! Transport and TLS, which are the same for every cluster of a run.
+//! Transport, TLS and authentication, which are the same for every cluster of a run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,28 +9,36 @@ use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
 use kvraft::supervisor::certificates::{self, SUPERVISOR};
 use kvraft::tls::{ADMIN, Credentials, TlsFiles};
 
+use crate::Options;
+
 struct Network {
     transport: Transport,
+    has_auth: bool,
     /// Directory of the authority that all clusters share, and the clients' credentials.
     tls: Option<(PathBuf, Credentials)>,
 }
 
 static NETWORK: OnceLock<Network> = OnceLock::new();
 
-/// Sets the network of this run. With `has_tls`, creates an authority in `directory`.
-pub fn configure(transport: Transport, has_tls: bool, directory: &Path) -> Result<()> {
+/// Sets the network of this run. With TLS, creates an authority in `directory`.
+pub fn configure(options: &Options, directory: &Path) -> Result<()> {
     let mut tls = None;
-    if has_tls {
+    if options.tls {
         let directory = ClusterDirectory::at(directory)?;
         certificates::provide(&directory, &ClusterConfig::new(ClusterName::default(), 1), None)?;
         let credentials = Credentials::load(TlsFiles::in_directory(&directory.tls().join(ADMIN)))?;
         tls = Some((directory.tls(), credentials));
     }
-    NETWORK.set(Network { transport, tls }).ok().context("the network is already configured")
+    let network = Network { transport: options.transport, has_auth: options.auth, tls };
+    NETWORK.set(network).ok().context("the network is already configured")
 }
 
 fn tls() -> Option<&'static (PathBuf, Credentials)> {
     NETWORK.get()?.tls.as_ref()
+}
+
+pub fn has_auth() -> bool {
+    NETWORK.get().is_some_and(|network| network.has_auth)
 }
 
 pub fn credentials() -> Option<Credentials> {

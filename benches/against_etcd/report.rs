@@ -161,7 +161,8 @@ impl Report {
             self.etcd_version
         );
         let tls = if options.tls { "TLS on every TCP port" } else { "no TLS" };
-        println!("kvraft's transport is {}; {tls}", options.transport);
+        let auth = if options.auth { "a user with a token" } else { "no authentication" };
+        println!("kvraft's transport is {}; {tls}; {auth}", options.transport);
         println!("{cores} × {processor}, Linux {kernel}, {file_system}");
         println!(
             "{} keys, {} B values, {} interleaved rounds of {} s; medians, and the range of ops/s",
@@ -256,7 +257,7 @@ impl Report {
             "kvraft": {
                 "version": kvraft::observe::VERSION, "commit": kvraft::observe::COMMIT,
                 "durability": "fsync", "over": options.over.as_str(),
-                "transport": options.transport, "tls": options.tls,
+                "transport": options.transport, "tls": options.tls, "auth": options.auth,
             },
             "etcd": { "version": self.etcd_version, "durability": "fsync", "transport": "tcp" },
             "machine": self.machine,
