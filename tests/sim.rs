@@ -160,6 +160,15 @@ fn known_bugs_are_caught() {
     }
 }
 
+/// In these runs, a client's timeout is shorter than a commit takes.
+#[test]
+fn a_change_of_roles_that_times_out_is_not_retried_forever() {
+    let plan = SimulationOptions { nodes: (3, 7), ..SimulationOptions::default() };
+    for offset in [401, 503] {
+        assert_no_violation(&sim::run(sim::users::SEEDS.start + offset, &plan));
+    }
+}
+
 #[test]
 fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
     let plan = SimulationOptions { duration: Duration::from_secs(10), ..Default::default() };

@@ -12,12 +12,12 @@ use super::response::ClientOutcome;
 use super::schedule::Schedule;
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_engine::kv::auth::{
-    AuthError, AuthOperation, Caller, Permission, PermissionKind, ROOT, Receipt,
+    AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
 use kvraft_engine::kv::{
-    Alarm, AlarmKind, AlarmUpdate, Operation, PutRequest, RequestOp, Transaction,
+    Alarm, AlarmKind, AlarmUpdate, Command, Operation, PutRequest, RequestOp, Transaction,
 };
-use kvraft_engine::replica::{RefusalReason, Response};
+use kvraft_engine::replica::{RefusalReason, Request, Response};
 
 /// Seeds whose runs have users.
 pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;
@@ -50,8 +50,7 @@ pub(super) fn next_entry(
         let alarm = Alarm { member: NodeId(1), kind: AlarmKind::NoSpace };
         Operation::Alarm(AlarmUpdate { alarm, is_on })
     };
-    let without_session =
-        |operation| kvraft_engine::kv::Command { session: None, operation }.encode();
+    let without_session = |operation| Command { session: None, operation }.encode();
     match random.below(40) {
         _ if count <= SETUP_STEPS => root.wrap_operation(&setup_step(count - 1)),
         0..4 => root.wrap_operation(&setup_step(random.below(SETUP_STEPS))),
@@ -109,6 +108,14 @@ fn any_key(random: &mut Random) -> Bytes {
 /// Returns the write that shows progress at the end. Unlike a put, it is allowed during an alarm.
 pub(super) fn probe() -> Operation {
     Operation::Delete { key: "probe".into() }
+}
+
+/// True if a client may retry the request. Changes of users, roles and alarms have no session, so
+/// each retry would be a new entry.
+pub(super) fn has_session(request: &Request) -> bool {
+    let Request::Write { command } = request else { return false };
+    let Envelope { operation, command, .. } = Envelope::open(command);
+    operation.is_none() && Command::decode(command).is_ok_and(|it| it.session.is_some())
 }
 
 /// Interprets a response. The model has judged the decision already.

@@ -28,7 +28,10 @@ impl Clients {
         let Some(mut pending) = client.pending.take() else { return Ok(Duration::ZERO) };
         pending.ticket = None;
         let prober = client.is_prober;
-        let session = client.session.is_some() && pending.request.is_write();
+        let session = match self.has_users {
+            true => users::has_session(&pending.request),
+            false => client.session.is_some() && pending.request.is_write(),
+        };
         story.record(now, || format!("client {index} receives: {}", format::response(response)));
         let wait = client.random.duration(client.plan.pause.clone());
         let outcome = match self.has_users {
