@@ -69,7 +69,7 @@ JSON fields: schema_version, role")]
     GrantPermission {
         #[command(flatten)]
         role: RoleName,
-        /// What the role may do
+        /// Kind of access to grant
         #[arg(value_enum)]
         access: Access,
         #[command(flatten)]
