@@ -12,6 +12,10 @@ use crate::kv::{
 use kvraft_consensus::known_bugs::{AccessBug, EnabledBug};
 use kvraft_consensus::types::LeaseId;
 
+/// Maximum number of leases whose keys are checked for one listing. The check runs on the node's
+/// thread, so it must not delay a heartbeat.
+const MAX_CHECKED_LEASES: u64 = 20_000;
+
 /// Right that a request needs.
 #[derive(Clone, Copy, Debug)]
 pub enum Requirement<'a> {
@@ -132,8 +136,11 @@ impl<'a> Rights<'a> {
             Query::Get { key } => self.cover_key(READ, key),
             Query::Range(range) => self.cover(READ, &range.start, &range.end),
             Query::Lease { id, keys, .. } => !keys || self.cover_lease(READ, *id, store),
+            Query::Leases { .. } if self.cover(READ, &[], &[]) => true,
             Query::Leases { .. } => {
-                store.leases().after(LeaseId(0)).all(|(id, _)| self.cover_lease(READ, *id, store))
+                let leases = store.leases();
+                leases.count() <= MAX_CHECKED_LEASES
+                    && leases.after(LeaseId(0)).all(|(id, _)| self.cover_lease(READ, *id, store))
             }
             Query::Revision => true,
             Query::Transaction(transaction) => self.allow_transaction(transaction, store),

@@ -262,6 +262,21 @@ fn a_denied_write_stays_denied_but_one_with_an_old_token_can_be_repeated() {
     assert_eq!(machine.state_hash(), machine.recompute_state_hash());
 }
 
+#[test]
+fn listing_very_many_leases_needs_the_right_to_read_every_key() {
+    let mut machine = with_users();
+    change(&mut machine, grant("bob", PermissionKind::Read, "\0", "\0")).unwrap();
+    let may_list = |machine: &StateMachine| {
+        let query = Query::Leases { after: LeaseId(0) };
+        ["alice", "bob"].map(|it| machine.authorize(&named(it), Requirement::Query(&query)).is_ok())
+    };
+    let lease = |id| unstamped(Operation::LeaseGrant { id: LeaseId(id), ttl: 9 });
+    (1..=20_000).for_each(|id| drop(run(&mut machine, "alice", &lease(id))));
+    assert_eq!(may_list(&machine), [true, true]);
+    run(&mut machine, "alice", &lease(20_001)).unwrap();
+    assert_eq!(may_list(&machine), [false, true]);
+}
+
 /// Replicas finish a large deletion at different times, so their leases list different keys.
 #[test]
 fn the_rights_to_a_lease_ignore_keys_whose_deletion_is_unfinished() {
