@@ -266,18 +266,30 @@ async fn explain(
     let (brief, details) = (error.brief(), error.details().cloned());
     let never_connected = none_reachable && error.is_without_effect();
     let failure = Failure::from(error);
-    let Some(directory) = directory else { return failure };
+    let is_about_certificates = |reasons: &str| never_connected && reasons.contains("certificate");
+    let cannot_connect = |reasons| format!("cannot connect, so the request had no effect{reasons}");
+    let Some(directory) = directory else {
+        let reasons = details.map_or(String::new(), |it| refusals(&it, |at| Some(at.to_string())));
+        return match is_about_certificates(&reasons) {
+            true => Failure { message: cannot_connect(reasons), ..failure }
+                .next("check the files of --cacert, --cert and --key"),
+            false => failure,
+        };
+    };
     match fetch_status(directory).await {
         Ok(status) => match node.and_then(|node| status.node(node)) {
             Some(target) if failure.exit == Exit::NoQuorum && target.state != State::Running => {
                 node_unavailable(global, target, &status)
             }
             _ => {
-                let reasons = details.map_or(String::new(), |it| refusals(&it, &status));
-                if never_connected && reasons.contains("certificate") {
-                    let message = format!("cannot connect, so the request had no effect{reasons}");
+                let running_node = |address: &Address| {
+                    let node = status.nodes.iter().find(|node| node.client == *address)?;
+                    (node.state == State::Running).then(|| format!("node {}", node.node))
+                };
+                let reasons = details.map_or(String::new(), |it| refusals(&it, running_node));
+                if is_about_certificates(&reasons) {
                     let list = format!("check the certificates: kvctl{} certs list", global.flag());
-                    return Failure { message, ..failure }.next(list);
+                    return Failure { message: cannot_connect(reasons), ..failure }.next(list);
                 }
                 add_missing_nodes(global, Failure { message: brief + &reasons, ..failure }, &status)
             }
@@ -287,16 +299,13 @@ async fn explain(
     }
 }
 
-/// Returns one line for each node that runs but cannot be connected to, with the reason.
-fn refusals(details: &FailureDetails, status: &ClusterStatus) -> String {
-    let line = |endpoint: &EndpointStatus| {
-        let node = status.nodes.iter().find(|node| node.client == endpoint.address)?;
-        match &endpoint.state {
-            EndpointState::Down(why) if node.state == State::Running && !why.is_empty() => {
-                Some(format!("\n       node {}: {why}", node.node))
-            }
-            _ => None,
+/// Returns one line with the reason for each endpoint that has a `name` and cannot be connected to.
+fn refusals(details: &FailureDetails, name: impl Fn(&Address) -> Option<String>) -> String {
+    let line = |endpoint: &EndpointStatus| match &endpoint.state {
+        EndpointState::Down(why) if !why.is_empty() => {
+            Some(format!("\n       {}: {why}", name(&endpoint.address)?))
         }
+        _ => None,
     };
     details.endpoints.iter().filter_map(line).collect()
 }

@@ -40,6 +40,9 @@ fn both_sides_say_why_a_certificate_is_refused() {
         }
         it.wait_for_log(1, &server);
     }
+    let (native, old) = (it.address(1, "client"), as_holder("old"));
+    let expected = format!("cannot connect, so the request had no effect\n       tcp:{native}: ");
+    it.fails(&format!("get a --endpoints tcp:{native} {old} --timeout 1s"), &expected);
     let grpc = it.address(1, "grpc").replace("127.0.0.1", "[::ffff:127.0.0.1]");
     let root = as_holder("root");
     it.fails(&format!("lease list --endpoints {grpc} {root} --timeout 1s"), "not valid for name");
