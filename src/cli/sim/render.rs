@@ -150,7 +150,8 @@ pub fn print_summary(
     for found in &summary.violations {
         print_violation(found)?;
     }
-    warn_of_gaps(totals, plan.scenario.is_none());
+    // Scenarios and runs with users leave out some kinds of events on purpose.
+    warn_of_gaps(totals, plan.scenario.is_none() && !command.users);
     if totals.interrupted {
         let next = totals.next;
         output::warn(format!("interrupted: these are the results so far; --from {next} resumes"));
