@@ -47,9 +47,11 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
 }
 
 #[test]
-fn the_page_shows_the_cluster_and_acts_on_it_over_tls() {
+fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3", "--tls"]);
+    home.ok(&["user", "add", "root", "--no-password"]);
+    home.ok(&["auth", "enable"]);
     let mut page = Browser::open("about:blank", (1400, 900));
     page.command("Security.setIgnoreCertificateErrors", serde_json::json!({ "ignore": true }));
     page.command("Page.navigate", serde_json::json!({ "url": url(&home) }));

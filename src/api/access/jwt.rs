@@ -2,6 +2,9 @@
 //!
 //! Nodes accept only tokens that a node has issued. The header must therefore equal the one that
 //! belongs to the key, and is never parsed: a token cannot choose its algorithm.
+//!
+//! A JWT library would only add that parser. It would also bring a second implementation of RSA and
+//! elliptic curves, beside the one in `ring` that TLS uses.
 
 use std::path::Path;
 
