@@ -33,7 +33,7 @@ use kvraft_api::grpc::watch::{Hub, HubOptions};
 use kvraft_api::observe::log::{self, LogContext};
 #[cfg(feature = "otel")]
 use kvraft_api::observe::trace;
-use kvraft_api::observe::{Registry, VERSION};
+use kvraft_api::observe::{MetricsToken, Registry, VERSION};
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::Random;
 use kvraft_consensus::{Config, Lease};
@@ -162,6 +162,8 @@ fn open(
     let audit = Rc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
     let access = Rc::new(access.map_err(|error| unusable_file(&config, "issue tokens at", error))?);
+    let metrics_token = MetricsToken::read(&config.clients)
+        .map_err(|error| unusable_file(&config, "serve metrics at", error))?;
     let clock = Clock::start();
     let directory = config.directory.join("log");
     let waker = disk_waker.clone();
@@ -227,6 +229,7 @@ fn open(
         security,
         access,
         audit,
+        metrics_token,
         in_flight: Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default())),
         operators: Rc::new(InFlightAdminRequests::new(inbox.clone())),
         peers,

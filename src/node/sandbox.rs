@@ -88,6 +88,7 @@ fn restrict(config: &NodeConfig) -> Result<SandboxSupport, RulesetError> {
     let mut readable: Vec<PathBuf> = SYSTEM_PATHS.map(PathBuf::from).into();
     readable.extend(config.tls.iter().flat_map(|tls| certificate_directories(&tls.directory)));
     readable.extend(config.clients.tokens.jwt_key.clone());
+    readable.extend(config.clients.metrics_token_file.clone());
     let mut sockets = Vec::new();
     let mut ports: Vec<SocketAddr> = config.grpc.into_iter().chain([config.http]).collect();
     for address in [&config.peer, &config.client, &config.control] {

@@ -36,8 +36,8 @@ use kvraft_api::control::ServedRequests;
 use kvraft_api::grpc::watch::Hub;
 use kvraft_api::grpc::{self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage};
 use kvraft_api::observe::{
-    self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, Registry,
-    TlsMetrics,
+    self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
+    Registry, TlsMetrics,
 };
 use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::{Limits, Server, ServerOptions, listen_within};
@@ -70,6 +70,7 @@ pub struct NodeParts<D: Disk> {
     pub hub: Rc<Hub>,
     pub access: Rc<AccessControl>,
     pub audit: Rc<AuditFiles>,
+    pub metrics_token: MetricsToken,
 }
 
 pub fn client_url(config: &NodeConfig, address: SocketAddr) -> String {
@@ -123,18 +124,15 @@ pub async fn serve<D: Disk + 'static>(
         greeting: Rc::new(move || view.hello()),
         metrics: metrics.clone(),
     });
-    let server = bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;
-    sockets.push(("control", server.counters()));
-    let shared = services.clone();
-    servers.push(spawn(server.run_with_remotes(move |remote| {
-        let access = shared.access_of("control", remote, Rc::default());
-        AuditedControl { server: control.clone(), access }.into_capability()
-    })));
+    let operators =
+        bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;
+    sockets.push(("control", operators.counters()));
 
     let client = bind(&node.config.client, "clients", MAX_CLIENTS, Limits::default()).await?;
     let client = client.with_tls(node.security.client.clone());
     sockets.push(("client", client.counters()));
-    let for_connection = move |remote| ClientServer::for_connection(services.clone(), remote);
+    let shared = services.clone();
+    let for_connection = move |remote| ClientServer::for_connection(shared.clone(), remote);
     servers.push(spawn(client.run_with_remotes(for_connection)));
 
     let probe = NodeProbe {
@@ -156,6 +154,11 @@ pub async fn serve<D: Disk + 'static>(
         routes = Some(server);
     }
     let http = serve_http(node, probe, routes).await?;
+    // Last, because the supervisor takes an answer there as proof that the node has started.
+    servers.push(spawn(operators.run_with_remotes(move |remote| {
+        let access = services.access_of("control", remote, Rc::default());
+        AuditedControl { server: control.clone(), access }.into_capability()
+    })));
     Ok((servers, http))
 }
 
@@ -210,7 +213,8 @@ async fn serve_grpc<D: Disk + 'static>(
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
     let server = server.with_policy(OriginPolicy::new(&node.config.clients));
-    let server = server.with_access(node.access.clone());
+    let server =
+        server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());
     let server = Rc::new(server.with_tls(node.security.grpc.clone()));
     Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
 }
@@ -230,6 +234,7 @@ async fn serve_http<D: Disk>(
             policy: OriginPolicy::new(&node.config.clients),
             acceptor: node.security.http.clone(),
             routes_need_certificate: node.security.needs_client_certificates,
+            metrics_token: node.metrics_token.clone(),
         };
         match HttpServer::start_with(address, limits, registry, probe, routes.clone(), access) {
             Err(HttpError::Listen { source, .. })

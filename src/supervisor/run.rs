@@ -44,7 +44,7 @@ use super::spawn::{ProgramNotFound, program};
 use super::state::{Mode, StateError, StateFile};
 use super::status::SupervisorProbe;
 use kvraft_api::observe::{
-    HttpAccess, HttpError, HttpLimits, HttpServer, MetricError, Registry, TlsMetrics,
+    HttpAccess, HttpError, HttpLimits, HttpServer, MetricError, MetricsToken, Registry, TlsMetrics,
 };
 use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::{Limits, Server, ServerOptions, TransportError, listen};
@@ -165,6 +165,8 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let configured = supervisor.configure_tls(supervisor.config.tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
     let tls_metrics = TlsMetrics::new(&registry, vec![("http", supervisor.acceptor.clone())])?;
+    let metrics_token = MetricsToken::read(&supervisor.config.clients).map_err(io::Error::other);
+    let metrics_token = metrics_token.map_err(failed("serve metrics"))?;
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
     let console = Rc::new(Console::new(supervisor.clone(), token));
@@ -178,6 +180,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
             policy: OriginPolicy::new(&supervisor.config.clients),
             acceptor: supervisor.acceptor.clone(),
             routes_need_certificate: false,
+            metrics_token,
         },
     )?;
     bring_up(&supervisor, found);

@@ -181,9 +181,12 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     home.ok(&["cluster", "down"]);
     home.ok(&["cluster", "up", "--client-port", &next]);
     assert!(home.ok(&["env", "-o", "name"]).starts_with(&format!("127.0.0.1:{next}\n")));
-    home.ok(&["cluster", "down"]);
-    // Another process takes the port while the cluster is down.
+    // Another process takes the port while the node is down.
+    home.ok(&["node", "stop", "1"]);
     let _listener = TcpListener::bind(("127.0.0.1", first + 1)).unwrap();
+    let stderr = home.fails(1, &["node", "start", "1"]);
+    assert!(stderr.contains(&next), "{stderr}");
+    home.ok(&["cluster", "down"]);
     let stderr = home.fails(1, &["cluster", "up"]);
     assert!(
         stderr.contains(&format!("port {next} was chosen for etcd's API of node 1")),

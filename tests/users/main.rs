@@ -5,6 +5,8 @@
 mod etcd_client;
 #[path = "../kvctl_home/mod.rs"]
 mod kvctl_home;
+#[path = "../prometheus_api/mod.rs"]
+mod prometheus_api;
 #[path = "../terminal/mod.rs"]
 mod terminal;
 #[path = "../tls/tls_cluster.rs"]
@@ -15,5 +17,6 @@ mod audit;
 mod commands;
 mod known_bugs;
 mod limits;
+mod metrics;
 mod replicas;
 mod tokens;

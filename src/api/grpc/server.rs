@@ -37,7 +37,7 @@ use super::startup_grace::StartupGrace;
 use super::unvectored::Unvectored;
 use crate::access::{AccessControl, ConnectionAccess, Remote};
 use crate::connection_limit::{Connection, Connections};
-use crate::observe::{ExtraRoutes, RouteBody, trace};
+use crate::observe::{ExtraRoutes, MetricsToken, RouteBody, trace};
 use crate::origin_policy::OriginPolicy;
 use crate::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
 
@@ -127,6 +127,7 @@ pub struct Server {
     startup_grace: Rc<StartupGrace>,
     offloader: Rc<QueryOffloader>,
     policy: OriginPolicy,
+    metrics_token: MetricsToken,
     acceptor: Rc<Acceptor>,
     access: Rc<AccessControl>,
 }
@@ -149,6 +150,7 @@ impl Server {
             startup_grace,
             offloader,
             policy: OriginPolicy::default(),
+            metrics_token: MetricsToken::default(),
             acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
             access: Rc::default(),
         }
@@ -162,6 +164,11 @@ impl Server {
     /// Makes [`Server::serve`] pass its connections through `acceptor`.
     pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
         Server { acceptor, ..self }
+    }
+
+    /// Requires a token for `/metrics`.
+    pub fn with_metrics_token(self, metrics_token: MetricsToken) -> Server {
+        Server { metrics_token, ..self }
     }
 
     /// Uses the node's tokens, limits and audit log. The rights of users apply in any case.
@@ -351,7 +358,8 @@ impl Server {
             let (gateway, stall_detector, upgrade_task) =
                 (&gateway, &stall_detector, &upgrade_task);
             async move {
-                let answer = match self.policy.refusal(request.headers(), scheme) {
+                let refusal = self.policy.refusal(request.headers(), scheme);
+                let answer = match refusal.or_else(|| self.metrics_token.refusal(&request)) {
                     Some(refusal) => refusal.map(Body::new),
                     None => gateway.answer_or_upgrade(request, upgrade_task).await,
                 };

@@ -36,8 +36,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_io_timeout::TimeoutWriter;
 
-use super::Registry;
 use super::registry::CONTENT_TYPE as METRICS_TYPE;
+use super::{MetricsToken, Registry};
 use crate::access::Remote;
 use crate::origin_policy::OriginPolicy;
 use crate::tls::{AcceptError, Acceptor, MaybeTlsStream, Protocol, until_rejected};
@@ -87,12 +87,17 @@ pub struct HttpAccess {
     pub acceptor: Rc<Acceptor>,
     /// If true, a client with TLS needs a certificate for the extra routes that are not public.
     pub routes_need_certificate: bool,
+    pub metrics_token: MetricsToken,
 }
 
 impl Default for HttpAccess {
     fn default() -> HttpAccess {
-        let acceptor = Rc::new(Acceptor::new(Protocol::Http1, None));
-        HttpAccess { policy: OriginPolicy::default(), acceptor, routes_need_certificate: false }
+        HttpAccess {
+            policy: OriginPolicy::default(),
+            acceptor: Rc::new(Acceptor::new(Protocol::Http1, None)),
+            routes_need_certificate: false,
+            metrics_token: MetricsToken::default(),
+        }
     }
 }
 
@@ -388,7 +393,7 @@ impl Handlers {
             refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
-        answer(self)
+        self.access.metrics_token.refusal(request).unwrap_or_else(|| answer(self))
     }
 
     fn metrics(&self) -> Response<Full<Bytes>> {

@@ -13,7 +13,8 @@
 //!   limited, and each connection serves one request.
 //! - A program may serve its own API on the same port through [`ExtraRoutes`]. These have separate
 //!   limits and cannot displace the requests above.
-//! - The server listens on loopback only, so only users of the machine can read the metrics.
+//! - The server listens on loopback only, so only users of the machine can read the metrics. A
+//!   [`MetricsToken`] restricts them further.
 //!
 //! Values that are already kept elsewhere, such as a replica's status, are not updated on every
 //! change. They are copied into gauges before each scrape: see [`ProbeSource::refresh`].
@@ -21,6 +22,7 @@
 mod histogram_alias;
 mod http;
 pub mod log;
+mod metrics_token;
 mod process;
 mod registry;
 mod static_counters;
@@ -31,6 +33,7 @@ pub use http::{
     ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, ProbeSource, RequestScheme,
     RouteBody, metrics,
 };
+pub use metrics_token::MetricsToken;
 pub use process::{ProcessStats, ProcessStatsError};
 pub use registry::{LATENCY_BUCKETS, MetricError, Registry};
 pub use static_counters::{StaticCounters, StaticHistograms};

@@ -116,6 +116,12 @@ fn read_items<T: PemObject>(
     }
 }
 
+/// Reads a small text file that contains a `what`.
+pub(crate) fn read_text(path: &Path, what: &str) -> Result<String, TlsError> {
+    let unreadable = |error| TlsError::new(path, format!("cannot read the {what}: {error}"));
+    kvraft_text::decode(&read(path).map_err(unreadable)?).map_err(|why| TlsError::new(path, why))
+}
+
 fn is_encryption_header(line: &&str) -> bool {
     matches!(*line, "-----BEGIN ENCRYPTED PRIVATE KEY-----" | "Proc-Type: 4,ENCRYPTED")
 }

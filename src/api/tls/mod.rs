@@ -33,6 +33,7 @@ pub use acceptor::{AcceptError, Acceptor, ClientAuth, Protocol, ServerTls};
 pub use certificate::CertificateInfo;
 pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
 pub use credentials::Credentials;
+pub(crate) use files::read_text;
 pub use files::{TlsError, TlsFiles, read_certificates, read_keys};
 pub use peer_name::PeerName;
 pub use remote::{RemoteCertificate, until_rejected};

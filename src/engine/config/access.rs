@@ -2,7 +2,7 @@
 //! authentication is enabled.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -42,16 +42,10 @@ impl TokenSettings {
             let (ttl, max) = (self.ttl_seconds, TTL_SECONDS.end());
             return Err(format!("`ttl_seconds` is {ttl}: it must be from 1 to {max}"));
         }
-        match &self.jwt_key {
-            Some(path) if path.is_relative() => {
-                Err(format!("`jwt_key` is {path:?}: write an absolute path"))
-            }
-            _ => Ok(()),
-        }
+        validate_path("jwt_key", self.jwt_key.as_deref())
     }
 
     pub(super) fn to_commented_toml(&self) -> String {
-        let key = self.jwt_key.as_ref().map(|path| toml::Value::from(&*path.to_string_lossy()));
         format!(
             "[clients.tokens]\n\
              # Life of a simple token after its last use, or of a JWT after the login.\n\
@@ -59,7 +53,7 @@ impl TokenSettings {
              # With a private key (RSA, P-256 or Ed25519), nodes issue JWTs.\n\
              {}",
             self.ttl_seconds,
-            optional("jwt_key", key, "\"/path/to/key.pem\"")
+            optional_path("jwt_key", self.jwt_key.as_deref(), "key.pem")
         )
     }
 }
@@ -195,4 +189,18 @@ impl UserLimits {
 /// Returns the line of a setting, or a comment with an example if it is not set.
 fn optional(name: &str, value: Option<impl std::fmt::Display>, example: &str) -> String {
     value.map_or_else(|| format!("# {name} = {example}\n"), |value| format!("{name} = {value}\n"))
+}
+
+/// Same as [`optional`] for a path, whose example has the name `file`.
+pub(super) fn optional_path(name: &str, path: Option<&Path>, file: &str) -> String {
+    let value = path.map(|path| toml::Value::from(&*path.to_string_lossy()));
+    optional(name, value, &format!("\"/path/to/{file}\""))
+}
+
+/// Refuses a relative path, because nodes do not run in the user's working directory.
+pub(super) fn validate_path(name: &str, path: Option<&Path>) -> Result<(), String> {
+    match path.filter(|path| path.is_relative()) {
+        Some(path) => Err(format!("`{name}` is {path:?}: write an absolute path")),
+        None => Ok(()),
+    }
 }

@@ -1,8 +1,10 @@
 //! `[clients]`: limits and settings for the clients of each node.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
-use super::access::{AuditSettings, LimitSettings, TokenSettings};
+use super::access::{AuditSettings, LimitSettings, TokenSettings, optional_path, validate_path};
 use super::peer_urls::{ip, is_name};
 
 /// The section `[clients]` of `cluster.toml` and `node.toml`.
@@ -22,6 +24,9 @@ pub struct Clients {
     /// Host names that HTTP requests may name, besides `localhost` and IP addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub allowed_hosts: Vec<String>,
+    /// File with the token that requests for `/metrics` must send.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metrics_token_file: Option<PathBuf>,
     #[serde(skip_serializing_if = "TokenSettings::is_default")]
     pub tokens: TokenSettings,
     #[serde(skip_serializing_if = "AuditSettings::is_default")]
@@ -40,6 +45,7 @@ impl Default for Clients {
             watch_progress_millis: 600_000,
             allowed_origins: Vec::new(),
             allowed_hosts: Vec::new(),
+            metrics_token_file: None,
             tokens: TokenSettings::default(),
             audit: AuditSettings::default(),
             limits: LimitSettings::default(),
@@ -75,6 +81,7 @@ impl Clients {
                  wildcard, such as \"kv.example.org\""
             ));
         }
+        validate_path("metrics_token_file", self.metrics_token_file.as_deref())?;
         self.tokens.validate()?;
         self.audit.validate()?;
         self.limits.validate()
@@ -97,10 +104,13 @@ impl Clients {
              # Web pages that may read and change the store, such as \"http://localhost:3000\".\n\
              allowed_origins = {:?}\n\
              # Host names that HTTP requests may use, besides localhost and IP addresses.\n\
-             allowed_hosts = {:?}\n\n{}\n{}\n{}",
+             allowed_hosts = {:?}\n\
+             # File with a token that requests for /metrics must send.\n\
+             {}\n{}\n{}\n{}",
             self.watch_progress_millis,
             self.allowed_origins,
             self.allowed_hosts,
+            optional_path("metrics_token_file", self.metrics_token_file.as_deref(), "token"),
             self.tokens.to_commented_toml(),
             self.audit.to_commented_toml(),
             self.limits.to_commented_toml()
@@ -136,6 +146,7 @@ mod tests {
             watch_progress_millis: 5000,
             allowed_origins: vec!["http://[::1]:3000".into(), "https://app.example/".into()],
             allowed_hosts: vec!["kv.example".into()],
+            metrics_token_file: Some("/keys/token".into()),
             tokens: TokenSettings { ttl_seconds: 9, jwt_key: Some("/keys/a \"b\".pem".into()) },
             audit: AuditSettings { level: AuditLevel::All, file_bytes: 1 << 20, files: 2 },
             limits: LimitSettings {
@@ -160,6 +171,7 @@ mod tests {
         for (setting, why) in [
             ("tokens.ttl_seconds = 0", "from 1 to"),
             ("tokens.jwt_key = 'key.pem'", "absolute path"),
+            ("metrics_token_file = 'token'", "absolute path"),
             ("audit.files = 1", "from 2 to"),
             ("audit.file_bytes = 100", "at least"),
             ("limits.users.alice.bytes_per_second = 0", "leave it out"),

@@ -25,8 +25,9 @@ use serde::Serialize;
 use super::alert_windows::shortened;
 use super::{MonitoringSettings, Sidecar};
 use kvraft_api::control::AlertWindows;
+use kvraft_api::observe::MetricsToken;
 use kvraft_api::tls::cluster_mode;
-use kvraft_engine::config::{ClusterDirectory, replace_file};
+use kvraft_engine::config::{ClusterConfig, ClusterDirectory, replace_file};
 
 /// Rules, alerts and dashboards of the project, as shipped.
 const RULES: &str = include_str!("assets/rules.yml");
@@ -60,6 +61,9 @@ scrape_configs:
 const TLS_CONFIG: &str = "    scheme: https
     tls_config: { ca_file: ../../tls/supervisor/ca.crt }
 ";
+
+/// Setting that each job gets if the metrics need a token.
+const TOKEN_CONFIG: &str = "    authorization: { credentials_file: token }\n";
 
 /// Paths of all files.
 #[derive(Clone, Debug)]
@@ -141,12 +145,23 @@ impl MonitoringPaths {
         replace_file(&prometheus.join("rules.yml"), windows(RULES).as_bytes())?;
         replace_file(&prometheus.join("alerts.yml"), windows(ALERTS).as_bytes())?;
         let tls = if cluster_mode(&self.cluster).connects_with_tls() { TLS_CONFIG } else { "" };
-        let config = CONFIG.replace("    file_sd", &format!("{tls}    file_sd"));
+        let token = if self.copy_token(&prometheus.join("token"))? { TOKEN_CONFIG } else { "" };
+        let config = CONFIG.replace("    file_sd", &format!("{tls}{token}    file_sd"));
         replace_file(&self.config(Sidecar::Prometheus), config.as_bytes())?;
         for (name, dashboard) in DASHBOARDS {
             replace_file(&self.dashboards().join(name), dashboard.as_bytes())?;
         }
         self.write_grafana(ops, &provisioning)
+    }
+
+    /// Copies the token for the metrics, and returns false if there is none. Prometheus could not
+    /// read the original if that has a byte-order mark.
+    fn copy_token(&self, to: &Path) -> io::Result<bool> {
+        let Ok(config) = ClusterConfig::read(&self.cluster.cluster_toml()) else {
+            return Ok(false);
+        };
+        let token = MetricsToken::read(&config.clients).map_err(io::Error::other)?;
+        token.text().map_or(Ok(false), |text| replace_file(to, text.as_bytes()).map(|()| true))
     }
 
     fn write_grafana(&self, ops: &MonitoringSettings, provisioning: &Path) -> io::Result<()> {
