@@ -129,12 +129,13 @@ impl ClientServer {
             Request::Read { query, consistency } => {
                 self.read(access, query, consistency, timeout).await
             }
-            Request::Lease { id, ask } => access.ask_about_lease(id, ask, timeout).await,
-            Request::Member(change) => access.change_members(change, timeout).await,
+            // Boxed, so that these futures do not enlarge that of every read and write.
+            Request::Lease { id, ask } => Box::pin(access.ask_about_lease(id, ask, timeout)).await,
+            Request::Member(change) => Box::pin(access.change_members(change, timeout)).await,
         }
     }
 
-    /// Sends a simple anonymous read to the replica, and answers all others from the state.
+    /// Answers a read from the state, or sends it to the replica if it is simple and anonymous.
     async fn read(
         &self,
         access: &Access,
@@ -155,7 +156,8 @@ impl ClientServer {
         let (Some(valid), Some(long_reads)) = (valid, &self.services.long_reads) else {
             return ask_replica().await;
         };
-        if !valid.may_take_long() && !self.access.is_enabled() {
+        let is_batched = matches!(valid, Query::Get { .. }) && LongReads::is_batched(consistency);
+        if !is_batched && !valid.may_take_long() && !self.access.is_enabled() {
             match ask_replica().await? {
                 // Authentication was enabled in the meantime.
                 Response::Refused { why: RefusalReason::Invalid, .. } => {}

@@ -16,7 +16,7 @@
 //! This is linearizable: each read began before its request was sent, and accesses the state after
 //! the response. The state is then at least as new as the one that the response describes.
 //!
-//! `GrpcLimits` limits the number of waiting reads, because it limits the number of calls.
+//! `GrpcLimits` limits the number of waiting calls, and `InFlightLimits` that of native reads.
 
 use std::cell::RefCell;
 use std::rc::Rc;

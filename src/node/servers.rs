@@ -115,10 +115,12 @@ pub async fn serve<D: Disk + 'static>(
         metrics: AdminMetrics::new(&node.registry)?,
         directory: node.config.directory.clone(),
     });
+    let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));
+    servers.push(spawn(reads.clone().run()));
     let view = node.view.clone();
     let services = Rc::new(ClientServices {
         in_flight: node.in_flight.clone(),
-        long_reads: Some(LongReads::new(node.in_flight.clone())),
+        long_reads: Some(LongReads::new(node.in_flight.clone(), reads.clone())),
         state: Rc::new(ServedState(node.view.clone())),
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),
@@ -149,8 +151,8 @@ pub async fn serve<D: Disk + 'static>(
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);
     let mut routes: Option<Rc<dyn ExtraRoutes>> = None;
     if let Some(address) = node.config.grpc {
-        let (server, tasks) = serve_grpc(node, address, metrics, probe.clone()).await?;
-        servers.extend(tasks);
+        let (server, task) = serve_grpc(node, address, reads, metrics, probe.clone()).await?;
+        servers.push(task);
         routes = Some(server);
     }
     let http = serve_http(node, probe, routes).await?;
@@ -180,9 +182,10 @@ async fn bind(
 async fn serve_grpc<D: Disk + 'static>(
     node: &NodeParts<D>,
     address: SocketAddr,
+    reads: Rc<ReadBatcher>,
     metrics: Rc<ClientMetrics>,
     probe: Rc<dyn ProbeSource>,
-) -> Result<(Rc<grpc::Server>, [AbortOnDrop; 2]), NodeError> {
+) -> Result<(Rc<grpc::Server>, AbortOnDrop), NodeError> {
     let listener = listen_within(&Address::Tcp(address), LISTEN_TIMEOUT).await?;
     let no_tcp = || std::io::Error::other(format!("{address} is not a TCP address"));
     let listener = listener.into_tcp().ok_or_else(no_tcp)?;
@@ -193,8 +196,6 @@ async fn serve_grpc<D: Disk + 'static>(
     });
     let (in_flight, view, hub) = (node.in_flight.clone(), node.view.clone(), node.hub.clone());
     let operators = node.operators.clone();
-    let reads = Rc::new(ReadBatcher::new(in_flight.clone()));
-    let batcher = spawn(reads.clone().run());
     let throttle = Rc::new(log_throttle());
     let backends: Backends = Rc::new(move || {
         Rc::new(GrpcBackend {
@@ -216,7 +217,7 @@ async fn serve_grpc<D: Disk + 'static>(
     let server =
         server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());
     let server = Rc::new(server.with_tls(node.security.grpc.clone()));
-    Ok((server.clone(), [batcher, spawn(server.serve(listener))]))
+    Ok((server.clone(), spawn(server.serve(listener))))
 }
 
 /// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.

@@ -1,5 +1,6 @@
-//! Reads of the native API that the node answers from the state itself: expensive ones, and those
-//! whose rights it must check.
+//! Reads of the native API that the node answers from the state itself: expensive ones, those whose
+//! rights it must check, and linearizable reads of one key, which [share](ReadBatcher) their
+//! confirmation.
 //!
 //! # The problem
 //! The size of an answer is limited, but not the work of finding it. For the newest ten of a
@@ -21,7 +22,9 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
+use crate::read_batcher::ReadBatcher;
 use kvraft_api::access::{Access, AccessError, Action};
+use kvraft_api::observe::trace;
 use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{Query, StateMachine};
 use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
@@ -32,13 +35,20 @@ const MAX_CONCURRENT: usize = 2;
 /// Answers reads from the state, and expensive ones outside the node's thread.
 pub struct LongReads {
     in_flight: Rc<InFlightRequests>,
+    batcher: Rc<ReadBatcher>,
     permits: Arc<Semaphore>,
 }
 
 impl LongReads {
-    /// Creates a reader whose requests go through `in_flight`.
-    pub fn new(in_flight: Rc<InFlightRequests>) -> LongReads {
-        LongReads { in_flight, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+    /// Creates a reader whose requests go through `in_flight` or `batcher`.
+    pub fn new(in_flight: Rc<InFlightRequests>, batcher: Rc<ReadBatcher>) -> LongReads {
+        LongReads { in_flight, batcher, permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+    }
+
+    /// True if a read of the current task shares its confirmation with others. A traced read has
+    /// its own, because the replica exports the spans.
+    pub fn is_batched(consistency: Consistency) -> bool {
+        consistency == Consistency::Linearizable && trace::current().is_none()
     }
 
     /// Answers a valid query.
@@ -50,19 +60,33 @@ impl LongReads {
         timeout: Duration,
     ) -> Result<Response, AccessError> {
         let deadline = Instant::now() + timeout;
-        let request = Request::Read { query: Query::Revision.encode(), consistency };
         // Kept until the end, so that the read counts as a request in flight.
         let _reserved =
             self.in_flight.reserve(share, query.encoded_bytes()).map_err(AccessError::Replica)?;
-        match self.in_flight.submit(share, request, timeout).map_err(AccessError::Replica)?.await {
-            Response::Answer(_) => {}
-            other => return Ok(other),
+        if LongReads::is_batched(consistency) {
+            self.batcher.confirm(timeout).await.map_err(AccessError::Replica)?;
+        } else {
+            let request = Request::Read { query: Query::Revision.encode(), consistency };
+            let asked = self.in_flight.submit(share, request, timeout);
+            match asked.map_err(AccessError::Replica)?.await {
+                Response::Answer(_) => {}
+                other => return Ok(other),
+            }
         }
-        let (needed, action) = (Requirement::Query(&query), Action::Query(&query));
-        access.check(needed, action)?;
-        if let Some(answer) = access.connection.inspect(|state| state.query_small(&query))? {
-            return Ok(Response::Answer(answer.encode()));
+        access.check(Requirement::Query(&query), Action::Query(&query))?;
+        match access.connection.inspect(|state| state.query_small(&query))? {
+            Some(answer) => Ok(Response::Answer(answer.encode())),
+            // Boxed, because every request contains this future and few run it.
+            None => Box::pin(self.answer_on_thread(access, query, deadline)).await,
         }
+    }
+
+    async fn answer_on_thread(
+        &self,
+        access: &Access,
+        query: Query,
+        deadline: Instant,
+    ) -> Result<Response, AccessError> {
         let timed_out = |message| Ok(refused(RefusalReason::TimedOut, message));
         let permit = match timeout_at(deadline, Arc::clone(&self.permits).acquire_owned()).await {
             Ok(Ok(permit)) => permit,
@@ -71,7 +95,7 @@ impl LongReads {
             }
         };
         let state = access.connection.inspect(StateMachine::clone)?;
-        access.recheck(&state, needed, action)?;
+        access.recheck(&state, Requirement::Query(&query), Action::Query(&query))?;
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             state.query(&query).encode()
@@ -135,7 +159,9 @@ mod tests {
         let (share, state) = (Rc::default(), Rc::new(FixedState(machine(keys))));
         let replica = NodeReplica { in_flight: in_flight.clone(), share, state };
         let connection = ConnectionAccess::new(Rc::default(), replica, "native", Remote::default());
-        let reads = LongReads::new(in_flight.clone());
+        let batcher = Rc::new(ReadBatcher::new(in_flight.clone()));
+        tokio::task::spawn_local(batcher.clone().run());
+        let reads = LongReads::new(in_flight.clone(), batcher);
         let asking = tokio::task::spawn_local(async move {
             let (access, read) = (connection.without_token(), (query(), Consistency::Linearizable));
             reads.answer(&access, &Rc::default(), read, TIMEOUT).await.unwrap()
