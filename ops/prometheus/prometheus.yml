@@ -7,10 +7,13 @@
 # Every target has a `cluster` label (the cluster's name), and node targets also have `node` (the
 # node's id). The rules depend on these labels and on the two job names.
 #
-# If the cluster uses TLS or a token for its metrics, add these settings to both jobs:
+# If the cluster uses TLS, add these settings to both jobs:
 #
 #   scheme: https
 #   tls_config: { ca_file: /path/to/cluster/tls/supervisor/ca.crt }
+#
+# If its metrics need a token, add this one:
+#
 #   authorization: { credentials_file: /path/to/token }
 
 global:

@@ -135,7 +135,8 @@ impl ClientServer {
         }
     }
 
-    /// Answers a read from the state, or sends it to the replica if it is simple and anonymous.
+    /// Answers a read from the state. While authentication is disabled, the replica answers cheap
+    /// reads itself, except gets that can share a confirmation.
     async fn read(
         &self,
         access: &Access,
