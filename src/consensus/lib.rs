@@ -52,13 +52,20 @@ use crate::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 mod config;
 mod deprecated;
+mod fault_model;
 pub mod known_bugs;
+mod message_summary;
 pub mod raft;
 mod role;
 pub mod types;
 
 pub use config::{Config, Lease};
+pub use fault_model::FaultModel;
+pub use message_summary::MessageSummary;
 pub use role::Role;
+
+/// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
+pub type TermAndVote = raft::HardState;
 
 /// Digest of this crate's source. Only a core with the same digest can replay a recording.
 pub const FINGERPRINT: &str = env!("KVRAFT_CORE");
@@ -74,6 +81,14 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// Evidence of a commit: none for Raft, a quorum certificate for a Byzantine algorithm.
     type Proof: Clone + Hash + Eq + Debug;
 
+    /// Name of the algorithm, for messages to people.
+    const NAME: &'static str = "consensus";
+    /// Digest of the core's source. Only a core with the same digest can replay a recording, so a
+    /// core in another crate needs its own.
+    const FINGERPRINT: &'static str = FINGERPRINT;
+    /// Faults that the algorithm tolerates. The layers above take their quorum sizes from it.
+    const FAULT_MODEL: FaultModel = FaultModel::Crash;
+
     /// Restores a core from the data on disk. `config.seed` is its only source of randomness, and
     /// `now` its first time.
     fn recover(now: Instant, config: Config, saved: PersistedState<Self>) -> Self;
@@ -85,12 +100,39 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// Returns the bytes that this message would add to the log, for a disk that is nearly full.
     fn log_bytes(message: &Self::Message) -> usize;
 
+    /// Classifies a message. By default, it is bulk if it adds to the log.
+    fn summarize(message: &Self::Message) -> MessageSummary {
+        match Self::log_bytes(message) {
+            0 => MessageSummary::Urgent,
+            _ => MessageSummary::Bulk,
+        }
+    }
+
+    /// Returns the term and the vote in a hard state, as [`Status`] shows them after a restart. By
+    /// default, there are none.
+    fn term_and_vote(_hard_state: &Self::HardState) -> TermAndVote {
+        TermAndVote::default()
+    }
+
+    /// Returns the hard state of a member that has entered `term` and promised nothing in it. Tools
+    /// need it to restore a backup or to replace a lost quorum; with `None`, they refuse.
+    fn hard_state_in(_term: Term) -> Option<Self::HardState> {
+        None
+    }
+
     /// Returns the time of the next [`Input::Elapsed`], if nothing else happens before. There is no
     /// periodic tick, and a simulator can jump from one deadline to the next.
     fn next_deadline(&self) -> Option<Instant>;
 
     /// Returns the leader that this core knows; itself, if it is the leader.
     fn leader(&self) -> Option<NodeId>;
+
+    /// Returns the member whose core accepts this member's [`Input::Propose`]: by default, the
+    /// leader. Writes are relayed to it unless it is this member. Writes and reads wait while there
+    /// is none, and are tried again when the leader or the term changes.
+    fn proposal_target(&self) -> Option<NodeId> {
+        self.leader()
+    }
 
     /// Returns the indexes of the snapshots that are being sent. Their files must not be removed.
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex>;

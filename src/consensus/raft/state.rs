@@ -68,8 +68,8 @@ use super::transfer::Transfer;
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 use crate::{
-    Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, Persist, PersistedState,
-    Refusal, Role, Status, ToBytes,
+    Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, MessageSummary, Persist,
+    PersistedState, Refusal, Role, Status, TermAndVote, ToBytes,
 };
 
 /// Current term and vote: the persistent state besides the log (figure 2).
@@ -165,6 +165,8 @@ impl Consensus for Raft {
     type HardState = HardState;
     type Proof = ();
 
+    const NAME: &'static str = "Raft";
+
     fn recover(now: Instant, config: Config, saved: PersistedState<Raft>) -> Raft {
         let start = saved.snapshot.index;
         let log = Log::recover(
@@ -236,6 +238,24 @@ impl Consensus for Raft {
             Message::AppendEntries { entries, .. } => entries.iter().map(Entry::size).sum(),
             _ => 0,
         }
+    }
+
+    fn summarize(message: &Message) -> MessageSummary {
+        match message {
+            Message::AppendEntries { entries, .. } if !entries.is_empty() => MessageSummary::Bulk,
+            Message::InstallSnapshot { data, done, .. } => {
+                MessageSummary::SnapshotChunk { bytes: data.len(), is_last: *done }
+            }
+            _ => MessageSummary::Urgent,
+        }
+    }
+
+    fn term_and_vote(hard_state: &HardState) -> TermAndVote {
+        hard_state.clone()
+    }
+
+    fn hard_state_in(term: Term) -> Option<HardState> {
+        Some(HardState { term, voted_for: None })
     }
 
     fn next_deadline(&self) -> Option<Instant> {

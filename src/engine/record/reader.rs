@@ -64,7 +64,7 @@ impl<'f, C: Consensus> Reader<'f, C> {
         let mut reader = Reader { file, block: next, next, records: &[], failed: false, core };
         reader.next_block().map_err(|_| Unreadable::Header)?;
         let header: Header = reader.decode_next().map_err(|_| Unreadable::Header)?;
-        if header.core != CORE {
+        if header.core != C::FINGERPRINT {
             return Err(Unreadable::Core { build: header.build, core: header.core });
         }
         Ok((header, reader))

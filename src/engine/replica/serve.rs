@@ -93,7 +93,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             return;
         }
         let admitted =
-            self.admit(&request, Some(from)).and_then(|revokes| match self.core.leader() {
+            self.admit(&request, Some(from)).and_then(|revokes| match self.handler_of(&request) {
                 Some(id) if id == self.id => Ok(revokes),
                 other => Err(no_leader(other)),
             });
@@ -119,11 +119,20 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         Some(ticket)
     }
 
-    /// Passes a waiting request to the core or to the leader, if a leader is known.
+    /// Returns the member that must accept `request`. Leases and changes of membership depend on
+    /// the leader's own clock and view, whichever member accepts proposals.
+    fn handler_of(&self, request: &Request) -> Option<NodeId> {
+        match request {
+            Request::Write { .. } | Request::Read { .. } => self.core.proposal_target(),
+            Request::Lease { .. } | Request::Member(_) => self.core.leader(),
+        }
+    }
+
+    /// Passes a waiting request to the core or to the member that accepts it, if one is known.
     pub(super) fn dispatch(&mut self, now: Instant, ticket: RequestId) {
         let Some(pending) = self.pending.get(ticket) else { return };
         let relayed = matches!(pending.origin, Origin::Peer { .. });
-        match (self.core.leader(), &pending.request) {
+        match (self.handler_of(&pending.request), &pending.request) {
             // The core asks the leader, local or remote, which index this replica must have
             // applied.
             (Some(_), Request::Read { .. }) => {
@@ -216,7 +225,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             // That node certainly did not accept the request, so it may go to the next known
             // leader.
             Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. }
-                if self.core.leader() != Some(from) =>
+                if self.handler_of(&pending.request) != Some(from) =>
             {
                 self.pending.advance(ticket, Stage::Waiting);
                 self.dispatch(now, ticket);

@@ -35,7 +35,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kvraft_consensus::types::{ClusterId, Instant, NodeId};
 use kvraft_consensus::{Consensus, Effect, Input};
-use kvraft_engine::record::{CORE, Header, Record, State, begin_file, digest, write_record};
+use kvraft_engine::record::{Header, Record, State, begin_file, digest, write_record};
 use kvraft_engine::replica;
 use ring::Ring;
 use spool::{Spool, UnwrittenParts};
@@ -127,7 +127,7 @@ impl Recorder {
             cluster: options.cluster,
             node: options.node,
             build: kvraft_api::observe::VERSION.into(),
-            core: CORE.into(),
+            core: String::new(),
             life: unix_nanos(),
             first_step: 0,
         };
@@ -166,6 +166,7 @@ impl Recorder {
         if !self.queue.has_room() {
             return;
         }
+        self.header.core = C::FINGERPRINT.into();
         self.header.first_step = self.steps;
         let header = begin_file(&self.header);
         self.sequence += 1;

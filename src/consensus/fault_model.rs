@@ -1,0 +1,66 @@
+//! The faults that a core tolerates, and the numbers of voters that follow from them.
+
+/// Kind of fault that a core tolerates in some of its voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum FaultModel {
+    /// A faulty member stops or loses messages, but never lies.
+    Crash,
+    /// A faulty member may do anything.
+    Byzantine,
+}
+
+impl FaultModel {
+    /// Returns how many of `voters` may be faulty while the group stays correct and available.
+    pub fn tolerated(self, voters: usize) -> usize {
+        match self {
+            FaultModel::Crash => voters.saturating_sub(1) / 2,
+            FaultModel::Byzantine => voters.saturating_sub(1) / 3,
+        }
+    }
+
+    /// Returns how many of `voters` must agree on a decision. It is never zero, so that a group
+    /// without voters decides nothing.
+    pub fn quorum(self, voters: usize) -> usize {
+        (voters - self.tolerated(voters)).max(1)
+    }
+
+    /// Returns true if `count` of `voters` are a quorum.
+    pub fn is_quorum(self, count: usize, voters: usize) -> bool {
+        count >= self.quorum(voters)
+    }
+
+    /// Returns how many of `voters` must report the same fact, so that one of them is truthful.
+    pub fn witnesses(self, voters: usize) -> usize {
+        match self {
+            FaultModel::Crash => 1,
+            FaultModel::Byzantine => self.tolerated(voters) + 1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FaultModel::{Byzantine, Crash};
+
+    #[test]
+    fn a_quorum_against_crashes_is_a_majority() {
+        assert!((0..100).all(|voters| Crash.quorum(voters) == voters / 2 + 1));
+    }
+
+    #[test]
+    fn each_liar_needs_three_more_voters() {
+        let numbers = |n| (Byzantine.tolerated(n), Byzantine.quorum(n), Byzantine.witnesses(n));
+        let expected = [(0, 1, 1), (0, 3, 1), (1, 3, 2), (1, 4, 2), (1, 5, 2), (2, 5, 3)];
+        assert_eq!([0, 3, 4, 5, 6, 7].map(numbers), expected);
+    }
+
+    #[test]
+    fn any_two_quorums_share_enough_witnesses() {
+        for model in [Crash, Byzantine] {
+            for voters in 1..100 {
+                let shared = 2 * model.quorum(voters) - voters;
+                assert!(shared >= model.witnesses(voters), "{model:?} with {voters} voters");
+            }
+        }
+    }
+}

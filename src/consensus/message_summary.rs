@@ -1,0 +1,13 @@
+//! What the layers that carry a core's message may know about it.
+
+/// Properties of a message that matter to queues and metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MessageSummary {
+    /// A small message that other members wait for, such as a vote. It may overtake the others.
+    Urgent,
+    /// A message with entries. A full queue drops it first.
+    Bulk,
+    /// A bulk message with `bytes` of a snapshot.
+    SnapshotChunk { bytes: usize, is_last: bool },
+}
