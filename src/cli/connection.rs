@@ -11,6 +11,7 @@ use kvraft_api::client::{
 };
 use kvraft_api::control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
 use kvraft_api::tls::Credentials;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{Address, ClusterDirectory, Home, NodeConfig};
 use kvraft_engine::kv::Refusal;
@@ -382,7 +383,8 @@ fn add_missing_nodes(global: &Global, mut failure: Failure, status: &ClusterStat
         let list: Vec<String> =
             missing.iter().map(|n| format!("node {} is {}", n.node, n.state)).collect();
         let states: Vec<_> = status.nodes.iter().map(|n| (n.node, n.state)).collect();
-        let rule = quorum_rule(&states, best_view(status).map_or(&[], |view| &view.voters));
+        let voters = best_view(status).map_or(&[][..], |view| &view.voters);
+        let rule = quorum_rule(&states, voters, status.fault_model());
         failure.message.push_str(&format!("\n       missing: {}; {rule}", list.join(", ")));
     }
     failure.hints.extend(missing.into_iter().filter_map(|node| recovery_command(global, node)));
@@ -399,11 +401,11 @@ pub fn best_view(status: &ClusterStatus) -> Option<&NodeStatus> {
     leader.or_else(|| reports().max_by_key(|report| (report.term, report.commit_index)))
 }
 
-/// Compares the running voters with a majority. If no voters are known, all nodes count.
-fn quorum_rule(nodes: &[(NodeId, State)], voters: &[NodeId]) -> String {
+/// Compares the running voters with a quorum. If no voters are known, all nodes count.
+fn quorum_rule(nodes: &[(NodeId, State)], voters: &[NodeId], model: FaultModel) -> String {
     let votes = |id: &NodeId| voters.is_empty() || voters.contains(id);
     let all = if voters.is_empty() { nodes.len() } else { voters.len() };
-    let need = all / 2 + 1;
+    let need = model.quorum(all);
     let running = nodes.iter().filter(|(id, state)| votes(id) && *state == State::Running).count();
     // Enough may be running if the contacted node is itself among the missing ones.
     match (running >= need, nodes.iter().all(|(id, _)| votes(id))) {
@@ -451,7 +453,11 @@ mod tests {
     fn learners_do_not_count_toward_the_quorum() {
         let rule = |running: &[u64], voters: &[NodeId]| {
             let state = |id| if running.contains(&id) { State::Running } else { State::Stopped };
-            quorum_rule(&[1, 2, 3, 4, 5].map(|id| (NodeId(id), state(id))), voters)
+            quorum_rule(
+                &[1, 2, 3, 4, 5].map(|id| (NodeId(id), state(id))),
+                voters,
+                FaultModel::Crash,
+            )
         };
         let all = [1, 2, 3, 4, 5].map(NodeId);
         assert_eq!(rule(&[1, 4, 5], &all[..3]), "2 of 3 voters must be running");

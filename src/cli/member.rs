@@ -146,7 +146,7 @@ async fn add(global: &Global, command: Add) -> CommandResult {
     let node = added.map_err(|failure| add_hints(global, failure, &retry_command))?;
     let role = if command.learner { "learner" } else { "voter" };
     print(global, ChangeOutput { action: "add", node, role: Some(role), seconds: seconds(began) })?;
-    warn_if_even(&supervisor).await;
+    warn_about_size(&supervisor).await;
     Ok(0)
 }
 
@@ -163,7 +163,7 @@ async fn promote(global: &Global, command: Promote) -> CommandResult {
         global,
         ChangeOutput { action: "promote", node, role: Some("voter"), seconds: seconds(began) },
     )?;
-    warn_if_even(&supervisor).await;
+    warn_about_size(&supervisor).await;
     Ok(0)
 }
 
@@ -184,17 +184,16 @@ async fn remove(global: &Global, command: Remove) -> CommandResult {
         .await
         .map_err(|f| add_hints(global, f, &retry_command))?;
     print(global, ChangeOutput { action: "remove", node, role: None, seconds: seconds(began) })?;
-    warn_if_even(&supervisor).await;
+    warn_about_size(&supervisor).await;
     Ok(0)
 }
 
-/// Warns if the change leaves the cluster with an even number of voters.
-async fn warn_if_even(supervisor: &SupervisorClient) {
-    let status = supervisor.status().await.ok();
-    let voters =
-        status.as_ref().and_then(connection::best_view).map_or(0, |view| view.voters.len());
-    if voters > 0 {
-        cluster::warn_if_even(voters as u32);
+/// Warns if the change leaves the cluster with a voter that adds no fault tolerance.
+async fn warn_about_size(supervisor: &SupervisorClient) {
+    if let Ok(status) = supervisor.status().await
+        && let Some(view) = connection::best_view(&status)
+    {
+        cluster::warn_about_size(view.voters.len(), status.fault_model());
     }
 }
 

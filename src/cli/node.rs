@@ -156,14 +156,16 @@ async fn resolve(
         // A missing leader is reported when the roles are resolved below.
         let _ = launch::wait(supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
     }
-    let view = supervisor.status().await?.view();
+    let status = supervisor.status().await?;
+    let (view, model) = (status.view(), status.fault_model());
     let mut nodes = Vec::new();
     for selector in selectors {
         match selector {
             Leader => nodes.push(None),
             Node(id) => nodes.push(Some(*id)),
-            role => nodes
-                .extend(view.resolve_all(&[*role]).map_err(Failure::failed)?.into_iter().map(Some)),
+            role => nodes.extend(
+                view.select(&[*role], model).map_err(Failure::failed)?.into_iter().map(Some),
+            ),
         }
     }
     Ok(nodes)

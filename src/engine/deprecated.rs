@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::chaos::FaultTable;
 use crate::chaos::SkewedClock;
+use crate::chaos::{
+    ClusterView, DirectedLink, Fault, FaultId, FaultTable, Injection, NodeSelector,
+};
 use crate::config::ClusterConfig;
 use crate::config::NodeSettings;
 use crate::kv::AlarmUpdate;
@@ -28,11 +30,11 @@ use crate::storage::DiskFaultInjector;
 use crate::storage::DiskFaultPolicy;
 use crate::storage::FileDisk;
 use bytes::Bytes;
-use kvraft_consensus::Consensus;
 use kvraft_consensus::types::Instant;
 use kvraft_consensus::types::LeaseId;
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::types::RequestId;
+use kvraft_consensus::{Consensus, FaultModel};
 
 #[doc(hidden)]
 impl SkewedClock {
@@ -171,5 +173,26 @@ impl FileDisk {
     #[deprecated(note = "renamed to `fault_injector`")]
     pub fn ailment(&self) -> DiskFaultInjector {
         self.fault_injector()
+    }
+}
+
+#[doc(hidden)]
+impl ClusterView {
+    #[deprecated(note = "use `select`, which takes the fault model")]
+    pub fn resolve_all(&self, whos: &[NodeSelector]) -> Result<BTreeSet<NodeId>, String> {
+        self.select(whos, FaultModel::Crash)
+    }
+
+    #[deprecated(note = "use `reaches_quorum`, which takes the fault model")]
+    pub fn has_quorum(&self, runs: &BTreeSet<NodeId>, cut: &BTreeSet<DirectedLink>) -> bool {
+        self.reaches_quorum(runs, cut, FaultModel::Crash)
+    }
+}
+
+#[doc(hidden)]
+impl Injection {
+    #[deprecated(note = "use `start`, which takes the fault model")]
+    pub fn begin(self, id: FaultId, view: &ClusterView, now_millis: u64) -> Result<Fault, String> {
+        self.start(id, view, FaultModel::Crash, now_millis)
     }
 }

@@ -8,6 +8,7 @@ use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::trigger::Condition;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
@@ -73,7 +74,8 @@ fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
     let refusal = |leader: &NodeId| {
         let (all, leader) = (all.clone(), Some(*leader));
         let view = ClusterView { voters: all.clone(), all, leader, ..ClusterView::default() };
-        injection.clone().begin(FaultId(0), &view, 0).err()
+        // A scenario names no core. The run checks the step again, with its core's quorum.
+        injection.clone().start(FaultId(0), &view, FaultModel::Crash, 0).err()
     };
     let refusals: Option<Vec<String>> = all.iter().map(refusal).collect();
     let is_named = |(node, at): &(NodeId, _)| !all.contains(node) && within(at, &step.at);

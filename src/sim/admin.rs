@@ -59,13 +59,14 @@ impl Simulation {
             current.learners.iter().nth((nth % count) as usize).copied()
         };
         let promote = |nth| learner(nth).map(|node| MembershipChange::Promote { node });
-        // At least two voters must remain, and most of them must have an intact disk. A crashed
+        // At least two voters must remain, and a quorum of them must have an intact disk. A crashed
         // node comes back, but a damaged one may not.
         let voter = |target: Target| {
             let id = self.nodes[self.find(target)].id;
             let rest = current.voters.iter().filter(|other| **other != id);
             let sound = rest.clone().filter(|id| self.has_intact_disk(**id)).count();
-            let enough = current.voters.len() > 2 && sound * 2 > rest.count();
+            let enough =
+                current.voters.len() > 2 && Raft::FAULT_MODEL.is_quorum(sound, rest.count());
             (current.voters.contains(&id) && enough).then_some(id)
         };
         Ok(match request {
@@ -99,7 +100,7 @@ impl Simulation {
         self.nodes.iter().any(|node| node.id == id && !node.damaged)
     }
 
-    /// Returns true if the cluster keeps a majority without `id`, in every configuration that a
+    /// Returns true if the cluster keeps a quorum without `id`, in every configuration that a
     /// node knows.
     fn can_spare(&self, id: NodeId) -> bool {
         let cores = self.nodes.iter().filter_map(Node::core);
@@ -107,7 +108,8 @@ impl Simulation {
         let is_left = |other: &&NodeId| **other != id && self.has_intact_disk(**other);
         known.chain([self.members.1.clone()]).all(|configuration| {
             [&configuration.voters, &configuration.outgoing].iter().all(|voters| {
-                voters.is_empty() || voters.iter().filter(is_left).count() * 2 > voters.len()
+                let left = voters.iter().filter(is_left).count();
+                voters.is_empty() || Raft::FAULT_MODEL.is_quorum(left, voters.len())
             })
         })
     }

@@ -15,15 +15,16 @@ use super::node::Node;
 use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
+use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_consensus::{Configuration, Consensus};
+use kvraft_consensus::{Configuration, Consensus, FaultModel};
 use kvraft_engine::link::{Distribution, Policy};
 
 /// Returns true if the nodes in `left` form a quorum.
-fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>) -> bool {
-    [&configuration.voters, &configuration.outgoing]
-        .into_iter()
-        .all(|voters| voters.is_empty() || voters.intersection(left).count() > voters.len() / 2)
+fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>, model: FaultModel) -> bool {
+    [&configuration.voters, &configuration.outgoing].into_iter().all(|voters| {
+        voters.is_empty() || model.is_quorum(voters.intersection(left).count(), voters.len())
+    })
 }
 
 /// Longest message delay after the faults end: half of the shortest election timeout.
@@ -99,7 +100,7 @@ impl Simulation {
             let node_index = indexes.swap_remove(random.below(indexes.len() as u64) as usize);
             let id = self.nodes[node_index].id;
             if left.remove(&id) {
-                match known.iter().all(|configuration| has_quorum(configuration, &left)) {
+                match known.iter().all(|it| has_quorum(it, &left, Raft::FAULT_MODEL)) {
                     true => down.push(node_index),
                     false => drop(left.insert(id)),
                 }

@@ -163,11 +163,13 @@ impl Supervisor {
             return Err(why.into());
         }
         let id = FaultId(chaos.last.0 + 1);
-        let fault = injection.begin(id, &view, unix_millis())?;
+        let model = self.config.fault_model();
+        let fault = injection.start(id, &view, model, unix_millis())?;
         let before = cut(&chaos.faults);
         let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([&fault])).collect();
         let remaining: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
-        let loses = view.has_quorum(&runs, &before) && !view.has_quorum(&remaining, &after);
+        let loses = view.reaches_quorum(&runs, &before, model)
+            && !view.reaches_quorum(&remaining, &after, model);
         if loses && self.config.protected && !yes {
             return Err(protected());
         }
@@ -199,7 +201,10 @@ impl Supervisor {
         let (view, runs) = self.view();
         let cut = cut(&self.inner.borrow().state.chaos.faults);
         let remaining = runs.iter().copied().filter(|id| *id != node).collect();
-        match view.has_quorum(&runs, &cut) && !view.has_quorum(&remaining, &cut) {
+        let model = self.config.fault_model();
+        match view.reaches_quorum(&runs, &cut, model)
+            && !view.reaches_quorum(&remaining, &cut, model)
+        {
             true => Err(protected()),
             false => Ok(()),
         }

@@ -333,7 +333,7 @@ impl Supervisor {
             })
             .map(NodeId::to_string)
             .collect();
-        if (rest.len() - down.len()) * 2 > rest.len() {
+        if self.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
             return Ok(());
         }
         Err(GoalError::Refused(format!(
@@ -384,7 +384,8 @@ impl Supervisor {
                     report.term == view.term && report.leader == Some(view.node)
                 })
             };
-            view.voters.iter().filter(follows).count() * 2 > view.voters.len()
+            let followers = view.voters.iter().filter(follows).count();
+            self.config.fault_model().is_quorum(followers, view.voters.len())
         };
         let deadline = TokioInstant::now() + self.leader_timeout();
         let stands = |inner: &super::daemon::DaemonState| {

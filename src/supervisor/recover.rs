@@ -47,8 +47,8 @@ use super::process;
 use super::run::{SupervisorError, lock};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_api::control::unix_millis;
-use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Configuration, FaultModel};
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
 use kvraft_engine::storage::Identity;
 
@@ -158,7 +158,7 @@ pub fn plan(
         (id, summary.map_err(|error| error.to_string()))
     };
     let logs: Vec<(NodeId, Result<LogSummary, String>)> = from.iter().copied().map(look).collect();
-    let (plan, configuration) = derive_plan(&logs, &state, keep)?;
+    let (plan, configuration) = derive_plan(&logs, &state, keep, config.fault_model())?;
     let directory = directory.clone();
     Ok(Recovery { plan, directory, config, state, configuration, _lock: lock })
 }
@@ -172,6 +172,7 @@ fn derive_plan(
     logs: &[(NodeId, Result<LogSummary, String>)],
     state: &StateFile,
     keep: bool,
+    model: FaultModel,
 ) -> Result<(RecoveryPlan, Configuration), RecoverError> {
     let readable = || logs.iter().filter_map(|(id, summary)| Some((*id, summary.as_ref().ok()?)));
     let advanced = readable().max_by_key(|(_, summary)| (summary.last_term, summary.last_index));
@@ -188,14 +189,16 @@ fn derive_plan(
     let sets = [&before.voters, &before.outgoing].into_iter().filter(|set| !set.is_empty());
     let quorums: Vec<(usize, usize)> =
         sets.map(|set| (set.iter().filter(|id| survive(id)).count(), set.len())).collect();
-    if quorums.iter().all(|(here, all)| *here > all / 2) {
+    if quorums.iter().all(|(here, all)| model.is_quorum(*here, *all)) {
         return refused(
             "a majority of the voters is among the survivors: nothing is lost; `kvctl cluster up` \
              starts them, and `kvctl member remove` removes the others",
         );
     }
-    // An acknowledged entry is on a majority of each set of voters.
-    let hidden = |(here, all): &(usize, usize)| all - here > all / 2;
+    // An acknowledged entry is on a quorum of each set of voters. It is certain to be found only if
+    // the survivors share enough witnesses with every quorum.
+    let hidden =
+        |&(here, all): &(usize, usize)| here + model.quorum(all) < all + model.witnesses(all);
     let voters: BTreeSet<NodeId> = match keep {
         true => readable().map(|(id, _)| id).collect(),
         false => [chosen].into(),

@@ -411,13 +411,13 @@ fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
 
 /// Resolves the roles in an operator's request, with the current status.
 fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<ResolvedAdminAction, String> {
-    let (leader, view) = (status.leader, status.view());
+    let (leader, view, model) = (status.leader, status.view(), status.fault_model());
     let act = |selectors: &[NodeSelector], action| {
-        let nodes = view.resolve_all(selectors)?.into_iter().collect();
+        let nodes = view.select(selectors, model)?.into_iter().collect();
         Ok(ResolvedAdminAction::Act { nodes, action })
     };
     let one = |who: NodeSelector| -> Result<NodeId, String> {
-        let nodes = view.resolve_all(&[who])?;
+        let nodes = view.select(&[who], model)?;
         nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
     };
     match request {

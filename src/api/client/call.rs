@@ -170,7 +170,7 @@ impl Attempts {
     pub(super) fn give_up(&self, pool: &Pool) -> ClientError {
         let endpoints = pool.statuses();
         let answering = endpoints.iter().filter(|e| e.state == EndpointState::Answering).count();
-        let minority = answering * 2 <= endpoints.len();
+        let minority = !pool.fault_model().is_quorum(answering, endpoints.len());
         let waited = self.started_at.elapsed();
         let (is_write, last) = (self.is_write, self.last_error.clone());
         let details = Box::new(FailureDetails { is_write, waited, last, endpoints });

@@ -28,6 +28,7 @@ use super::error::{EndpointState, EndpointStatus};
 use super::wire::{self, Connection};
 use crate::rpc::client_messages::Hello;
 use crate::tls::Credentials;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 use kvraft_engine::config::Address;
 
@@ -172,6 +173,11 @@ impl Pool {
             changes: watch::channel(0).0,
             leadership: watch::channel(None).0,
         }
+    }
+
+    /// Returns the faults that the cluster behind these endpoints tolerates.
+    pub(super) fn fault_model(&self) -> FaultModel {
+        FaultModel::Crash
     }
 
     /// Wakes the calls that wait for an endpoint to become ready, or for a leader.

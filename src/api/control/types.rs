@@ -9,6 +9,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_engine::chaos::{ClusterView, Fault};
 use kvraft_engine::config::{Address, Durability, SlowMotion, Transport};
@@ -300,7 +301,13 @@ impl ClusterStatus {
         ClusterView { all, voters, leader: self.leader, ..ClusterView::default() }
     }
 
-    /// True if a majority follows a leader, so that reads and writes are served.
+    /// Returns the faults that the cluster's core tolerates. The supervisor's clients take every
+    /// quorum size from here.
+    pub fn fault_model(&self) -> FaultModel {
+        FaultModel::Crash
+    }
+
+    /// True if a quorum follows a leader, so that reads and writes are served.
     pub fn serves(&self) -> bool {
         self.health() != Health::NotReady
     }
@@ -310,7 +317,8 @@ impl ClusterStatus {
     pub fn health(&self) -> Health {
         let is_ready = |id: &NodeId| self.node(*id).is_some_and(NodeState::is_ready);
         let voters = self.view().voters;
-        let has_quorum = voters.iter().filter(|id| is_ready(id)).count() > voters.len() / 2;
+        let ready_voters = voters.iter().filter(|id| is_ready(id)).count();
+        let has_quorum = self.fault_model().is_quorum(ready_voters, voters.len());
         let joined = self.nodes.iter().filter(|node| node.standing != MembershipIntent::Joining);
         let nodes = joined.clone().count();
         let ready = joined.filter(|node| node.is_ready()).count();

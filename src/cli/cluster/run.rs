@@ -14,7 +14,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::process::Child;
 
-use super::up::warn_if_even;
+use super::up::warn_about_size;
 use crate::Global;
 use crate::env::{file_variables, tls_files, variables};
 use crate::failure::{CommandResult, Exit, Failure};
@@ -59,8 +59,8 @@ pub struct Run {
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    warn_if_even(command.nodes);
     let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
+    warn_about_size(config.nodes as usize, config.fault_model());
     config.transport = command.transport;
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     let cluster = TemporaryCluster::new(&config)?;

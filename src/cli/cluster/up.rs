@@ -9,6 +9,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
+use kvraft_consensus::FaultModel;
 use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
     Transport,
@@ -113,7 +114,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let config =
         ClusterConfig::new(global.name.clone(), command.nodes.unwrap_or(launch::DEFAULT_NODES));
     let (config, new) = launch::create(&home, &config, &wanted)?;
-    warn_if_even(config.nodes);
+    warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {
         output::warn("durability is none: a power cut loses acknowledged writes");
     }
@@ -155,15 +156,19 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     }
 }
 
-/// Warns about an even number of nodes. Decisions need a majority, so the additional node does not
-/// make the cluster tolerate more failures.
-pub fn warn_if_even(nodes: u32) {
-    if nodes.is_multiple_of(2) {
+/// Warns if one voter fewer would tolerate as many faults, because the additional one only makes
+/// the quorum larger.
+pub fn warn_about_size(voters: usize, model: FaultModel) {
+    let tolerated = model.tolerated(voters);
+    if voters > 1 && tolerated == model.tolerated(voters - 1) {
+        let better = match model {
+            FaultModel::Crash => "an odd number",
+            FaultModel::Byzantine => "one more than a multiple of three",
+        };
         output::warn(format!(
-            "{nodes} nodes tolerate the loss of {}, no more than {} nodes do: an odd number is \
-             better",
-            (nodes - 1) / 2,
-            nodes - 1
+            "{voters} nodes tolerate the loss of {tolerated}, no more than {} nodes do: {better} \
+             is better",
+            voters - 1
         ));
     }
 }

@@ -76,7 +76,7 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     let restored = source.read(|path| backup::restore(&home, &config, path, &mut on_progress));
     drop((progress, source));
     let facts = restored.map_err(|error| explain(global, error))?;
-    cluster::warn_if_even(config.nodes);
+    cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         start(global, &home, command.timeout).await?;
     }

@@ -11,6 +11,7 @@ use super::fault_table::{FaultTable, FaultTableEntry};
 use super::node_selector::NodeSelector;
 use super::{DirectedLink, NodeFault, partition};
 use crate::link::{MAX_DELAY, Policy};
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_text::units::parse_positive_duration;
 
@@ -173,12 +174,15 @@ const MAX_OWNER: usize = 200;
 
 impl ClusterView {
     /// Returns the selected nodes.
-    fn resolve(&self, who: NodeSelector) -> Result<BTreeSet<NodeId>, String> {
+    fn resolve(&self, who: NodeSelector, model: FaultModel) -> Result<BTreeSet<NodeId>, String> {
         let leader = || self.leader.ok_or_else(|| format!("`{who}`: no leader is known"));
         let majority = || -> Result<BTreeSet<NodeId>, String> {
             let leader = leader()?;
             let others = self.voters.iter().copied().filter(|id| *id != leader);
-            Ok(std::iter::once(leader).chain(others).take(self.voters.len() / 2 + 1).collect())
+            Ok(std::iter::once(leader)
+                .chain(others)
+                .take(model.quorum(self.voters.len()))
+                .collect())
         };
         Ok(match who {
             NodeSelector::Node(id) if self.all.contains(&id) => BTreeSet::from([id]),
@@ -198,11 +202,16 @@ impl ClusterView {
         self.all.difference(some).copied().collect()
     }
 
-    /// Returns the nodes selected by any of `whos`, in the current state of the cluster.
-    pub fn resolve_all(&self, whos: &[NodeSelector]) -> Result<BTreeSet<NodeId>, String> {
+    /// Returns the nodes selected by any of `whos`, in the current state of the cluster. The
+    /// `majority` is a quorum of `model`.
+    pub fn select(
+        &self,
+        whos: &[NodeSelector],
+        model: FaultModel,
+    ) -> Result<BTreeSet<NodeId>, String> {
         let mut nodes = BTreeSet::new();
         for who in whos {
-            nodes.extend(self.resolve(*who)?);
+            nodes.extend(self.resolve(*who, model)?);
         }
         match nodes.is_empty() {
             true => Err("no nodes are selected".to_owned()),
@@ -210,13 +219,17 @@ impl ClusterView {
         }
     }
 
-    fn resolve_links(&self, links: &Links) -> Result<BTreeSet<DirectedLink>, String> {
+    fn resolve_links(
+        &self,
+        links: &Links,
+        model: FaultModel,
+    ) -> Result<BTreeSet<DirectedLink>, String> {
         let Links::These(specs) = links else {
             return Ok(partition::one_way(&self.all, &self.all));
         };
         let mut found = BTreeSet::new();
         for LinkSelector { from, to, both } in specs {
-            let (from, to) = (self.resolve(*from)?, self.resolve(*to)?);
+            let (from, to) = (self.resolve(*from, model)?, self.resolve(*to, model)?);
             found.extend(partition::one_way(&from, &to));
             if *both {
                 found.extend(partition::one_way(&to, &from));
@@ -225,13 +238,19 @@ impl ClusterView {
         Ok(found)
     }
 
-    /// Returns true if some running voter is connected in both directions to a majority of the
+    /// Returns true if some running voter is connected in both directions to a quorum of the
     /// voters, itself included, with `cut` active. Otherwise, no write can be acknowledged.
-    pub fn has_quorum(&self, runs: &BTreeSet<NodeId>, cut: &BTreeSet<DirectedLink>) -> bool {
+    pub fn reaches_quorum(
+        &self,
+        runs: &BTreeSet<NodeId>,
+        cut: &BTreeSet<DirectedLink>,
+        model: FaultModel,
+    ) -> bool {
         let up: Vec<NodeId> = self.voters.intersection(runs).copied().collect();
         let sees = |a: &NodeId, b: &NodeId| !cut.contains(&(*a, *b)) && !cut.contains(&(*b, *a));
         up.iter().any(|center| {
-            up.iter().filter(|other| sees(center, other)).count() > self.voters.len() / 2
+            let reached = up.iter().filter(|other| sees(center, other)).count();
+            model.is_quorum(reached, self.voters.len())
         })
     }
 }
@@ -251,12 +270,14 @@ impl FaultSpec {
     }
 
     /// Determines the affected links and nodes, in the current state of the cluster.
-    fn resolve(&self, view: &ClusterView) -> Result<Resolved, String> {
+    fn resolve(&self, view: &ClusterView, model: FaultModel) -> Result<Resolved, String> {
         let cut = |links| Ok(Resolved { links, policy: Policy::cut(), ..Resolved::default() });
         match self {
             FaultSpec::Partition { groups } => {
-                let sets: Vec<_> =
-                    groups.iter().map(|group| view.resolve_all(group)).collect::<Result<_, _>>()?;
+                let sets: Vec<_> = groups
+                    .iter()
+                    .map(|group| view.select(group, model))
+                    .collect::<Result<_, _>>()?;
                 let mut seen = BTreeSet::new();
                 let twice = sets.iter().flatten().find(|id| !seen.insert(**id));
                 if let Some(id) = twice {
@@ -265,14 +286,14 @@ impl FaultSpec {
                 cut(partition::partition(&sets, &view.all))
             }
             FaultSpec::Isolate { nodes } => {
-                cut(partition::isolate(&view.resolve_all(nodes)?, &view.all))
+                cut(partition::isolate(&view.select(nodes, model)?, &view.all))
             }
             FaultSpec::OneWay { from, to } => {
-                cut(partition::one_way(&view.resolve_all(from)?, &view.resolve_all(to)?))
+                cut(partition::one_way(&view.select(from, model)?, &view.select(to, model)?))
             }
-            FaultSpec::Rings => cut(partition::rings(&view.all)?),
+            FaultSpec::Rings => cut(partition::rings(&view.all, model)?),
             FaultSpec::Bridge { node } => {
-                let nodes = view.resolve(*node)?;
+                let nodes = view.resolve(*node, model)?;
                 let mut nodes = nodes.into_iter();
                 match (nodes.next(), nodes.next()) {
                     (Some(node), None) => cut(partition::bridge(node, &view.all)?),
@@ -284,7 +305,7 @@ impl FaultSpec {
                 match policy.is_empty() {
                     true => Err("this link policy contains no fault".to_owned()),
                     false => {
-                        let (links, policy) = (view.resolve_links(links)?, policy.clone());
+                        let (links, policy) = (view.resolve_links(links, model)?, policy.clone());
                         Ok(Resolved { links, policy, ..Resolved::default() })
                     }
                 }
@@ -292,7 +313,7 @@ impl FaultSpec {
             FaultSpec::Hidden => Err("a hidden fault cannot be requested".to_owned()),
             FaultSpec::Node { nodes, fault } => {
                 fault.validate()?;
-                let nodes = view.resolve_all(nodes)?;
+                let nodes = view.select(nodes, model)?;
                 match (fault, nodes.len()) {
                     (NodeFault::Corrupt { .. }, 2..) => {
                         Err("corrupt one node at a time: data damaged on several may be lost"
@@ -307,7 +328,13 @@ impl FaultSpec {
 
 impl Injection {
     /// Returns the fault, which starts now. The error explains why it cannot.
-    pub fn begin(self, id: FaultId, view: &ClusterView, now_millis: u64) -> Result<Fault, String> {
+    pub fn start(
+        self,
+        id: FaultId,
+        view: &ClusterView,
+        model: FaultModel,
+        now_millis: u64,
+    ) -> Result<Fault, String> {
         let Injection { wish, flap, duration_millis, by, blind } = self;
         if by.len() > MAX_OWNER {
             return Err(format!("the owner's name can have at most {MAX_OWNER} bytes"));
@@ -325,7 +352,7 @@ impl Injection {
             }
             _ => {}
         }
-        let Resolved { links, policy, nodes } = wish.resolve(view)?;
+        let Resolved { links, policy, nodes } = wish.resolve(view, model)?;
         if links.is_empty() && nodes.is_empty() {
             return Err("the fault would affect no link or node".to_owned());
         }

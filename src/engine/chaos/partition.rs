@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::DirectedLink;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
 
 type Nodes = BTreeSet<NodeId>;
@@ -36,8 +37,8 @@ pub fn one_way(from: &Nodes, to: &Nodes) -> Cut {
 }
 
 /// Returns the links to cut so that each node reaches only its neighbours on a ring. Each of them
-/// reaches a majority, and no two reach the same one.
-pub fn rings(all: &Nodes) -> Result<Cut, String> {
+/// reaches a quorum, and no two reach the same one.
+pub fn rings(all: &Nodes, model: FaultModel) -> Result<Cut, String> {
     let ring: Vec<NodeId> = all.iter().copied().collect();
     let count = ring.len();
     if count < 4 {
@@ -46,8 +47,8 @@ pub fn rings(all: &Nodes) -> Result<Cut, String> {
              all nodes reach each other"
         ));
     }
-    // For a majority, a node needs `count / 2` others: half of them on each side.
-    let reach = (count / 2).div_ceil(2);
+    // A node is part of its own quorum. Half of the others are on each side.
+    let reach = (model.quorum(count) - 1).div_ceil(2);
     let mut cut = Cut::new();
     for (index, from) in ring.iter().enumerate() {
         for (other, to) in ring.iter().enumerate() {
@@ -116,14 +117,14 @@ mod tests {
     fn each_node_on_a_ring_reaches_a_different_majority() {
         for count in 4..=9 {
             let all = nodes(1..=count);
-            let cut = rings(&all).unwrap();
+            let cut = rings(&all, FaultModel::Crash).unwrap();
             assert!(cut.iter().all(|(from, to)| cut.contains(&(*to, *from))), "both ways");
             let seen: Vec<Nodes> = (1..=count).map(|from| sees(&cut, from, &all)).collect();
             assert!(seen.iter().all(|seen| seen.len() as u64 > count / 2), "{count}: {seen:?}");
             let all_differ = seen.iter().collect::<BTreeSet<_>>().len() == seen.len();
             assert!(all_differ, "{count}: {seen:?}");
         }
-        assert!(rings(&nodes(1..=3)).unwrap_err().contains("at least four"));
+        assert!(rings(&nodes(1..=3), FaultModel::Crash).unwrap_err().contains("at least four"));
     }
 
     #[test]

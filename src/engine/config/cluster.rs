@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::file::{ConfigError, read_toml};
 use super::{ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage};
 use super::{TlsSettings, Transport};
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, NodeId};
 
 pub(super) mod version;
@@ -170,6 +171,12 @@ impl ClusterConfig {
             supervisor: Supervision::default(),
             node: BTreeMap::new(),
         }
+    }
+
+    /// Returns the faults that the cluster's core tolerates. The supervisor, and the commands that
+    /// need no running cluster, take every quorum size from here.
+    pub fn fault_model(&self) -> FaultModel {
+        FaultModel::Crash
     }
 
     /// Reads and checks the file at `path`.

@@ -29,8 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::member_requests::is_member;
 use super::{ActiveReplica, Fatal, Output, PeerMessage, Replica};
 use crate::storage::Disk;
-use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_consensus::{Consensus, FaultModel};
 
 /// Number of hashes kept for each replica, including this one.
 const MAX_HASHES: usize = 64;
@@ -82,7 +82,13 @@ impl DivergenceDetector {
         differs && known != Some(hash)
     }
 
-    fn compare(&self, index: LogIndex, id: NodeId, voters: &BTreeSet<NodeId>) -> HashComparison {
+    fn compare(
+        &self,
+        index: LogIndex,
+        id: NodeId,
+        voters: &BTreeSet<NodeId>,
+        model: FaultModel,
+    ) -> HashComparison {
         let Some(own) = self.own.get(&index) else { return HashComparison::NotDiverged };
         let hashes = |voter: &NodeId| match *voter == id {
             true => Some(*own),
@@ -96,12 +102,12 @@ impl DivergenceDetector {
         let Some((most, count)) = counts.iter().max_by_key(|(_, count)| **count) else {
             return HashComparison::NotDiverged;
         };
-        let majority = voters.len() / 2 + 1;
+        let quorum = model.quorum(voters.len());
         let silent = voters.len() - counts.values().sum::<usize>();
-        match *count >= majority {
+        match *count >= quorum {
             true if most == own => HashComparison::NotDiverged,
             true => HashComparison::Minority { majority: *most },
-            false if count + silent < majority => HashComparison::NoMajority,
+            false if count + silent < quorum => HashComparison::NoMajority,
             false => HashComparison::NotDiverged,
         }
     }
@@ -157,7 +163,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     }
 
     fn check_divergence(&mut self, index: LogIndex) {
-        match self.divergence.compare(index, self.id, &self.configuration.voters) {
+        match self.divergence.compare(index, self.id, &self.configuration.voters, C::FAULT_MODEL) {
             HashComparison::NotDiverged => {}
             HashComparison::Minority { majority } => {
                 let own = self.divergence.own.get(&index).copied().unwrap_or_default();
@@ -189,7 +195,7 @@ mod tests {
             hash.map(|hash| detector.record(NodeId(position as u64 + 2), index, hash));
         }
         let voters = (1..=others.len() as u64 + 1).map(NodeId).collect();
-        detector.compare(index, NodeId(1), &voters)
+        detector.compare(index, NodeId(1), &voters, FaultModel::Crash)
     }
 
     #[test]
@@ -215,7 +221,7 @@ mod tests {
         detector.own.insert(index, 1);
         detector.record(NodeId(2), index, 2);
         let voters = [NodeId(2)].into();
-        let verdict = detector.compare(index, NodeId(1), &voters);
+        let verdict = detector.compare(index, NodeId(1), &voters, FaultModel::Crash);
         assert_eq!(verdict, HashComparison::Minority { majority: 2 });
     }
 

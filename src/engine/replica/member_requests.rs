@@ -49,7 +49,9 @@ use crate::kv::cluster_info::{ClusterInfo, Member};
 use crate::kv::{Command, Operation};
 use crate::storage::Disk;
 use kvraft_consensus::types::{Instant, NodeId, RequestId};
-use kvraft_consensus::{Configuration, Consensus, Input, MembershipChange, Proposal, Refusal};
+use kvraft_consensus::{
+    Configuration, Consensus, FaultModel, Input, MembershipChange, Proposal, Refusal,
+};
 
 /// Change of membership that an etcd client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -162,6 +164,7 @@ pub(super) fn is_member(configuration: &Configuration, node: NodeId) -> bool {
 struct LeaderView<'a> {
     now: Instant,
     own: NodeId,
+    model: FaultModel,
     configuration: &'a Configuration,
     cluster_info: &'a ClusterInfo,
     reach: &'a BTreeMap<NodeId, Reachability>,
@@ -209,10 +212,10 @@ impl LeaderView<'_> {
         id == self.own || (self.is_reachable(id) && self.reach.get(&id).is_some_and(long))
     }
 
-    /// True if the started members of `voters`, and `more` others, are a majority of `all`.
+    /// True if the started members of `voters`, and `more` others, are a quorum of `all`.
     fn has_started(&self, voters: &BTreeSet<NodeId>, more: usize, all: usize) -> bool {
         let started = voters.iter().filter(|id| self.is_started(**id)).count();
-        started + more > all / 2
+        self.model.is_quorum(started + more, all)
     }
 
     fn address_of(&self, id: NodeId) -> Option<&String> {
@@ -247,11 +250,11 @@ impl LeaderView<'_> {
         }
     }
 
-    /// True if the reachable voters are a majority even if a new voter never starts. A cluster of
+    /// True if the reachable voters are a quorum even if a new voter never starts. A cluster of
     /// one may always add a second member, because no other member could.
     fn tolerates_new_voter(&self, voters: &BTreeSet<NodeId>) -> bool {
         let healthy = voters.iter().filter(|id| self.is_healthy(**id)).count();
-        voters.len() == 1 || healthy > voters.len().div_ceil(2)
+        voters.len() == 1 || self.model.is_quorum(healthy, voters.len() + 1)
     }
 
     fn plan_addition(&self, address: &str, learner: bool) -> Result<ChangePlan, MemberRefusal> {
@@ -317,7 +320,7 @@ impl LeaderView<'_> {
         }
         let healthy = voters.iter().filter(|id| self.is_healthy(**id)).count()
             + usize::from(self.is_healthy(node));
-        if healthy.saturating_sub(1) < 1 + (all - 1) / 2 {
+        if !self.model.is_quorum(healthy.saturating_sub(1), all - 1) {
             return Err(MemberRefusal::Unhealthy);
         }
         Ok(plan)
@@ -356,6 +359,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         let view = LeaderView {
             now,
             own: self.id,
+            model: C::FAULT_MODEL,
             configuration: &self.configuration,
             cluster_info: self.machine.cluster_info(),
             reach: &self.membership.reach,

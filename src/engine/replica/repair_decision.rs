@@ -80,7 +80,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             .flat_map(|it| &it.members() - &it.learners)
             .filter(|id| *id != self.id)
             .collect();
-        let peers = Peers { voters, possible_leaders, ahead: &self.ahead };
+        let quorum = C::FAULT_MODEL.quorum(voters.len());
+        let peers = Peers { voters, quorum, possible_leaders, ahead: &self.ahead };
         gap.decide(&peers, &self.replies)
     }
 }
@@ -88,6 +89,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 /// Nodes whose answers count.
 struct Peers<'a> {
     voters: &'a BTreeSet<NodeId>,
+    /// Number of voters that must agree.
+    quorum: usize,
     /// Other nodes that may have received an acknowledgement of the entry as leaders.
     possible_leaders: BTreeSet<NodeId>,
     /// Nodes that no longer follow any leader with an entry in this log.
@@ -112,7 +115,7 @@ struct Gap {
 impl Gap {
     fn decide(
         &self,
-        Peers { voters, possible_leaders, ahead }: &Peers<'_>,
+        Peers { voters, quorum, possible_leaders, ahead }: &Peers<'_>,
         replies: &Replies,
     ) -> RepairAction {
         let mut lacking = BTreeSet::new();
@@ -134,7 +137,6 @@ impl Gap {
                 Some(RepairVerdict::CannotTell { .. }) | None => {}
             }
         }
-        let majority = voters.len() / 2 + 1;
         let is_safe = |entry: &&Entry| {
             let holders = &holders[&entry.term];
             let has_no_rival = possible_leaders.is_subset(&(holders | &lacking));
@@ -142,14 +144,14 @@ impl Gap {
                 || entry.term == *self.terms.end()
                 || has_no_rival && self.is_continued(holders, replies);
             self.committed_term == Some(entry.term)
-                || is_certain && voters.intersection(holders).count() >= majority
+                || is_certain && voters.intersection(holders).count() >= *quorum
         };
         if let Some(entry) = fitting.into_iter().find(is_safe) {
             return RepairAction::Repair(entry.clone());
         }
         let no_leader_has_it = possible_leaders.is_subset(&lacking);
         lacking.retain(|id| voters.contains(id) && (no_leader_has_it || ahead.contains(id)));
-        match lacking.len() >= majority && !self.is_founding {
+        match lacking.len() >= *quorum && !self.is_founding {
             true => RepairAction::Truncate,
             false => RepairAction::Wait,
         }
@@ -224,7 +226,7 @@ mod tests {
     fn decide(gap: &Gap, count: u64, previous: RepairVerdict, term: u64) -> RepairAction {
         let replies = [(9, previous), (10, RepairVerdict::Entry(entry(10, term)))]
             .map(|it| (LogIndex(it.0), (1..=count).map(|id| (NodeId(id), it.1.clone())).collect()));
-        let peers = Peers { voters: &ids(5), possible_leaders: ids(4), ahead: &ids(4) };
+        let peers = Peers { voters: &ids(5), quorum: 3, possible_leaders: ids(4), ahead: &ids(4) };
         gap.decide(&peers, &replies.into())
     }
 
@@ -257,7 +259,8 @@ mod tests {
                 let verdict = |id| (id, RepairVerdict::Entry(it.clone()));
                 (it.index, ids(4).into_iter().map(verdict).collect())
             });
-            let peers = Peers { voters: &ids(5), possible_leaders: ids(4), ahead: &ids(0) };
+            let peers =
+                Peers { voters: &ids(5), quorum: 3, possible_leaders: ids(4), ahead: &ids(0) };
             assert_eq!(GAP.decide(&peers, &replies.into()), action);
         }
     }
@@ -274,7 +277,8 @@ mod tests {
     fn an_entry_stays_while_a_leader_may_still_commit_it() {
         for (lacking, ahead, action) in [(3, 2, Wait), (3, 3, Truncate), (4, 0, Truncate)] {
             let replies = ids(lacking).into_iter().map(|id| (id, RepairVerdict::Lacks)).collect();
-            let peers = Peers { voters: &ids(5), possible_leaders: ids(4), ahead: &ids(ahead) };
+            let peers =
+                Peers { voters: &ids(5), quorum: 3, possible_leaders: ids(4), ahead: &ids(ahead) };
             assert_eq!(GAP.decide(&peers, &[(GAP.index, replies)].into()), action);
         }
     }

@@ -6,6 +6,8 @@ use super::{RESTART_DELAY, SimScenarioRunner};
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_engine::chaos::{NodeFault, NodeSelector};
 use kvraft_scenario::action::{AdminStep, StepAction};
@@ -41,11 +43,11 @@ impl Simulation {
     ) -> Result<Option<String>, PropertyViolation> {
         let view = self.view();
         let indexes = |whos: &[NodeSelector]| -> Result<Vec<usize>, String> {
-            let nodes = view.resolve_all(whos)?;
+            let nodes = view.select(whos, Raft::FAULT_MODEL)?;
             Ok(nodes.into_iter().map(|id| (id.0 - 1) as usize).collect())
         };
         let one = |who: NodeSelector| -> Result<NodeId, String> {
-            let nodes = view.resolve_all(&[who])?;
+            let nodes = view.select(&[who], Raft::FAULT_MODEL)?;
             nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
         };
         let (leader, due) = (view.leader, self.now);

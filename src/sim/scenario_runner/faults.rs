@@ -13,6 +13,8 @@ use super::{RESTART_DELAY, SimScenarioRunner, millis};
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
 use kvraft_engine::link::Policy;
@@ -103,7 +105,8 @@ impl Simulation {
             by: runner.scenario.name.clone(),
             blind: false,
         };
-        let fault = match injection.begin(FaultId(runner.faults), &self.view(), millis(self.now)) {
+        let (id, view) = (FaultId(runner.faults), self.view());
+        let fault = match injection.start(id, &view, Raft::FAULT_MODEL, millis(self.now)) {
             Ok(fault) => fault,
             Err(why) => return Ok(Some(why)),
         };

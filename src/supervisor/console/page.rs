@@ -22,8 +22,8 @@ pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
     files! { path,
         STYLE: "console.css";
         SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "dom.js" "links.js"
-                "messages.js" "model.js" "net.js" "panels.js" "ring.js" "state_diff.js"
-                "steps.js" "timeline.js";
+                "messages.js" "model.js" "net.js" "panels.js" "quorum.js" "ring.js"
+                "state_diff.js" "steps.js" "timeline.js";
     }
 }
 

@@ -50,6 +50,8 @@ struct StateUpdate {
     /// Unix time in milliseconds.
     now: u64,
     cluster: ClusterStatus,
+    /// Size of a quorum, by number of voters.
+    quorums: Vec<usize>,
     /// Active faults.
     faults: Vec<WithText<Fault>>,
     /// Recently ended faults.
@@ -145,7 +147,12 @@ async fn send(states: Rc<StatePublisher>, frames: mpsc::Sender<Bytes>) {
 fn state(supervisor: &Supervisor) -> StateUpdate {
     let faults = supervisor.faults().iter().map(Fault::shown).map(WithText::from).collect();
     let ended = supervisor.inner.borrow().ended.iter().cloned().map(WithText::from).collect();
-    StateUpdate { now: unix_millis(), cluster: supervisor.status(), faults, ended }
+    let (cluster, model) = (supervisor.status(), supervisor.config.fault_model());
+    // A client of the etcd API can add voters that the supervisor does not run.
+    let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
+    let most = voters.fold(cluster.nodes.len(), usize::max);
+    let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
+    StateUpdate { now: unix_millis(), cluster, quorums, faults, ended }
 }
 
 fn frame(name: &str, data: &impl Serialize) -> Bytes {

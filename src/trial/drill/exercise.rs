@@ -149,6 +149,7 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_consensus::FaultModel;
     use kvraft_consensus::types::NodeId;
     use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
@@ -167,7 +168,7 @@ mod tests {
             let by = "a drill".to_owned();
             let injection =
                 Injection { wish: spec, flap: None, duration_millis: None, by, blind: true };
-            let fault = injection.begin(FaultId(1), &view, 0).unwrap();
+            let fault = injection.start(FaultId(1), &view, FaultModel::Crash, 0).unwrap();
             let shown = fault.shown();
             assert_eq!(shown.to_string(), "something");
             assert!(shown.links.is_empty() && shown.nodes.is_empty() && shown.policy.is_empty());

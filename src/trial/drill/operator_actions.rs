@@ -59,6 +59,7 @@ fn is_healed(event: &Event, id: FaultId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_consensus::FaultModel;
     use kvraft_engine::chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
 
     fn fault() -> Fault {
@@ -72,7 +73,7 @@ mod tests {
         };
         let all = [1, 2, 3].map(NodeId).into();
         let view = ClusterView { all, leader: Some(NodeId(2)), ..ClusterView::default() };
-        injection.begin(FaultId(7), &view, 0).unwrap()
+        injection.start(FaultId(7), &view, FaultModel::Crash, 0).unwrap()
     }
 
     fn event(node: u64, kind: &str, detail: &str) -> Event {

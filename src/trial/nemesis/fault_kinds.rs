@@ -259,6 +259,7 @@ fn corrupt(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_consensus::FaultModel;
     use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
     #[test]
@@ -279,7 +280,8 @@ mod tests {
                         let by = "a test".to_owned();
                         let injection =
                             Injection { wish: spec, flap, duration_millis, by, blind: false };
-                        let begun = injection.clone().begin(FaultId(1), &view, 0);
+                        let begun =
+                            injection.clone().start(FaultId(1), &view, FaultModel::Crash, 0);
                         assert!(begun.is_ok(), "{}: {injection:?}: {begun:?}", kind.name);
                     }
                 }

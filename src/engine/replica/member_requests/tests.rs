@@ -55,6 +55,7 @@ impl Fixture {
 
     fn plan(&self, request: &MemberRequest) -> Result<ChangePlan, MemberRefusal> {
         let view = LeaderView {
+            model: FaultModel::Crash,
             now: self.now,
             own: NodeId(1),
             configuration: &self.configuration,

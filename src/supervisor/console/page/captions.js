@@ -2,6 +2,7 @@
 // that explains it. The chapters are modules: `cargo doc` has their text.
 
 import { count, make, setAttributes, setHidden, setText } from "./dom.js";
+import { quorumOf } from "./quorum.js";
 
 const COURSE = "kvraft::consensus::raft";
 
@@ -60,7 +61,7 @@ export const EVENTS = {
 const STATE_CAPTIONS = [
   ["Election", ({ leader, nodes }) => {
     if (leader !== null) return null;
-    const majority = Math.floor(nodes.length / 2) + 1;
+    const majority = quorumOf(nodes.length);
     return `Without a leader, no write is acknowledged: ${majority} of ${nodes.length} nodes ` +
       "must reach each other to elect one.";
   }],

@@ -6,6 +6,7 @@ import { byId, clock, setAttribute, setHidden, setText } from "./dom.js";
 import { Rates, isSlow, phaseOf, viewOf } from "./model.js";
 import { follow, takeToken, throughput } from "./net.js";
 import { Panels } from "./panels.js";
+import { setQuorums } from "./quorum.js";
 import { Ring } from "./ring.js";
 import { Steps } from "./steps.js";
 import { Timeline } from "./timeline.js";
@@ -46,6 +47,7 @@ class Page {
   take(state) {
     const before = this.state;
     this.state = state;
+    setQuorums(state.quorums);
     this.arrived = performance.now();
     this.rates.observe(state.cluster.nodes);
     this.steps.take(state);

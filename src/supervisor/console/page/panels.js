@@ -5,6 +5,7 @@ import { EVENTS, chapterLabel, setChapter, stateCaption } from "./captions.js";
 import { Keyed, byId, clock, count, make, setAttribute, setClass, setHidden, setText, span }
   from "./dom.js";
 import { phaseOf } from "./model.js";
+import { quorumOf } from "./quorum.js";
 
 // Time for which the caption explains an event. Then it returns to the ongoing condition.
 const NEWS = 8000;
@@ -120,7 +121,7 @@ function health({ leader, nodes }) {
   const members = nodes.filter((node) => node.standing !== "joining");
   const ready = members.filter(isReady).length;
   const voters = find(leader)?.report?.voters ?? members.map((node) => node.node);
-  const serves = voters.filter((id) => isReady(find(id))).length > voters.length / 2;
+  const serves = voters.filter((id) => isReady(find(id))).length >= quorumOf(voters.length);
   if (!serves || !isReady(find(leader))) return "not ready";
   return ready === members.length ? "ready" : `degraded: ${ready} of ${members.length}`;
 }

@@ -6,6 +6,8 @@
 // restart there is nothing to compare. Bookkeeping, such as a refused vote or a round of
 // heartbeats, is omitted.
 
+import { quorumOf } from "./quorum.js";
+
 // Returns the steps from one `cluster` to the next, oldest first, as `{kind, chapter, words}`.
 export function stepsBetween(before, after) {
   const nodes = after.nodes.flatMap((node) => {
@@ -22,7 +24,7 @@ function leadership(nodes) {
   const leader = leads.sort((a, b) => b.is.term - a.is.term)[0];
   if (!leader) return null;
   const { voters } = leader.is;
-  return { ...leader, voters, majority: Math.floor(voters.length / 2) + 1 };
+  return { ...leader, voters, majority: quorumOf(voters.length) };
 }
 
 const step = (kind, chapter, words) => ({ kind, chapter, words });
