@@ -1,7 +1,8 @@
 //! The module paths and names of the released library.
 //!
 //! Each module re-exports its counterpart in a member crate and adds the former names of renamed
-//! items. Renamed methods have forwarders in each crate's `deprecated.rs`.
+//! items. Renamed methods have forwarders in each crate's `deprecated.rs`. Items that are generic
+//! over the consensus core are fixed to Raft here.
 //!
 //! Why this file is long: it is one table.
 
@@ -218,13 +219,17 @@ pub mod node {
     }
 
     pub mod event_loop {
+        use crate::consensus::raft::Raft;
         pub use kvraft_node::event_loop::*;
         pub use kvraft_node::event_loop::{DiskWaker as DiskBell, log_throttle as complaints};
+        pub type EventLoop<D> = kvraft_node::event_loop::EventLoop<Raft, D>;
     }
 
     pub mod grpc_backend {
-        pub use kvraft_node::grpc_backend::WatchSource as Changes;
-        pub use kvraft_node::grpc_backend::*;
+        use crate::consensus::raft::Raft;
+        pub type GrpcBackend<D> = kvraft_node::grpc_backend::GrpcBackend<Raft, D>;
+        pub type WatchSource<D> = kvraft_node::grpc_backend::WatchSource<Raft, D>;
+        pub type Changes<D> = kvraft_node::grpc_backend::WatchSource<Raft, D>;
     }
 
     pub mod in_flight {
@@ -236,16 +241,21 @@ pub mod node {
     }
 
     pub mod metrics {
+        use crate::consensus::raft::Raft;
         pub use kvraft_node::metrics::*;
         pub use kvraft_node::metrics::{
-            LeaseMetrics as LeaseFigures, MetricSources as Seen, ReplicaMetrics as NodeFigures,
+            LeaseMetrics as LeaseFigures, ReplicaMetrics as NodeFigures,
             SnapshotMetrics as SnapshotFigures,
         };
+        pub type MetricSources<'a> = kvraft_node::metrics::MetricSources<'a, Raft>;
+        pub type Seen<'a> = kvraft_node::metrics::MetricSources<'a, Raft>;
     }
 
     pub mod peer_server {
+        use crate::consensus::raft::Raft;
         pub use kvraft_node::peer_server::ReceivedTraffic as Received;
         pub use kvraft_node::peer_server::*;
+        pub type PeerServer = kvraft_node::peer_server::PeerServer<Raft>;
     }
 
     pub mod read_batcher {
@@ -260,11 +270,15 @@ pub mod node {
     }
 
     pub mod send_queue {
+        use crate::consensus::raft::Raft;
         pub use kvraft_node::send_queue::*;
-        pub use kvraft_node::send_queue::{
-            BatchLimits as Take, OutgoingBatch as Taken, QueuedMessage as Measured,
-            SendQueue as Outgoing, SendQueueLimits as OutgoingLimits,
-        };
+        pub use kvraft_node::send_queue::{BatchLimits as Take, SendQueueLimits as OutgoingLimits};
+        pub type OutgoingBatch = kvraft_node::send_queue::OutgoingBatch<Raft>;
+        pub type QueuedMessage = kvraft_node::send_queue::QueuedMessage<Raft>;
+        pub type SendQueue = kvraft_node::send_queue::SendQueue<Raft>;
+        pub type Taken = kvraft_node::send_queue::OutgoingBatch<Raft>;
+        pub type Measured = kvraft_node::send_queue::QueuedMessage<Raft>;
+        pub type Outgoing = kvraft_node::send_queue::SendQueue<Raft>;
     }
 
     pub mod shutdown {
@@ -278,15 +292,29 @@ pub mod node {
     }
 
     pub mod sender {
+        use crate::consensus::raft::Raft;
         pub use kvraft_node::deprecated::Sender;
         pub use kvraft_node::sender::*;
+        pub type PeerLink = kvraft_node::sender::PeerLink<Raft>;
+        pub type PeerSender = kvraft_node::sender::PeerSender<Raft>;
     }
 
     pub mod status {
+        use crate::consensus::raft::Raft;
         #[allow(deprecated)]
         pub use kvraft_node::deprecated::readiness;
-        pub use kvraft_node::status::NodeView as Window;
-        pub use kvraft_node::status::*;
+        pub type NodeView<D> = kvraft_node::status::NodeView<Raft, D>;
+        pub type Window<D> = kvraft_node::status::NodeView<Raft, D>;
+    }
+
+    pub mod inbox {
+        use crate::consensus::raft::Raft;
+        pub type Inbox = kvraft_node::inbox::Inbox<Raft>;
+    }
+
+    pub mod peers {
+        use crate::consensus::raft::Raft;
+        pub type Peers = kvraft_node::peers::Peers<Raft>;
     }
 }
 
@@ -425,14 +453,41 @@ pub mod retention {
 
 pub mod rpc {
     pub use self::client_messages as client;
+    pub use self::peer_messages as peer;
     pub use kvraft_api::rpc::*;
-    pub use kvraft_api::rpc::{
-        ConnectionDriver as Served, LogThrottle as Seldom, peer_messages as peer,
-    };
+    pub use kvraft_api::rpc::{ConnectionDriver as Served, LogThrottle as Seldom};
 
     pub mod client_messages {
         pub use kvraft_api::rpc::client_messages::ReceivedRequest as Asked;
         pub use kvraft_api::rpc::client_messages::*;
+    }
+
+    pub mod peer_messages {
+        use crate::consensus::raft::{Message, Raft};
+        use crate::types::{ClusterId, NodeId};
+        use kvraft_api::rpc::peer_messages as generic;
+        pub use kvraft_api::rpc::peer_messages::*;
+        use kvraft_engine::codec::CodecError;
+        use kvraft_engine::replica::PeerMessage;
+        use kvraft_schema::peer_capnp::batch;
+
+        pub type Batch = generic::Batch<Raft>;
+
+        pub fn size(message: &PeerMessage<Message>) -> usize {
+            generic::size::<Raft>(message)
+        }
+
+        pub fn write_batch<'m>(
+            route: (ClusterId, NodeId, NodeId),
+            messages: impl ExactSizeIterator<Item = &'m PeerMessage<Message>>,
+            batch: batch::Builder<'_>,
+        ) {
+            generic::write_batch::<Raft>(route, messages, batch);
+        }
+
+        pub fn read_batch(batch: batch::Reader<'_>) -> Result<Batch, CodecError> {
+            generic::read_batch(batch)
+        }
     }
 }
 
@@ -663,8 +718,44 @@ pub mod supervisor {
     }
 
     pub mod offline_log {
+        use std::path::Path;
+
+        pub use self::inspect as look;
+        use crate::consensus::raft::Raft;
+        use crate::consensus::{Configuration, SnapshotMetadata};
+        use crate::types::{LogIndex, Term};
+        use bytes::Bytes;
+        use kvraft_engine::kv::StateMachine;
+        use kvraft_engine::storage::Identity;
+        use kvraft_supervisor::hard_state_format::HardStateFormat;
+        use kvraft_supervisor::offline_log as generic;
+        pub use kvraft_supervisor::offline_log::LogSummary as Held;
         pub use kvraft_supervisor::offline_log::*;
-        pub use kvraft_supervisor::offline_log::{LogSummary as Held, inspect as look};
+
+        const FORMAT: HardStateFormat = HardStateFormat::of::<Raft>();
+
+        pub fn inspect(directory: &Path, identity: Identity) -> Result<LogSummary, OfflineError> {
+            generic::inspect(directory, identity, FORMAT)
+        }
+
+        pub fn append_configuration(
+            directory: &Path,
+            identity: Identity,
+            configuration: Configuration,
+            term: Term,
+        ) -> Result<LogIndex, OfflineError> {
+            generic::append_configuration(directory, identity, FORMAT, configuration, term)
+        }
+
+        pub fn seed(
+            directory: &Path,
+            identity: Identity,
+            segment_bytes: u64,
+            mark: &SnapshotMetadata,
+            parts: &mut dyn FnMut() -> Result<Option<Bytes>, String>,
+        ) -> Result<StateMachine, OfflineError> {
+            generic::seed(directory, identity, FORMAT, segment_bytes, mark, parts)
+        }
     }
 
     pub mod recover {

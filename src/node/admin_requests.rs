@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use super::inbox::Inbox;
+use super::inbox::{Arrival, Arrivals, Inbox};
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::RequestId;
-use kvraft_engine::replica::{AdminRequest, AdminResult, Event};
+use kvraft_engine::replica::{AdminRequest, AdminResult};
 
 /// Maximum number of requests in progress.
 const MAX_ADMIN_REQUESTS: usize = 64;
@@ -32,7 +33,7 @@ const ADMIN_ID_BIT: u64 = 1 << 63;
 /// Admin requests in progress.
 #[derive(Debug)]
 pub struct InFlightAdminRequests {
-    inbox: Rc<Inbox>,
+    inbox: Rc<Arrivals>,
     waiting: RefCell<BTreeMap<RequestId, oneshot::Sender<AdminResult>>>,
     next: Cell<u64>,
     closed: Cell<bool>,
@@ -40,9 +41,9 @@ pub struct InFlightAdminRequests {
 
 impl InFlightAdminRequests {
     /// Creates a table that passes requests to `inbox`.
-    pub fn new(inbox: Rc<Inbox>) -> InFlightAdminRequests {
+    pub fn new<C: WireFormat>(inbox: Rc<Inbox<C>>) -> InFlightAdminRequests {
         InFlightAdminRequests {
-            inbox,
+            inbox: inbox.arrivals(),
             waiting: RefCell::default(),
             next: Cell::new(0),
             closed: Cell::new(false),
@@ -69,7 +70,7 @@ impl InFlightAdminRequests {
         let ticket = RequestId(ADMIN_ID_BIT | self.next.get());
         let (answer, waiting) = oneshot::channel();
         self.waiting.borrow_mut().insert(ticket, answer);
-        self.inbox.push(Event::Order { ticket, order, timeout });
+        self.inbox.push(Arrival::Order { ticket, order, timeout });
         match tokio::time::timeout(timeout + GRACE, waiting).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => AdminResult::Unknown("this node stopped during the request".into()),
@@ -93,13 +94,15 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use kvraft_consensus::raft::Raft;
+    use kvraft_engine::replica::Event;
 
-    fn fixture() -> (Rc<Inbox>, InFlightAdminRequests) {
-        let inbox = Rc::new(Inbox::default());
+    fn fixture() -> (Rc<Inbox<Raft>>, InFlightAdminRequests) {
+        let inbox = Rc::new(Inbox::<Raft>::default());
         (inbox.clone(), InFlightAdminRequests::new(inbox))
     }
 
-    fn ticket(inbox: &Inbox) -> RequestId {
+    fn ticket(inbox: &Inbox<Raft>) -> RequestId {
         match inbox.pop() {
             Some(Event::Order { ticket, .. }) => ticket,
             other => panic!("{other:?}"),

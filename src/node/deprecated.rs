@@ -11,16 +11,19 @@ use crate::faults::Faults;
 use crate::in_flight::ConnectionShare;
 use crate::in_flight::InFlightRequests;
 use crate::in_flight::ResponseFuture;
+use crate::metrics::NodeMetrics;
 use crate::peers::Peers;
 use crate::sender::PeerLink;
 use crate::sender::PeerSender;
-use kvraft_consensus::GroupCommit;
+use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::ClusterId;
 use kvraft_consensus::types::Instant;
 use kvraft_consensus::types::NodeId;
+use kvraft_consensus::{Consensus, GroupCommit};
 use kvraft_engine::config::Address;
 use kvraft_engine::replica::AdminRequest;
 use kvraft_engine::replica::AdminResult;
+use kvraft_engine::replica::PeerMessage;
 use kvraft_engine::replica::ReplicaStatus;
 use kvraft_engine::replica::Request;
 use kvraft_engine::replica::Response;
@@ -60,15 +63,15 @@ impl InFlightAdminRequests {
 }
 
 #[doc(hidden)]
-impl Peers {
+impl Peers<Raft> {
     #[deprecated(note = "renamed to `with_delay`")]
-    pub fn with_way(self, way: Duration) -> Peers {
+    pub fn with_way(self, way: Duration) -> Peers<Raft> {
         self.with_delay(way)
     }
 }
 
 #[doc(hidden)]
-impl PeerLink {
+impl PeerLink<Raft> {
     #[deprecated(note = "renamed to `reconnect_now`")]
     pub fn is_there(&self) {
         self.reconnect_now()
@@ -90,9 +93,26 @@ impl ClientServer {
     }
 }
 
+#[doc(hidden)]
+impl NodeMetrics {
+    #[deprecated(note = "use `count_sent`")]
+    pub fn sends(&self, message: &PeerMessage<Message>) {
+        if let PeerMessage::Consensus(message) = message {
+            self.count_sent(Raft::summarize(message));
+        }
+    }
+
+    #[deprecated(note = "use `count_received`")]
+    pub fn receives(&self, message: &PeerMessage<Message>) {
+        if let PeerMessage::Consensus(message) = message {
+            self.count_received(Raft::summarize(message));
+        }
+    }
+}
+
 /// A [`PeerSender`] for a peer with one address.
 pub struct Sender {
-    pub link: Rc<PeerLink>,
+    pub link: Rc<PeerLink<Raft>>,
     pub cluster: ClusterId,
     pub from: NodeId,
     pub to: NodeId,

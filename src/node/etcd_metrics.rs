@@ -18,6 +18,7 @@ use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
 use kvraft_api::grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
 use kvraft_api::observe::{MetricError, Registry, StaticCounters, StaticHistograms};
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::replica::ReplicaStatus;
 
@@ -150,7 +151,11 @@ impl EtcdMetrics {
     }
 
     /// Copies the values of the links to and from the other members.
-    pub fn refresh_peers(&self, peers: &Peers, received: &BTreeMap<NodeId, ReceivedTraffic>) {
+    pub fn refresh_peers<C: WireFormat>(
+        &self,
+        peers: &Peers<C>,
+        received: &BTreeMap<NodeId, ReceivedTraffic>,
+    ) {
         let series = &self.series;
         for (id, link) in peers.links() {
             let member = &[etcd_id(id)];
@@ -170,7 +175,12 @@ impl EtcdMetrics {
     }
 
     /// Copies the values that are maintained elsewhere.
-    pub fn refresh(&self, status: &ReplicaStatus, quota: Option<u64>, peers: &Peers) {
+    pub fn refresh<C: WireFormat>(
+        &self,
+        status: &ReplicaStatus,
+        quota: Option<u64>,
+        peers: &Peers<C>,
+    ) {
         let (series, core) = (&self.series, &status.consensus);
         let is_learner = core.configuration.learners.contains(&core.id);
         let gauges = [

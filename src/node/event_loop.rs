@@ -49,9 +49,9 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use kvraft_api::grpc::watch::Hub;
 use kvraft_api::rpc::LogThrottle;
-use kvraft_consensus::raft::{Message, Raft};
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::{Event, Fatal, Output, Replica};
+use kvraft_engine::replica::{Event, Fatal, Output, PeerMessage, Replica};
 use kvraft_engine::storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
@@ -101,13 +101,13 @@ impl DiskWaker {
 }
 
 /// Event loop that connects the replica with the rest of the node.
-pub struct EventLoop<D: Disk> {
-    pub replica: Rc<RefCell<Replica<Raft, D>>>,
+pub struct EventLoop<C: WireFormat, D: Disk> {
+    pub replica: Rc<RefCell<Replica<C, D>>>,
     pub clock: Clock,
-    pub inbox: Rc<Inbox>,
+    pub inbox: Rc<Inbox<C>>,
     pub desk: Rc<InFlightRequests>,
     pub operators: Rc<InFlightAdminRequests>,
-    pub peers: Rc<RefCell<Peers>>,
+    pub peers: Rc<RefCell<Peers<C>>>,
     pub disk: DiskWaker,
     pub stop: Rc<Shutdown>,
     pub metrics: Rc<NodeMetrics>,
@@ -128,7 +128,7 @@ pub fn log_throttle() -> LogThrottle {
     LogThrottle::new(LOG_INTERVAL)
 }
 
-impl<D: Disk> EventLoop<D> {
+impl<C: WireFormat, D: Disk> EventLoop<C, D> {
     /// Runs until the node is asked to stop or fails.
     pub async fn run(self) -> Result<(), Fatal> {
         let result = self.run_turns().await;
@@ -176,8 +176,8 @@ impl<D: Disk> EventLoop<D> {
         while events < MAX_EVENTS
             && let Some(event) = self.inbox.pop()
         {
-            if let Event::Peer { message, .. } = &event {
-                self.metrics.receives(message);
+            if let Event::Peer { message: PeerMessage::Consensus(message), .. } = &event {
+                self.metrics.count_received(C::summarize(message));
             }
             replica.handle(now, event);
             events += 1;
@@ -205,14 +205,16 @@ impl<D: Disk> EventLoop<D> {
         Ok(())
     }
 
-    fn dispatch_outputs(&self, outputs: Vec<Output<Message>>) {
+    fn dispatch_outputs(&self, outputs: Vec<Output<C::Message>>) {
         let now = self.clock.true_now();
         let mut peers = self.peers.borrow_mut();
         peers.release(now);
         for output in outputs {
             match output {
                 Output::Send { to, message } => {
-                    self.metrics.sends(&message);
+                    if let PeerMessage::Consensus(message) = &message {
+                        self.metrics.count_sent(C::summarize(message));
+                    }
                     peers.send(now, to, message);
                 }
                 Output::Reply { ticket, response } => self.desk.answer(ticket, response),

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -21,7 +22,10 @@ use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_api::control::unix_millis;
+use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_engine::chaos::{FaultId, FaultTable};
+use kvraft_engine::link::Policy;
 use kvraft_engine::storage::DiskFaultInjector;
 
 const LOG_TARGET: &str = "kvraft::node::faults";
@@ -32,18 +36,22 @@ pub const FAULTS_FILE: &str = "faults.json";
 /// Maximum time until a change of the calendar clock is noticed.
 const MAX_SLEEP: Duration = Duration::from_millis(500);
 
+/// Replaces the faults on the links, whichever core's messages they carry.
+type SetPolicies = Box<dyn Fn(Instant, BTreeMap<NodeId, Policy>)>;
+
 /// Injected faults of one node.
 pub struct Faults {
     table: RefCell<FaultTable>,
     /// Version of the table, assigned by the supervisor.
     version: Cell<u64>,
     changed: Notify,
-    peers: Rc<RefCell<Peers>>,
+    set_policies: SetPolicies,
     clock: Clock,
     /// Number of clock jumps that each fault has caused.
     jumps: RefCell<BTreeMap<FaultId, u64>>,
     disk: DiskFaultInjector,
-    inbox: Rc<Inbox>,
+    /// Wakes the event loop.
+    bell: Arc<Notify>,
 }
 
 /// Reason why `faults.json` is unusable. The node must not start without its faults.
@@ -71,12 +79,12 @@ pub fn read_table(directory: &Path) -> Result<FaultTable, FaultsError> {
 
 impl Faults {
     /// Creates the faults of a node and applies `table`.
-    pub fn new(
+    pub fn new<C: WireFormat>(
         table: FaultTable,
-        peers: Rc<RefCell<Peers>>,
+        peers: Rc<RefCell<Peers<C>>>,
         clock: Clock,
         disk: DiskFaultInjector,
-        inbox: Rc<Inbox>,
+        inbox: Rc<Inbox<C>>,
     ) -> Rc<Faults> {
         // The clock has just started without the earlier jumps, and need not repeat them.
         let mut jumps = BTreeMap::new();
@@ -87,9 +95,9 @@ impl Faults {
             version: Cell::new(table.version),
             table: RefCell::new(table),
             changed: Notify::new(),
-            peers,
+            set_policies: Box::new(move |now, all| peers.borrow_mut().set_policies(now, all)),
             clock,
-            inbox,
+            bell: inbox.bell().clone(),
         };
         let active = faults.active_count();
         if active > 0 {
@@ -153,9 +161,9 @@ impl Faults {
         let to = table.affected_peers();
         let policies = to.into_iter().map(|to| (to, table.policy(to, now)));
         let policies = policies.filter(|(_, policy)| !policy.is_empty()).collect();
-        self.peers.borrow_mut().set_policies(self.clock.true_now(), policies);
+        (self.set_policies)(self.clock.true_now(), policies);
         // Messages that a fault held back may be due, and the clock or the links may have new
         // deadlines. So the event loop must run and reset its timer.
-        self.inbox.bell().notify_one();
+        self.bell.notify_one();
     }
 }

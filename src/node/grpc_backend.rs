@@ -27,6 +27,7 @@ use kvraft_api::grpc::{Backend, Identity, SnapshotBytes};
 #[cfg(feature = "otel")]
 use kvraft_api::observe::trace;
 use kvraft_api::rpc::LogThrottle;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
 use kvraft_engine::kv::{Answer, Query, StateMachine};
 use kvraft_engine::quota::Quota;
@@ -38,11 +39,11 @@ use kvraft_engine::storage::Disk;
 const LOG_TARGET: &str = "kvraft::node::grpc_backend";
 
 /// Backend of one connection.
-pub struct GrpcBackend<D: Disk> {
+pub struct GrpcBackend<C: WireFormat, D: Disk> {
     pub desk: Rc<InFlightRequests>,
     pub share: Rc<ConnectionShare>,
     pub reads: Rc<ReadBatcher>,
-    pub window: Rc<NodeView<D>>,
+    pub window: Rc<NodeView<C, D>>,
     pub operators: Rc<InFlightAdminRequests>,
     pub metrics: Rc<ClientMetrics>,
     pub identity: Rc<Identity>,
@@ -51,7 +52,7 @@ pub struct GrpcBackend<D: Disk> {
     pub complaint: Rc<LogThrottle>,
 }
 
-impl<D: Disk + 'static> Backend for GrpcBackend<D> {
+impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
         let began = Instant::now();
         let kind = RequestKind::of(&request);
@@ -193,20 +194,20 @@ fn log_timeout(response: &Response, throttle: &LogThrottle) {
 }
 
 /// State for the requests of clients. Unlike watches, they must not see that of a failed replica.
-pub(crate) struct ServedState<D: Disk>(pub Rc<NodeView<D>>);
+pub(crate) struct ServedState<C: WireFormat, D: Disk>(pub Rc<NodeView<C, D>>);
 
-impl<D: Disk> Source for ServedState<D> {
+impl<C: WireFormat, D: Disk> Source for ServedState<C, D> {
     fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
         self.0.replica.borrow().with_state(look);
     }
 }
 
 /// Source of the changes that watches report.
-pub struct WatchSource<D: Disk> {
-    pub window: Rc<NodeView<D>>,
+pub struct WatchSource<C: WireFormat, D: Disk> {
+    pub window: Rc<NodeView<C, D>>,
 }
 
-impl<D: Disk> Source for WatchSource<D> {
+impl<C: WireFormat, D: Disk> Source for WatchSource<C, D> {
     fn look(&self, look: &mut dyn FnMut(&StateMachine)) {
         if let Some(machine) = self.window.replica.borrow().state() {
             look(machine);

@@ -23,11 +23,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::inbox::Inbox;
+use super::inbox::{Arrival, Arrivals, Inbox};
 use kvraft_api::observe::trace;
 use kvraft_api::rpc::client_messages::request_size;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::{RequestId, TraceContext};
-use kvraft_engine::replica::{Event, RefusalReason, Request, Response};
+use kvraft_engine::replica::{RefusalReason, Request, Response};
 
 mod write_gate;
 
@@ -64,7 +65,7 @@ enum Slot {
 /// Clients' requests in flight, and the limits for them.
 #[derive(Debug)]
 pub struct InFlightRequests {
-    inbox: Rc<Inbox>,
+    inbox: Rc<Arrivals>,
     limits: InFlightLimits,
     slots: RefCell<Vec<(u32, Slot)>>,
     free: RefCell<Vec<u32>>,
@@ -82,9 +83,9 @@ pub struct ConnectionShare {
 
 impl InFlightRequests {
     /// Creates a table that passes requests to `inbox`.
-    pub fn new(inbox: Rc<Inbox>, limits: InFlightLimits) -> InFlightRequests {
+    pub fn new<C: WireFormat>(inbox: Rc<Inbox<C>>, limits: InFlightLimits) -> InFlightRequests {
         InFlightRequests {
-            inbox,
+            inbox: inbox.arrivals(),
             limits,
             slots: RefCell::default(),
             free: RefCell::default(),
@@ -163,7 +164,7 @@ impl InFlightRequests {
         trace: Option<TraceContext>,
     ) -> RequestId {
         let ticket = self.open_slot();
-        self.inbox.push(Event::Client { ticket, request, timeout, trace });
+        self.inbox.push(Arrival::Client { ticket, request, timeout, trace });
         ticket
     }
 
@@ -212,7 +213,7 @@ impl InFlightRequests {
         let slot = std::mem::replace(&mut self.slots.borrow_mut()[index(ticket)].1, Slot::Free);
         self.free.borrow_mut().push(index(ticket) as u32);
         if matches!(slot, Slot::Waiting(_)) {
-            self.inbox.push(Event::Forget { ticket });
+            self.inbox.push(Arrival::Forget { ticket });
         }
     }
 }

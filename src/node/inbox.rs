@@ -7,50 +7,104 @@
 //! ([`InFlightRequests`](super::in_flight::InFlightRequests)). Messages from peers are counted in
 //! bytes. Above the limit, [`Inbox::room`] makes a `deliver` call wait, and its sender limits the
 //! number of calls in flight.
+//!
+//! Requests enter through a queue that does not depend on the core, so that the servers of clients
+//! and operators are compiled only once.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use kvraft_api::rpc::peer_messages;
-use kvraft_consensus::raft::Message;
-use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::{Event, PeerMessage};
+use kvraft_api::rpc::peer_messages::{self, WireFormat};
+use kvraft_consensus::types::{NodeId, RequestId, TraceContext};
+use kvraft_engine::replica::{AdminRequest, Event, PeerMessage, Request};
 
 /// Maximum size in bytes of the waiting messages from peers.
 const MAX_PEER_BYTES: usize = 16 << 20;
 
-/// Events that wait for the replica.
+/// Waiting event. The variants other than `Other` are those of [`Event`].
+#[derive(Debug)]
+pub(crate) enum Arrival {
+    Client {
+        ticket: RequestId,
+        request: Request,
+        timeout: Duration,
+        trace: Option<TraceContext>,
+    },
+    Forget {
+        ticket: RequestId,
+    },
+    Order {
+        ticket: RequestId,
+        order: AdminRequest,
+        timeout: Duration,
+    },
+    /// Place of the next event whose type depends on the core.
+    Other,
+}
+
+/// All waiting events, in the order of their arrival.
 #[derive(Debug, Default)]
-pub struct Inbox {
-    events: RefCell<VecDeque<Event<Message>>>,
-    peer_bytes: Cell<usize>,
-    emptied: Notify,
+pub(crate) struct Arrivals {
+    queue: RefCell<VecDeque<Arrival>>,
     /// Shared with other threads, including the disk's.
     notify: Arc<Notify>,
 }
 
-impl Inbox {
+impl Arrivals {
+    /// Adds an event and wakes the event loop.
+    pub(crate) fn push(&self, arrival: Arrival) {
+        self.queue.borrow_mut().push_back(arrival);
+        self.notify.notify_one();
+    }
+}
+
+/// Events that wait for the replica.
+#[derive(Debug)]
+pub struct Inbox<C: WireFormat> {
+    arrivals: Rc<Arrivals>,
+    /// One event for each [`Arrival::Other`].
+    others: RefCell<VecDeque<Event<C::Message>>>,
+    peer_bytes: Cell<usize>,
+    emptied: Notify,
+}
+
+impl<C: WireFormat> Default for Inbox<C> {
+    fn default() -> Inbox<C> {
+        let (arrivals, others, peer_bytes, emptied) = Default::default();
+        Inbox { arrivals, others, peer_bytes, emptied }
+    }
+}
+
+impl<C: WireFormat> Inbox<C> {
     /// Returns the signal that wakes the event loop.
     pub fn bell(&self) -> &Arc<Notify> {
-        &self.notify
+        &self.arrivals.notify
+    }
+
+    /// Returns the queue for the requests of clients and operators.
+    pub(crate) fn arrivals(&self) -> Rc<Arrivals> {
+        self.arrivals.clone()
     }
 
     /// Adds an event.
-    pub fn push(&self, event: Event<Message>) {
-        self.events.borrow_mut().push_back(event);
-        self.notify.notify_one();
+    pub fn push(&self, event: Event<C::Message>) {
+        self.others.borrow_mut().push_back(event);
+        self.arrivals.push(Arrival::Other);
     }
 
     /// Adds the messages that a peer has delivered. Returns their approximate size in bytes.
-    pub fn deliver(&self, from: NodeId, messages: Vec<PeerMessage<Message>>) -> usize {
-        let bytes: usize = messages.iter().map(peer_messages::size).sum();
+    pub fn deliver(&self, from: NodeId, messages: Vec<PeerMessage<C::Message>>) -> usize {
+        let bytes: usize = messages.iter().map(peer_messages::size::<C>).sum();
         self.peer_bytes.set(self.peer_bytes.get() + bytes);
+        self.arrivals.queue.borrow_mut().extend(messages.iter().map(|_| Arrival::Other));
         let messages = messages.into_iter().map(|message| Event::Peer { from, message });
-        self.events.borrow_mut().extend(messages);
-        self.notify.notify_one();
+        self.others.borrow_mut().extend(messages);
+        self.bell().notify_one();
         bytes
     }
 
@@ -62,11 +116,18 @@ impl Inbox {
     }
 
     /// Removes and returns the oldest event.
-    pub fn pop(&self) -> Option<Event<Message>> {
-        let event = self.events.borrow_mut().pop_front()?;
+    pub fn pop(&self) -> Option<Event<C::Message>> {
+        let event = match self.arrivals.queue.borrow_mut().pop_front()? {
+            Arrival::Client { ticket, request, timeout, trace } => {
+                Event::Client { ticket, request, timeout, trace }
+            }
+            Arrival::Forget { ticket } => Event::Forget { ticket },
+            Arrival::Order { ticket, order, timeout } => Event::Order { ticket, order, timeout },
+            Arrival::Other => self.others.borrow_mut().pop_front()?,
+        };
         if let Event::Peer { message, .. } = &event {
             let before = self.peer_bytes.get();
-            let after = before - peer_messages::size(message);
+            let after = before - peer_messages::size::<C>(message);
             self.peer_bytes.set(after);
             if before >= MAX_PEER_BYTES && after < MAX_PEER_BYTES {
                 self.emptied.notify_waiters();
@@ -77,25 +138,37 @@ impl Inbox {
 
     /// True if no event waits.
     pub fn is_empty(&self) -> bool {
-        self.events.borrow().is_empty()
+        self.arrivals.queue.borrow().is_empty()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use bytes::Bytes;
 
     use super::*;
-    use kvraft_consensus::types::RequestId;
+    use kvraft_consensus::raft::Raft;
     use kvraft_engine::replica::Response;
+
+    #[test]
+    fn requests_and_messages_leave_in_the_order_of_their_arrival() {
+        let inbox = Inbox::<Raft>::default();
+        let (from, ticket) = (NodeId(2), RequestId(1));
+        let message = |version| PeerMessage::Supports { version };
+        inbox.deliver(from, vec![message(1), message(2)]);
+        inbox.arrivals().push(Arrival::Forget { ticket });
+        inbox.push(Event::Stop);
+        let peer = |version| Event::Peer { from, message: message(version) };
+        let events: Vec<_> = std::iter::from_fn(|| inbox.pop()).collect();
+        assert_eq!(events, [peer(1), peer(2), Event::Forget { ticket }, Event::Stop]);
+        assert!(inbox.is_empty());
+    }
 
     #[test]
     fn a_flooding_peer_waits_until_the_inbox_has_room() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let inbox = Inbox::default();
+            let inbox = Inbox::<Raft>::default();
             let response = Response::Written(Bytes::from(vec![0; 1 << 20]));
             let flood = PeerMessage::RelayReply { ticket: RequestId(1), response, applied: None };
             inbox.deliver(NodeId(2), vec![flood; 16]);

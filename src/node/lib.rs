@@ -43,6 +43,7 @@ pub mod client_metrics;
 pub mod client_server;
 pub mod clock;
 pub mod control_server;
+mod core_choice;
 #[doc(hidden)]
 pub mod deprecated;
 mod directory_lock;

@@ -6,6 +6,7 @@ use prometheus::{GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec}
 
 use super::metrics::{MetricSources, metrics, set_total};
 use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_api::rpc::peer_messages::WireFormat;
 
 metrics! {
     /// Metrics of the links to and from the other members, and of the sockets.
@@ -70,7 +71,7 @@ impl LinkMetrics {
     }
 
     /// Copies the values that are maintained elsewhere.
-    pub fn refresh(&self, sources: &MetricSources<'_>) {
+    pub fn refresh<C: WireFormat>(&self, sources: &MetricSources<'_, C>) {
         self.refresh_peers(sources);
         set_total(&self.rejected, sources.status.counters.peers_rejected);
         set_total(&self.refused_batches, sources.refused_batches);
@@ -88,7 +89,7 @@ impl LinkMetrics {
         }
     }
 
-    fn refresh_peers(&self, sources: &MetricSources<'_>) {
+    fn refresh_peers<C: WireFormat>(&self, sources: &MetricSources<'_, C>) {
         let core = &sources.status.consensus;
         for (id, link) in sources.peers.links() {
             let label: &[&str] = &[&id.to_string()];

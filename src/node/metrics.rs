@@ -19,10 +19,10 @@ use super::peers::Peers;
 use kvraft_api::grpc::CallMetrics;
 use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_api::rpc::ServerCounters;
-use kvraft_consensus::Role;
-use kvraft_consensus::raft::Message;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::{Instant, NodeId};
-use kvraft_engine::replica::{PeerMessage, ReplicaStatus, Samples};
+use kvraft_consensus::{MessageSummary, Role};
+use kvraft_engine::replica::{ReplicaStatus, Samples};
 use kvraft_engine::storage::WriteTimings;
 
 /// Declares a struct of metrics, each of which is registered with its name and its help text.
@@ -183,14 +183,14 @@ pub struct NodeMetrics {
 }
 
 /// Current values for the metrics.
-pub struct MetricSources<'a> {
+pub struct MetricSources<'a, C: WireFormat> {
     /// Current time of the node.
     pub now: Instant,
     pub status: &'a ReplicaStatus,
     pub ready: bool,
     /// Quota in bytes, if there is one.
     pub quota: Option<u64>,
-    pub peers: &'a Peers,
+    pub peers: &'a Peers<C>,
     pub received: &'a std::collections::BTreeMap<NodeId, ReceivedTraffic>,
     pub refused_batches: u64,
     pub sockets: &'a [(&'static str, Rc<ServerCounters>)],
@@ -261,25 +261,25 @@ impl NodeMetrics {
         self.node.corrupt.inc_by(entries as u64);
     }
 
-    /// Records a message to a peer.
-    pub fn sends(&self, message: &PeerMessage<Message>) {
-        if let PeerMessage::Consensus(Message::InstallSnapshot { data, done, .. }) = message {
-            self.snapshot.sent_bytes.inc_by(data.len() as u64);
-            self.snapshot.sent.inc_by(u64::from(*done));
+    /// Records a message of the core to a peer.
+    pub fn count_sent(&self, message: MessageSummary) {
+        if let MessageSummary::SnapshotChunk { bytes, is_last } = message {
+            self.snapshot.sent_bytes.inc_by(bytes as u64);
+            self.snapshot.sent.inc_by(u64::from(is_last));
         }
     }
 
-    /// Records a message from a peer.
-    pub fn receives(&self, message: &PeerMessage<Message>) {
-        if let PeerMessage::Consensus(Message::InstallSnapshot { data, done, .. }) = message {
-            self.snapshot.received_bytes.inc_by(data.len() as u64);
-            self.snapshot.received.inc_by(u64::from(*done));
+    /// Records a message of the core from a peer.
+    pub fn count_received(&self, message: MessageSummary) {
+        if let MessageSummary::SnapshotChunk { bytes, is_last } = message {
+            self.snapshot.received_bytes.inc_by(bytes as u64);
+            self.snapshot.received.inc_by(u64::from(is_last));
         }
     }
 
     /// Copies the values that are maintained elsewhere.
-    pub fn refresh(&self, sources: &MetricSources<'_>) {
-        self.refresh_node(sources);
+    pub fn refresh<C: WireFormat>(&self, sources: &MetricSources<'_, C>) {
+        self.refresh_node(sources.status, sources.ready);
         self.refresh_snapshots(sources.status);
         self.refresh_leases(sources.status);
         self.link.refresh(sources);
@@ -287,7 +287,7 @@ impl NodeMetrics {
         self.etcd.refresh_peers(sources.peers, sources.received);
     }
 
-    fn refresh_node(&self, MetricSources { status, ready, .. }: &MetricSources<'_>) {
+    fn refresh_node(&self, status: &ReplicaStatus, ready: bool) {
         let (node, core, log) = (&self.node, &status.consensus, &status.log);
         for role in ROLES {
             let is_in = i64::from(core.role == role);
@@ -296,7 +296,7 @@ impl NodeMetrics {
         let gauges = [
             (&node.term, core.term.0),
             (&node.leader, core.leader.map_or(0, |leader| leader.0)),
-            (&node.ready, u64::from(*ready)),
+            (&node.ready, u64::from(ready)),
             (&node.first_index, core.first_index.0),
             (&node.last_index, core.last_index.0),
             (&node.durable_index, core.durable_index.0),

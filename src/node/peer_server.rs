@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
-use kvraft_api::rpc::peer_messages::{self, Batch};
+use kvraft_api::rpc::peer_messages::{self, Batch, WireFormat};
 use kvraft_api::tls::RemoteCertificate;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_schema::peer_capnp::peer as schema;
@@ -38,23 +38,23 @@ pub struct ReceivedTraffic {
 
 /// Server shared by all connections of the node.
 #[derive(Debug)]
-pub struct PeerServer {
+pub struct PeerServer<C: WireFormat> {
     cluster: ClusterId,
     own: NodeId,
-    inbox: Rc<Inbox>,
-    peers: Rc<RefCell<Peers>>,
+    inbox: Rc<Inbox<C>>,
+    peers: Rc<RefCell<Peers<C>>>,
     refused: Cell<u64>,
     logged: RefCell<BTreeSet<NodeId>>,
     received: RefCell<BTreeMap<NodeId, ReceivedTraffic>>,
 }
 
-impl PeerServer {
+impl<C: WireFormat> PeerServer<C> {
     pub fn new(
         cluster: ClusterId,
         own: NodeId,
-        inbox: Rc<Inbox>,
-        peers: Rc<RefCell<Peers>>,
-    ) -> PeerServer {
+        inbox: Rc<Inbox<C>>,
+        peers: Rc<RefCell<Peers<C>>>,
+    ) -> PeerServer<C> {
         PeerServer {
             cluster,
             own,
@@ -67,14 +67,14 @@ impl PeerServer {
     }
 
     /// Returns the capability for one connection.
-    pub fn capability(self: &Rc<PeerServer>) -> capnp::capability::Client {
+    pub fn capability(self: &Rc<PeerServer<C>>) -> capnp::capability::Client {
         let client: schema::Client = capnp_rpc::new_client_from_rc(self.clone());
         client.client
     }
 
     /// Returns the capability for a connection whose client may have presented a certificate.
     pub fn capability_for(
-        self: &Rc<PeerServer>,
+        self: &Rc<PeerServer<C>>,
         certificate: Option<Arc<RemoteCertificate>>,
     ) -> capnp::capability::Client {
         let Some(certificate) = certificate else { return self.capability() };
@@ -92,7 +92,11 @@ impl PeerServer {
         self.received.borrow().clone()
     }
 
-    fn check(&self, batch: &Batch, certificate: Option<&RemoteCertificate>) -> Result<(), String> {
+    fn check(
+        &self,
+        batch: &Batch<C>,
+        certificate: Option<&RemoteCertificate>,
+    ) -> Result<(), String> {
         let Batch { cluster, from, to, .. } = batch;
         if *cluster != self.cluster {
             return Err(format!(
@@ -146,7 +150,7 @@ impl PeerServer {
     }
 }
 
-impl schema::Server for PeerServer {
+impl<C: WireFormat> schema::Server for PeerServer<C> {
     async fn deliver(
         self: Rc<Self>,
         params: schema::DeliverParams,
@@ -157,12 +161,12 @@ impl schema::Server for PeerServer {
 }
 
 /// Server of one connection with TLS.
-struct AuthenticatedPeer {
-    server: Rc<PeerServer>,
+struct AuthenticatedPeer<C: WireFormat> {
+    server: Rc<PeerServer<C>>,
     certificate: Arc<RemoteCertificate>,
 }
 
-impl schema::Server for AuthenticatedPeer {
+impl<C: WireFormat> schema::Server for AuthenticatedPeer<C> {
     async fn deliver(
         self: Rc<Self>,
         params: schema::DeliverParams,

@@ -24,9 +24,9 @@ use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
 use kvraft_api::control::LinkTraffic;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_api::tls::{CertificateInfo, Credentials};
 use kvraft_consensus::Configuration;
-use kvraft_consensus::raft::Message;
 use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
 use kvraft_engine::config::{Address, PeerUrls};
 use kvraft_engine::link::{Counters, Link, Policy};
@@ -36,18 +36,18 @@ const LOG_TARGET: &str = "kvraft::node::peers";
 
 /// One peer.
 #[derive(Debug)]
-struct Peer {
+struct Peer<C: WireFormat> {
     urls: PeerUrls,
-    faults: Link<QueuedMessage>,
+    faults: Link<QueuedMessage<C>>,
     /// Delay in slow motion.
-    delay_link: Option<Link<QueuedMessage>>,
-    link: Rc<PeerLink>,
+    delay_link: Option<Link<QueuedMessage<C>>>,
+    link: Rc<PeerLink<C>>,
     task: AbortHandle,
 }
 
-impl Peer {
+impl<C: WireFormat> Peer<C> {
     /// Forwards a message that has passed the fault policy.
-    fn forward(&mut self, message: QueuedMessage, now: Instant) {
+    fn forward(&mut self, message: QueuedMessage<C>, now: Instant) {
         let (class, size) = (message.class(), message.size);
         let arrived = match &mut self.delay_link {
             Some(delay) => delay.admit(message, class, size, now),
@@ -60,7 +60,7 @@ impl Peer {
 
     /// Number of messages that are being held back.
     fn delayed_messages(&self) -> u64 {
-        let held = |link: &Link<QueuedMessage>| link.waiting().messages as u64;
+        let held = |link: &Link<QueuedMessage<C>>| link.waiting().messages as u64;
         held(&self.faults) + self.delay_link.as_ref().map_or(0, held)
     }
 
@@ -70,7 +70,7 @@ impl Peer {
     }
 }
 
-impl Drop for Peer {
+impl<C: WireFormat> Drop for Peer<C> {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -78,12 +78,12 @@ impl Drop for Peer {
 
 /// All peers of this node, and the links to them.
 #[derive(Debug)]
-pub struct Peers {
+pub struct Peers<C: WireFormat> {
     cluster: ClusterId,
     own: NodeId,
     /// Source of randomness for the links' faults.
     random: Random,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, Peer<C>>,
     /// Addresses of nodes that are missing from the configuration.
     join_addresses: BTreeMap<NodeId, Address>,
     /// Injected faults on the link to each node, including nodes that are not peers yet.
@@ -97,7 +97,7 @@ pub struct Peers {
     tls: Option<Credentials>,
 }
 
-impl Peers {
+impl<C: WireFormat> Peers<C> {
     /// Creates an empty set of peers. `random` drives the links' faults. `join_addresses` contains
     /// the addresses of nodes that are missing from the configuration. `delivery` records the
     /// delivery times by peer.
@@ -107,7 +107,7 @@ impl Peers {
         random: Random,
         join_addresses: BTreeMap<NodeId, Address>,
         delivery: HistogramVec,
-    ) -> Peers {
+    ) -> Peers<C> {
         let (peers, policies, delay) = (BTreeMap::new(), BTreeMap::new(), Duration::ZERO);
         Peers {
             cluster,
@@ -125,17 +125,17 @@ impl Peers {
     }
 
     /// Delays every message by `delay` in addition to its normal delivery time, for slow motion.
-    pub fn with_delay(self, delay: Duration) -> Peers {
+    pub fn with_delay(self, delay: Duration) -> Peers<C> {
         Peers { delay, ..self }
     }
 
     /// Restricts connections to this machine if no other machine can reach `own_address`.
-    pub fn with_own_address(self, own_address: &Address) -> Peers {
+    pub fn with_own_address(self, own_address: &Address) -> Peers<C> {
         Peers { local_only: is_local(own_address), ..self }
     }
 
     /// Connects to TCP addresses with TLS if there are credentials.
-    pub fn with_tls(self, tls: Option<Credentials>) -> Peers {
+    pub fn with_tls(self, tls: Option<Credentials>) -> Peers<C> {
         Peers { tls, ..self }
     }
 
@@ -191,7 +191,7 @@ impl Peers {
         }
     }
 
-    fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer {
+    fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
         let delivery = self.delivery.with_label_values(&[to.to_string()]);
         let link = Rc::new(PeerLink::measured_by(delivery));
         let sender = PeerSender {
@@ -217,7 +217,7 @@ impl Peers {
         Peer { urls, faults, delay_link: delay, link, task }
     }
 
-    fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage> {
+    fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage<C>> {
         let mut delay = Link::new(Random::from_seed(self.random.bits()));
         let policy = Policy { delay: self.delay, ..Policy::default() };
         if let Err(error) = delay.set_policy(policy, Instant::default()) {
@@ -227,7 +227,7 @@ impl Peers {
     }
 
     /// Passes a message to the link to `to`.
-    pub fn send(&mut self, now: Instant, to: NodeId, message: PeerMessage<Message>) {
+    pub fn send(&mut self, now: Instant, to: NodeId, message: PeerMessage<C::Message>) {
         if !self.peers.contains_key(&to)
             && to != self.own
             && let Some(address) = self.join_addresses.get(&to).cloned()
@@ -256,7 +256,7 @@ impl Peers {
             if peer.next_deadline().is_none_or(|deadline| deadline > now) {
                 continue;
             }
-            let through: Vec<QueuedMessage> = peer.faults.due(now).collect();
+            let through: Vec<QueuedMessage<C>> = peer.faults.due(now).collect();
             through.into_iter().for_each(|message| peer.forward(message, now));
             if let Some(delay) = &mut peer.delay_link {
                 delay.due(now).for_each(|message| peer.link.push(message));
@@ -297,13 +297,13 @@ impl Peers {
     }
 
     /// Returns the link to each peer.
-    pub fn links(&self) -> impl Iterator<Item = (NodeId, &PeerLink)> {
+    pub fn links(&self) -> impl Iterator<Item = (NodeId, &PeerLink<C>)> {
         self.peers.iter().map(|(id, peer)| (*id, &*peer.link))
     }
 
     /// Returns the traffic to each peer.
     pub fn traffic(&self) -> Vec<LinkTraffic> {
-        let traffic = |(id, peer): (&NodeId, &Peer)| {
+        let traffic = |(id, peer): (&NodeId, &Peer<C>)| {
             let (link, delivery) = (&peer.link, self.delivery.with_label_values(&[id.to_string()]));
             LinkTraffic {
                 peer: *id,

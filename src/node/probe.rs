@@ -12,15 +12,16 @@ use super::watch_metrics::WatchMetrics;
 use kvraft_api::grpc::watch::Hub;
 use kvraft_api::observe::{ProbeSource, TlsMetrics};
 use kvraft_api::rpc::ServerCounters;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_engine::quota::Quota;
 use kvraft_engine::storage::Disk;
 
 /// Data sources of `/metrics` and `/ready`.
-pub(crate) struct NodeProbe<D: Disk> {
-    pub view: Rc<NodeView<D>>,
+pub(crate) struct NodeProbe<C: WireFormat, D: Disk> {
+    pub view: Rc<NodeView<C, D>>,
     pub metrics: Rc<NodeMetrics>,
-    pub peers: Rc<RefCell<Peers>>,
-    pub peer_server: Rc<PeerServer>,
+    pub peers: Rc<RefCell<Peers<C>>>,
+    pub peer_server: Rc<PeerServer<C>>,
     pub hub: Rc<Hub>,
     pub watch_metrics: WatchMetrics,
     pub tls_metrics: TlsMetrics,
@@ -28,7 +29,7 @@ pub(crate) struct NodeProbe<D: Disk> {
     pub sockets: Vec<(&'static str, Rc<ServerCounters>)>,
 }
 
-impl<D: Disk> ProbeSource for NodeProbe<D> {
+impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
     fn refresh(&self) {
         let status = self.view.status();
         self.metrics.refresh(&MetricSources {

@@ -106,6 +106,7 @@ mod tests {
     use super::*;
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
+    use kvraft_consensus::raft::Raft;
     use kvraft_consensus::types::RequestId;
     use kvraft_engine::replica::Event;
 
@@ -113,14 +114,14 @@ mod tests {
 
     /// Request table without a replica. The test sends the responses.
     struct Fixture {
-        inbox: Rc<Inbox>,
+        inbox: Rc<Inbox<Raft>>,
         in_flight: Rc<InFlightRequests>,
         reads: Rc<ReadBatcher>,
     }
 
     impl Fixture {
         fn new() -> Fixture {
-            let inbox = Rc::new(Inbox::default());
+            let inbox = Rc::new(Inbox::<Raft>::default());
             let in_flight =
                 Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
             let reads = Rc::new(ReadBatcher::new(in_flight.clone()));

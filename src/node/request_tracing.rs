@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use kvraft_api::observe::trace::export::{self, Span, SpanRole};
-use kvraft_consensus::raft::Raft;
+use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
 use kvraft_engine::replica::{Replica, Stage, TracedRequest};
 use kvraft_engine::storage::Disk;
@@ -56,7 +56,7 @@ impl RequestTracer {
 
     /// Updates the traces after a turn that began at `began`, and exports those of answered
     /// requests.
-    pub fn turn<D: Disk>(&mut self, began: SystemTime, replica: &Replica<Raft, D>) {
+    pub fn turn<C: Consensus, D: Disk>(&mut self, began: SystemTime, replica: &Replica<C, D>) {
         if !export::is_enabled() {
             return;
         }

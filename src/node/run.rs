@@ -25,7 +25,7 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
-use super::{DirectoryLock, LogFile, NodeError, sandbox};
+use super::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_api::access::AccessControl;
 use kvraft_api::control::unix_millis;
 use kvraft_api::grpc::CallMetrics;
@@ -34,7 +34,7 @@ use kvraft_api::observe::log::{self, LogContext};
 #[cfg(feature = "otel")]
 use kvraft_api::observe::trace;
 use kvraft_api::observe::{MetricsToken, Registry, VERSION};
-use kvraft_consensus::raft::Raft;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::Random;
 use kvraft_consensus::{Config, Lease};
 use kvraft_engine::config::NodeConfig;
@@ -86,7 +86,7 @@ fn run_after(config: NodeConfig, prepare: fn(&NodeConfig)) -> Result<(), NodeErr
         tracing::error!(target: LOG_TARGET, "cannot export traces: {error}");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = LocalSet::new().block_on(&runtime, run_node(config, context));
+    let result = LocalSet::new().block_on(&runtime, core_choice::run_node(config, context));
     match &result {
         Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
         Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
@@ -115,8 +115,12 @@ fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
     Ok(context)
 }
 
-async fn run_node(config: NodeConfig, context: LogContext) -> Result<(), NodeError> {
-    let inbox = Rc::new(Inbox::default());
+/// Runs a node with the core `C` until it stops.
+pub(super) async fn run_node<C: WireFormat>(
+    config: NodeConfig,
+    context: LogContext,
+) -> Result<(), NodeError> {
+    let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.bell().clone());
     let (node, throttle) = (open(config, inbox, &disk_waker)?, log_throttle());
     let (_servers, http) = serve(&node).await?;
@@ -153,11 +157,11 @@ async fn run_node(config: NodeConfig, context: LogContext) -> Result<(), NodeErr
 }
 
 /// Recovers the replica from the disk and creates the other components.
-fn open(
+fn open<C: WireFormat>(
     config: NodeConfig,
-    inbox: Rc<Inbox>,
+    inbox: Rc<Inbox<C>>,
     disk_waker: &DiskWaker,
-) -> Result<NodeParts<FileDisk>, NodeError> {
+) -> Result<NodeParts<C, FileDisk>, NodeError> {
     let security = NodeSecurity::load(&config)?;
     let audit = Rc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
@@ -175,7 +179,7 @@ fn open(
     #[cfg(feature = "museum")]
     let options =
         options.with_bugs(super::known_bug::from_environment().map_err(NodeError::Museum)?);
-    let (mut replica, report) = Replica::<Raft, _>::open(clock.now(), options, disk)
+    let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
     if let Some(tear) = &report.tear {
         tracing::warn!(

@@ -11,7 +11,7 @@
 //! There are two queues with a common limit. *Urgent* messages are small, and other nodes wait for
 //! them: votes, replies and heartbeats. They are sent first. *Bulk* messages carry entries or
 //! clients' requests. At the limit, the oldest bulk messages are dropped first, then the oldest
-//! urgent ones. Any message between nodes may be lost: Raft sends entries again, and a relayed
+//! urgent ones. Any message between nodes may be lost: the core sends entries again, and a relayed
 //! request has a deadline at its origin. Dropped messages are counted.
 //!
 //! A heartbeat may overtake entries, because it refers only to entries that its receiver certainly
@@ -20,8 +20,8 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use kvraft_api::rpc::peer_messages;
-use kvraft_consensus::raft::Message;
+use kvraft_api::rpc::peer_messages::{self, WireFormat};
+use kvraft_consensus::MessageSummary;
 use kvraft_engine::link::Class;
 use kvraft_engine::replica::PeerMessage;
 
@@ -48,11 +48,11 @@ pub struct BatchLimits {
 }
 
 /// Queue of messages to one peer.
-#[derive(Debug, Default)]
-pub struct SendQueue {
+#[derive(Debug)]
+pub struct SendQueue<C: WireFormat> {
     limits: SendQueueLimits,
-    urgent: VecDeque<QueuedMessage>,
-    bulk: VecDeque<QueuedMessage>,
+    urgent: VecDeque<QueuedMessage<C>>,
+    bulk: VecDeque<QueuedMessage<C>>,
     bytes: usize,
     dropped: u64,
 }
@@ -60,32 +60,38 @@ pub struct SendQueue {
 /// Message with its approximate size, measured once, and the time at which it was ready. The
 /// delivery time counts from then, and so includes delays by faults.
 #[derive(Clone, Debug)]
-pub struct QueuedMessage {
+pub struct QueuedMessage<C: WireFormat> {
     pub size: usize,
     pub since: Instant,
-    pub message: PeerMessage<Message>,
+    pub message: PeerMessage<C::Message>,
 }
 
-impl From<PeerMessage<Message>> for QueuedMessage {
-    fn from(message: PeerMessage<Message>) -> QueuedMessage {
-        QueuedMessage { size: peer_messages::size(&message), since: Instant::now(), message }
+impl<C: WireFormat> From<PeerMessage<C::Message>> for QueuedMessage<C> {
+    fn from(message: PeerMessage<C::Message>) -> QueuedMessage<C> {
+        QueuedMessage { size: peer_messages::size::<C>(&message), since: Instant::now(), message }
     }
 }
 
 /// Messages that are sent at once.
-#[derive(Debug, Default)]
-pub struct OutgoingBatch {
+#[derive(Debug)]
+pub struct OutgoingBatch<C: WireFormat> {
     pub bytes: usize,
     /// Time at which the first message was ready; `None` if there are no messages.
     pub since: Option<Instant>,
-    pub messages: Vec<PeerMessage<Message>>,
+    pub messages: Vec<PeerMessage<C::Message>>,
+}
+
+impl<C: WireFormat> Default for OutgoingBatch<C> {
+    fn default() -> OutgoingBatch<C> {
+        OutgoingBatch { bytes: 0, since: None, messages: Vec::new() }
+    }
 }
 
 /// Maximum size of an urgent reply to a relayed request. A client waits for the reply. Behind
 /// entries on a slow link, it would arrive after the client's deadline.
 const SMALL_REPLY: usize = 1024;
 
-impl QueuedMessage {
+impl<C: WireFormat> QueuedMessage<C> {
     /// Returns the urgency of the message for the link.
     pub fn class(&self) -> Class {
         if is_urgent(self) { Class::Control } else { Class::Bulk }
@@ -93,11 +99,9 @@ impl QueuedMessage {
 }
 
 /// True if the message is small and other nodes wait for it.
-fn is_urgent(QueuedMessage { size, message, .. }: &QueuedMessage) -> bool {
+fn is_urgent<C: WireFormat>(QueuedMessage { size, message, .. }: &QueuedMessage<C>) -> bool {
     match message {
-        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => entries.is_empty(),
-        PeerMessage::Consensus(Message::InstallSnapshot { .. }) => false,
-        PeerMessage::Consensus(_) => true,
+        PeerMessage::Consensus(message) => C::summarize(message) == MessageSummary::Urgent,
         PeerMessage::RelayReply { .. } => *size <= SMALL_REPLY,
         PeerMessage::Relay { .. }
         | PeerMessage::StateHash { .. }
@@ -109,14 +113,20 @@ fn is_urgent(QueuedMessage { size, message, .. }: &QueuedMessage) -> bool {
     }
 }
 
-impl SendQueue {
+impl<C: WireFormat> Default for SendQueue<C> {
+    fn default() -> SendQueue<C> {
+        SendQueue::with_limits(SendQueueLimits::default())
+    }
+}
+
+impl<C: WireFormat> SendQueue<C> {
     /// Creates a queue with the given limits.
-    pub fn with_limits(limits: SendQueueLimits) -> SendQueue {
-        SendQueue { limits, ..SendQueue::default() }
+    pub fn with_limits(limits: SendQueueLimits) -> SendQueue<C> {
+        SendQueue { limits, urgent: VecDeque::new(), bulk: VecDeque::new(), bytes: 0, dropped: 0 }
     }
 
     /// Adds a message, and drops older ones if the queue is full.
-    pub fn push(&mut self, queued: QueuedMessage) {
+    pub fn push(&mut self, queued: QueuedMessage<C>) {
         self.bytes += queued.size;
         match is_urgent(&queued) {
             true => self.urgent.push_back(queued),
@@ -131,7 +141,7 @@ impl SendQueue {
     }
 
     /// Takes the next messages to send, oldest first. Urgent messages precede bulk messages.
-    pub fn take(&mut self, limit: BatchLimits) -> OutgoingBatch {
+    pub fn take(&mut self, limit: BatchLimits) -> OutgoingBatch<C> {
         let mut batch = OutgoingBatch::default();
         let queues = [&mut self.urgent, &mut self.bulk];
         for queue in queues.into_iter().take(if limit.urgent_only { 1 } else { 2 }) {
@@ -190,6 +200,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use kvraft_consensus::raft::{Message, Raft};
     use kvraft_consensus::types::{LogIndex, Term};
     use kvraft_consensus::{Entry, Payload};
 
@@ -213,7 +224,7 @@ mod tests {
 
     #[test]
     fn urgent_messages_overtake_bulk_messages() {
-        let mut queue = SendQueue::default();
+        let mut queue = SendQueue::<Raft>::default();
         queue.push(entries(1, 10).into());
         queue.push(vote(1).into());
         queue.push(entries(2, 10).into());
@@ -228,7 +239,7 @@ mod tests {
     #[test]
     fn a_full_queue_drops_the_oldest_bulk_and_stays_full() {
         let limits = SendQueueLimits { messages: 1000, bytes: 10_000 };
-        let mut queue = SendQueue::with_limits(limits);
+        let mut queue = SendQueue::<Raft>::with_limits(limits);
         queue.push(vote(1).into());
         for index in 1..=1000 {
             queue.push(entries(index, 1000).into());
@@ -243,14 +254,14 @@ mod tests {
     #[test]
     fn the_oldest_urgent_message_is_dropped_if_there_is_no_bulk() {
         let limits = SendQueueLimits { messages: 3, bytes: 1 << 20 };
-        let mut queue = SendQueue::with_limits(limits);
+        let mut queue = SendQueue::<Raft>::with_limits(limits);
         (1..=5).for_each(|term| queue.push(vote(term).into()));
         assert_eq!(queue.take(ALL).messages, [vote(3), vote(4), vote(5)]);
     }
 
     #[test]
     fn a_message_larger_than_a_batch_goes_alone() {
-        let mut queue = SendQueue::default();
+        let mut queue = SendQueue::<Raft>::default();
         queue.push(entries(1, 5000).into());
         queue.push(entries(2, 5000).into());
         let batch = queue.take(BatchLimits { bytes: 100, ..ALL });

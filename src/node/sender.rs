@@ -35,6 +35,7 @@ use tokio::sync::Notify;
 
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_api::rpc::{Connection, Limits, LogThrottle, peer_messages};
 use kvraft_api::tls::{Credentials, until_rejected};
 use kvraft_consensus::types::{ClusterId, NodeId};
@@ -66,9 +67,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 pub const PEER_LIMITS: Limits = Limits { max_message_bytes: 16 << 20, max_outbox_bytes: 256 << 10 };
 
 /// State of the link to one peer, shared by the event loop and the sender's task.
-#[derive(Debug, Default)]
-pub struct PeerLink {
-    queue: RefCell<SendQueue>,
+#[derive(Debug)]
+pub struct PeerLink<C: WireFormat> {
+    queue: RefCell<SendQueue<C>>,
     /// Signals that the queue has a new message.
     filled: Notify,
     /// Signals that the peer is running, so that the sender connects without further delay.
@@ -81,19 +82,34 @@ pub struct PeerLink {
     delivery: Option<Histogram>,
 }
 
-impl PeerLink {
+impl<C: WireFormat> Default for PeerLink<C> {
+    fn default() -> PeerLink<C> {
+        PeerLink::with_queue(SendQueue::default())
+    }
+}
+
+impl<C: WireFormat> PeerLink<C> {
     /// Creates a link with the given queue.
-    pub fn with_queue(queue: SendQueue) -> PeerLink {
-        PeerLink { queue: RefCell::new(queue), ..PeerLink::default() }
+    pub fn with_queue(queue: SendQueue<C>) -> PeerLink<C> {
+        PeerLink {
+            queue: RefCell::new(queue),
+            filled: Notify::new(),
+            reconnect: Notify::new(),
+            connected: Cell::new(false),
+            sent_messages: Cell::new(0),
+            sent_bytes: Cell::new(0),
+            failures: Cell::new(0),
+            delivery: None,
+        }
     }
 
     /// Creates a link that records its delivery times in `delivery`.
-    pub fn measured_by(delivery: Histogram) -> PeerLink {
+    pub fn measured_by(delivery: Histogram) -> PeerLink<C> {
         PeerLink { delivery: Some(delivery), ..PeerLink::default() }
     }
 
     /// Adds a message to the queue.
-    pub fn push(&self, message: QueuedMessage) {
+    pub fn push(&self, message: QueuedMessage<C>) {
         self.queue.borrow_mut().push(message);
         self.filled.notify_one();
     }
@@ -117,8 +133,8 @@ impl PeerLink {
 }
 
 /// Sends messages to one peer until dropped.
-pub struct PeerSender {
-    pub link: Rc<PeerLink>,
+pub struct PeerSender<C: WireFormat> {
+    pub link: Rc<PeerLink<C>>,
     pub cluster: ClusterId,
     pub from: NodeId,
     pub to: NodeId,
@@ -129,7 +145,7 @@ pub struct PeerSender {
     pub tls: Option<Credentials>,
 }
 
-impl PeerSender {
+impl<C: WireFormat> PeerSender<C> {
     /// Connects, sends messages, and connects again when the connection ends. Must run in a
     /// `LocalSet`.
     pub async fn run(self) {
@@ -175,15 +191,15 @@ impl PeerSender {
 }
 
 /// State of one connection.
-struct PeerConnection<'s> {
-    sender: &'s PeerSender,
+struct PeerConnection<'s, C: WireFormat> {
+    sender: &'s PeerSender<C>,
     client: schema::Client,
     window: usize,
     bytes_in_flight: usize,
 }
 
-impl<'s> PeerConnection<'s> {
-    fn new(sender: &'s PeerSender, client: schema::Client) -> PeerConnection<'s> {
+impl<'s, C: WireFormat> PeerConnection<'s, C> {
+    fn new(sender: &'s PeerSender<C>, client: schema::Client) -> PeerConnection<'s, C> {
         PeerConnection { sender, client, window: 1, bytes_in_flight: 0 }
     }
 
@@ -217,7 +233,7 @@ impl<'s> PeerConnection<'s> {
     }
 
     /// Returns the next batch if messages wait and the window allows it.
-    fn next_batch(&self, in_flight: usize) -> Option<OutgoingBatch> {
+    fn next_batch(&self, in_flight: usize) -> Option<OutgoingBatch<C>> {
         if in_flight > self.window {
             return None;
         }
@@ -234,12 +250,12 @@ impl<'s> PeerConnection<'s> {
     /// Sends a batch at once. The returned future resolves when the peer returns the call.
     fn deliver(
         &self,
-        OutgoingBatch { bytes, since, messages }: OutgoingBatch,
-    ) -> impl Future<Output = Result<(usize, Option<Instant>), String>> + use<> {
+        OutgoingBatch { bytes, since, messages }: OutgoingBatch<C>,
+    ) -> impl Future<Output = Result<(usize, Option<Instant>), String>> + use<C> {
         let PeerSender { link, cluster, from, to, .. } = self.sender;
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
-        peer_messages::write_batch(route, messages.iter(), request.get().init_batch());
+        peer_messages::write_batch::<C>(route, messages.iter(), request.get().init_batch());
         link.sent_messages.set(link.sent_messages.get() + messages.len() as u64);
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
         let returned = tokio::time::timeout(DELIVER_TIMEOUT, request.send().promise);

@@ -40,6 +40,7 @@ use kvraft_api::observe::{
     Registry, TlsMetrics,
 };
 use kvraft_api::origin_policy::OriginPolicy;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_api::rpc::{Limits, Server, ServerOptions, listen_within};
 use kvraft_engine::config::{Address, NodeConfig};
 use kvraft_engine::storage::Disk;
@@ -53,15 +54,15 @@ const MAX_PEERS: usize = 64;
 const MAX_OPERATORS: usize = 32;
 
 /// Components that the parts of a node share.
-pub struct NodeParts<D: Disk> {
+pub struct NodeParts<C: WireFormat, D: Disk> {
     pub config: NodeConfig,
     pub security: NodeSecurity,
-    pub view: Rc<NodeView<D>>,
-    pub inbox: Rc<Inbox>,
+    pub view: Rc<NodeView<C, D>>,
+    pub inbox: Rc<Inbox<C>>,
     pub in_flight: Rc<InFlightRequests>,
     pub operators: Rc<InFlightAdminRequests>,
-    pub peers: Rc<RefCell<Peers>>,
-    pub peer_server: Rc<PeerServer>,
+    pub peers: Rc<RefCell<Peers<C>>>,
+    pub peer_server: Rc<PeerServer<C>>,
     pub faults: Rc<Faults>,
     pub stop: Rc<Shutdown>,
     pub registry: Rc<Registry>,
@@ -88,8 +89,8 @@ impl Drop for AbortOnDrop {
 }
 
 /// Opens every socket.
-pub async fn serve<D: Disk + 'static>(
-    node: &NodeParts<D>,
+pub async fn serve<C: WireFormat, D: Disk + 'static>(
+    node: &NodeParts<C, D>,
 ) -> Result<(Vec<AbortOnDrop>, HttpServer), NodeError> {
     let mut servers = Vec::new();
     let mut sockets = Vec::new();
@@ -179,8 +180,8 @@ async fn bind(
 }
 
 /// Serves etcd's API on a socket of its own. The HTTP port also serves its gateway.
-async fn serve_grpc<D: Disk + 'static>(
-    node: &NodeParts<D>,
+async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
+    node: &NodeParts<C, D>,
     address: SocketAddr,
     reads: Rc<ReadBatcher>,
     metrics: Rc<ClientMetrics>,
@@ -221,8 +222,8 @@ async fn serve_grpc<D: Disk + 'static>(
 }
 
 /// Starts the HTTP server. Like the other sockets, it retries an occupied address for a while.
-async fn serve_http<D: Disk>(
-    node: &NodeParts<D>,
+async fn serve_http<C: WireFormat, D: Disk>(
+    node: &NodeParts<C, D>,
     probe: Rc<dyn ProbeSource>,
     routes: Option<Rc<dyn ExtraRoutes>>,
 ) -> Result<HttpServer, NodeError> {

@@ -9,8 +9,8 @@ use super::faults::Faults;
 use kvraft_api::control::{LinkTraffic, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_api::observe::VERSION;
 use kvraft_api::rpc::client_messages::Hello;
+use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::GroupCommit;
-use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::Instant;
 use kvraft_engine::config::NodeConfig;
 use kvraft_engine::kv::{Answer, Query};
@@ -25,8 +25,8 @@ const MAX_LAG: u64 = 1000;
 const MAX_SILENT_HEARTBEATS: u32 = 10;
 
 /// Access to the replica between its turns.
-pub struct NodeView<D: Disk> {
-    pub replica: Rc<RefCell<Replica<Raft, D>>>,
+pub struct NodeView<C: WireFormat, D: Disk> {
+    pub replica: Rc<RefCell<Replica<C, D>>>,
     pub clock: Clock,
     pub config: NodeConfig,
     pub faults: Rc<Faults>,
@@ -68,7 +68,7 @@ pub(crate) fn check_readiness(
     Ok(())
 }
 
-impl<D: Disk> NodeView<D> {
+impl<C: WireFormat, D: Disk> NodeView<C, D> {
     /// Returns the status of the replica.
     pub fn status(&self) -> ReplicaStatus {
         self.replica.borrow().status()

@@ -8,18 +8,20 @@ use bytes::Bytes;
 use tokio::task::JoinHandle;
 
 use super::link_metrics::LinkMetrics;
-use super::peers::Peers;
 use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
-use super::sender::{PeerLink, PeerSender};
+use super::sender::PeerSender;
 use kvraft_api::observe::Registry;
 use kvraft_api::rpc::{Listener, Stream, listen, peer_messages};
-use kvraft_consensus::raft::Message;
+use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
 use kvraft_consensus::{Configuration, Entry, Payload};
 use kvraft_engine::config::Address;
 use kvraft_engine::link::Policy;
 use kvraft_engine::replica::PeerMessage;
 use kvraft_schema::peer_capnp;
+
+type PeerLink = super::sender::PeerLink<Raft>;
+type Peers = super::peers::Peers<Raft>;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CLUSTER: ClusterId = ClusterId(7);
@@ -73,7 +75,7 @@ impl peer_capnp::peer::Server for Peer {
         params: peer_capnp::peer::DeliverParams,
         _: peer_capnp::peer::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        let batch = peer_messages::read_batch(params.get()?.get_batch()?).unwrap();
+        let batch = peer_messages::read_batch::<Raft>(params.get()?.get_batch()?).unwrap();
         assert_eq!((batch.cluster, batch.from, batch.to), (CLUSTER, US, THEM));
         self.batches.set(self.batches.get() + 1);
         self.messages.borrow_mut().extend(batch.messages);
@@ -111,7 +113,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
         tokio::task::spawn_local(sender.run());
         let deaf = fixture.listener.accept().await.unwrap();
         for _ in 0..2000 {
-            link.push(QueuedMessage::from(entries(100_000)));
+            link.push(QueuedMessage::<Raft>::from(entries(100_000)));
             tokio::task::yield_now().await;
             assert!(link.queued_bytes() <= 1 << 20);
         }
@@ -127,7 +129,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
         // The peer returns: the link works again and delivers the newest message.
         let peer = Rc::new(Peer::default());
         answer(fixture.listener.accept().await.unwrap(), &peer);
-        link.push(QueuedMessage::from(vote(9)));
+        link.push(QueuedMessage::<Raft>::from(vote(9)));
         until(|| peer.messages.borrow().contains(&vote(9))).await;
         until(|| link.connected.get()).await;
     });
@@ -138,7 +140,7 @@ fn queued_messages_are_delivered_in_order() {
     local(async {
         let fixture = fixture();
         let link = Rc::new(PeerLink::default());
-        (1..=500).for_each(|term| link.push(QueuedMessage::from(vote(term))));
+        (1..=500).for_each(|term| link.push(QueuedMessage::<Raft>::from(vote(term))));
         let sender = PeerSender {
             link: link.clone(),
             cluster: CLUSTER,

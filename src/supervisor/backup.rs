@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::core_choice::hard_state_format;
 use super::launch::removal;
 use super::offline_log::{self, OfflineError};
 use super::run::lock;
@@ -400,6 +401,7 @@ fn write_files(
         let machine = offline_log::seed(
             &node_directory.log_directory(),
             identity,
+            hard_state_format(),
             segment_bytes,
             &mark,
             &mut || parts.next(),

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use kvraft_consensus::raft::HardState;
+use super::hard_state_format::{EncodedHardState, HardStateFormat};
 use kvraft_consensus::types::{LogIndex, Term, WriteId};
-use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, ToBytes};
+use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, TermAndVote};
 use kvraft_engine::config::Durability;
 use kvraft_engine::kv::StateMachine;
 use kvraft_engine::storage::{
@@ -40,7 +40,7 @@ pub enum OfflineError {
 /// Contents of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSummary {
-    pub hard_state: HardState,
+    pub hard_state: TermAndVote,
     pub last_index: LogIndex,
     pub last_term: Term,
     /// Latest configuration, committed or not.
@@ -61,12 +61,8 @@ impl LogSummary {
         run.filter(|_| index <= self.last_index).map(|(_, term)| *term)
     }
 
-    fn from(recovered: Recovered) -> Result<LogSummary, String> {
-        let hard_state = match recovered.hard_state.is_empty() {
-            true => HardState::default(),
-            false => HardState::from_bytes(&recovered.hard_state)
-                .ok_or_else(|| "cannot decode its Raft hard state".to_owned())?,
-        };
+    fn from(recovered: Recovered, format: HardStateFormat) -> Result<LogSummary, String> {
+        let hard_state = format.decode(&recovered.hard_state)?;
         let newest = recovered.configurations.last().map(|(_, configuration)| configuration);
         let last_term = recovered.term_runs.last().map(|(_, term)| *term);
         Ok(LogSummary {
@@ -104,7 +100,11 @@ impl Disk for WriteIgnoringDisk {
 }
 
 /// Inspects the log in `directory` without changing it.
-pub fn inspect(directory: &Path, identity: Identity) -> Result<LogSummary, OfflineError> {
+pub fn inspect(
+    directory: &Path,
+    identity: Identity,
+    format: HardStateFormat,
+) -> Result<LogSummary, OfflineError> {
     let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
     if !directory.exists() {
         return Err(failed(LogError::NotInitialised));
@@ -112,7 +112,7 @@ pub fn inspect(directory: &Path, identity: Identity) -> Result<LogSummary, Offli
     let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
     let disk = WriteIgnoringDisk(disk.map_err(|error| failed(error.into()))?);
     let (_, recovered) = SegmentLog::open(disk, identity, LogOptions::default()).map_err(failed)?;
-    LogSummary::from(recovered)
+    LogSummary::from(recovered, format)
         .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })
 }
 
@@ -178,7 +178,7 @@ impl OpenLog {
         }
     }
 
-    fn persist(&mut self, persist: &Persist<HardState>) -> Result<(), OfflineError> {
+    fn persist(&mut self, persist: &Persist<EncodedHardState>) -> Result<(), OfflineError> {
         self.log.append(persist);
         self.wait_for(|event| matches!(event, LogEvent::Durable(seq) if *seq >= persist.seq))
     }
@@ -190,20 +190,22 @@ impl OpenLog {
 pub fn append_configuration(
     directory: &Path,
     identity: Identity,
+    format: HardStateFormat,
     configuration: Configuration,
     term: Term,
 ) -> Result<LogIndex, OfflineError> {
     let (mut open, recovered) = OpenLog::at(directory, identity, LogOptions::default())?;
-    let summary = LogSummary::from(recovered).map_err(|why| open.error(why))?;
+    let summary = LogSummary::from(recovered, format).map_err(|why| open.error(why))?;
     if term <= summary.hard_state.term || term <= summary.last_term {
         return Err(open.error(format!("term {term} is not above the log's latest term")));
     }
     let index = summary.last_index.next();
+    let hard_state = format.encode(term).map_err(|why| open.error(why))?;
     open.persist(&Persist {
         seq: WriteId(1),
         snapshot: None,
         discard_log: false,
-        hard_state: Some(HardState { term, voted_for: None }),
+        hard_state: Some(hard_state),
         truncate_from: None,
         entries: vec![Entry { term, index, payload: Payload::Configuration(configuration) }],
     })?;
@@ -215,11 +217,15 @@ pub fn append_configuration(
 pub fn seed(
     directory: &Path,
     identity: Identity,
+    format: HardStateFormat,
     segment_bytes: u64,
     mark: &SnapshotMetadata,
     parts: &mut dyn FnMut() -> Result<Option<Bytes>, String>,
 ) -> Result<StateMachine, OfflineError> {
     let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
+    let hard_state = format
+        .encode(mark.term)
+        .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })?;
     {
         let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
         let mut disk = disk.map_err(|error| failed(error.into()))?;
@@ -238,7 +244,7 @@ pub fn seed(
         seq: WriteId(1),
         snapshot: Some(mark.clone()),
         discard_log: true,
-        hard_state: Some(HardState { term: mark.term, voted_for: None }),
+        hard_state: Some(hard_state),
         truncate_from: None,
         entries: Vec::new(),
     })?;
@@ -267,8 +273,10 @@ fn read_back(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_consensus::raft::Raft;
     use kvraft_consensus::types::{ClusterId, NodeId};
 
+    const FORMAT: HardStateFormat = HardStateFormat::of::<Raft>();
     const IDENTITY: Identity = Identity { cluster: ClusterId(7), node: NodeId(2) };
 
     fn configuration(voters: &[u64]) -> Configuration {
@@ -287,13 +295,13 @@ mod tests {
         let temporary = tempfile::tempdir().unwrap();
         let log = temporary.path().join("log");
         created(&log);
-        let before = inspect(&log, IDENTITY).unwrap();
+        let before = inspect(&log, IDENTITY, FORMAT).unwrap();
         assert_eq!((before.last_index, before.last_term), (LogIndex(1), Term(1)));
         assert_eq!(before.configuration, configuration(&[1, 2, 3]));
         let alone = configuration(&[2]);
-        let low = append_configuration(&log, IDENTITY, alone.clone(), Term(1)).unwrap_err();
+        let low = append_configuration(&log, IDENTITY, FORMAT, alone.clone(), Term(1)).unwrap_err();
         assert!(low.to_string().contains("not above"), "{low}");
-        let index = append_configuration(&log, IDENTITY, alone.clone(), Term(9)).unwrap();
+        let index = append_configuration(&log, IDENTITY, FORMAT, alone.clone(), Term(9)).unwrap();
         assert_eq!(index, LogIndex(2));
         let contents = || -> Vec<_> {
             let files = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().path());
@@ -303,14 +311,16 @@ mod tests {
             files
         };
         let untouched = contents();
-        let after = inspect(&log, IDENTITY).unwrap();
+        let after = inspect(&log, IDENTITY, FORMAT).unwrap();
         assert_eq!(contents(), untouched);
         assert_eq!((after.hard_state.term, after.last_term), (Term(9), Term(9)));
         assert_eq!(after.configuration, alone);
         assert_eq!(after.term_at(LogIndex(1)), Some(Term(1)));
         assert_eq!(after.term_at(LogIndex(3)), None);
         let foreign = Identity { cluster: ClusterId(8), ..IDENTITY };
-        assert!(inspect(&log, foreign).unwrap_err().to_string().contains("belongs to node 2"));
+        assert!(
+            inspect(&log, foreign, FORMAT).unwrap_err().to_string().contains("belongs to node 2")
+        );
     }
 
     #[test]
@@ -322,12 +332,14 @@ mod tests {
         let configuration = configuration(&[1, 2]);
         let mark = SnapshotMetadata { index: LogIndex(41), term: Term(5), configuration };
         let mut parts = machine.snapshot();
-        let seeded = seed(&log, IDENTITY, 4 << 20, &mark, &mut || Ok(parts.next())).unwrap();
+        let seeded =
+            seed(&log, IDENTITY, FORMAT, 4 << 20, &mark, &mut || Ok(parts.next())).unwrap();
         assert_eq!(seeded.state_hash(), machine.state_hash());
-        let summary = inspect(&log, IDENTITY).unwrap();
+        let summary = inspect(&log, IDENTITY, FORMAT).unwrap();
         assert_eq!((summary.last_index, summary.last_term), (mark.index, mark.term));
         assert_eq!((summary.snapshot, summary.configuration), (mark.index, mark.configuration));
-        let again = seed(&log, IDENTITY, 4 << 20, &held_mark(), &mut || Ok(None)).unwrap_err();
+        let again =
+            seed(&log, IDENTITY, FORMAT, 4 << 20, &held_mark(), &mut || Ok(None)).unwrap_err();
         assert!(again.to_string().contains("already a log"), "{again}");
     }
 

@@ -41,6 +41,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use super::core_choice::hard_state_format;
 use super::events::EventLog;
 use super::offline_log::{self, LogSummary, OfflineError};
 use super::process;
@@ -154,7 +155,11 @@ pub fn plan(
     }
     let look = |id: NodeId| {
         let identity = Identity { cluster: config.id, node: id };
-        let summary = offline_log::inspect(&directory.node(id).log_directory(), identity);
+        let summary = offline_log::inspect(
+            &directory.node(id).log_directory(),
+            identity,
+            hard_state_format(),
+        );
         (id, summary.map_err(|error| error.to_string()))
     };
     let logs: Vec<(NodeId, Result<LogSummary, String>)> = from.iter().copied().map(look).collect();
@@ -298,8 +303,9 @@ impl Recovery {
         // This must be the last step: see the module's documentation.
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
         let log = self.directory.node(self.plan.chosen).log_directory();
+        let (format, term) = (hard_state_format(), self.plan.term);
         let index =
-            offline_log::append_configuration(&log, identity, self.configuration, self.plan.term)?;
+            offline_log::append_configuration(&log, identity, format, self.configuration, term)?;
         if let Ok(mut events) = EventLog::open(&self.directory) {
             let voters: Vec<String> =
                 self.plan.voters_after.iter().map(NodeId::to_string).collect();

@@ -9,7 +9,7 @@
 //! - `socket`: a [`Socket`] adds [TLS](crate::tls) to a stream;
 //! - `connection`: [`Connection`] drives one connection over a stream, [`Server`] accepts many;
 //! - `peer_messages`, `client_messages`: conversion of the messages in `schema/*.capnp` from and to
-//!   Rust types.
+//!   Rust types. Each core encodes its own messages, Raft in `raft_messages`.
 //!
 //! # What can go wrong
 //!
@@ -35,6 +35,7 @@ mod connection;
 mod log_throttle;
 mod member_messages;
 pub mod peer_messages;
+mod raft_messages;
 mod repair_messages;
 mod server;
 mod socket;

@@ -4,20 +4,12 @@
 //! it comes from outside. Terms, indexes and rounds are used in arithmetic, so values above
 //! [`MAX_NUMBER`] are rejected and no sum can overflow. The consensus core decides whether a
 //! message *makes sense*.
-//!
-//! # Copies
-//!
-//! The payloads of all entries in a message are copied into one piece of memory, which they share.
-//! A thousand small entries thus cost one allocation. They leave the core's cache together.
-
-use bytes::Bytes;
 
 use super::client_messages::{self, ReceivedRequest, node};
 use super::repair_messages;
-use kvraft_consensus::raft::{AppendResult, Message, ReadContext, SnapshotResult};
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
-use kvraft_consensus::{Entry, Payload};
-use kvraft_engine::codec::{CodecError, decode_payload, encode_payload};
+use kvraft_consensus::{Consensus, Entry, Payload};
+use kvraft_engine::codec::{CodecError, encode_payload};
 use kvraft_engine::replica::{PeerMessage, RepairVerdict};
 use kvraft_schema::{log_capnp, peer_capnp as schema};
 
@@ -31,30 +23,38 @@ pub const MAX_ENTRIES: usize = 65_536;
 /// reach.
 pub const MAX_NUMBER: u64 = 1 << 60;
 
+/// Encoding of a core's own messages. The other messages between replicas are the same for all
+/// cores.
+pub trait WireFormat: Consensus + 'static {
+    /// Returns an upper bound of the bytes that `message` needs besides a few numbers.
+    fn payload_size(message: &Self::Message) -> usize;
+
+    /// Writes `message` as one member of the union.
+    fn write_message(message: &Self::Message, to: schema::message::Builder<'_>);
+
+    /// Reads a member of the union that is not common to all cores. Refuses those of other cores.
+    fn read_message(from: schema::message::WhichReader<'_>) -> Result<Self::Message, CodecError>;
+}
+
 /// Messages that one node sends to another at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Batch {
+pub struct Batch<C: WireFormat> {
     pub cluster: ClusterId,
     pub from: NodeId,
     pub to: NodeId,
-    pub messages: Vec<PeerMessage<Message>>,
+    pub messages: Vec<PeerMessage<C::Message>>,
 }
 
 /// Returns the approximate size of a message in a batch, never less than the actual size.
-pub fn size(message: &PeerMessage<Message>) -> usize {
+pub fn size<C: WireFormat>(message: &PeerMessage<C::Message>) -> usize {
     const FRAME: usize = 128;
-    const ENTRY: usize = 48;
     FRAME
         + match message {
-            PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => {
-                entries.iter().map(|entry| ENTRY + payload_size(&entry.payload)).sum()
-            }
-            PeerMessage::Consensus(Message::InstallSnapshot { data, .. }) => data.len(),
-            PeerMessage::Consensus(_) => 0,
+            PeerMessage::Consensus(message) => C::payload_size(message),
             PeerMessage::Relay { request, .. } => client_messages::request_size(request),
             PeerMessage::RelayReply { response, .. } => client_messages::response_size(response),
             PeerMessage::RepairReply { verdict: RepairVerdict::Entry(entry), .. } => {
-                ENTRY + payload_size(&entry.payload)
+                entry_size(entry)
             }
             PeerMessage::SnapshotReply { chunk, .. } => chunk.data.len(),
             PeerMessage::StateHash { .. }
@@ -65,26 +65,28 @@ pub fn size(message: &PeerMessage<Message>) -> usize {
         }
 }
 
-fn payload_size(payload: &Payload) -> usize {
+pub(super) fn entry_size(entry: &Entry) -> usize {
+    const ENTRY: usize = 48;
     /// Bytes for a member, which is in up to three lists and has an address.
     const MEMBER: usize = 64;
-    match payload {
-        Payload::Noop => 0,
-        Payload::Command(bytes) => bytes.len(),
-        Payload::Configuration(configuration) => {
-            let addresses = configuration.addresses.values().map(|it| it.len() + MEMBER);
-            let members = configuration.voters.len()
-                + configuration.outgoing.len()
-                + configuration.learners.len();
-            MEMBER + members * 8 + addresses.sum::<usize>()
+    ENTRY
+        + match &entry.payload {
+            Payload::Noop => 0,
+            Payload::Command(bytes) => bytes.len(),
+            Payload::Configuration(configuration) => {
+                let addresses = configuration.addresses.values().map(|it| it.len() + MEMBER);
+                let members = configuration.voters.len()
+                    + configuration.outgoing.len()
+                    + configuration.learners.len();
+                MEMBER + members * 8 + addresses.sum::<usize>()
+            }
         }
-    }
 }
 
 /// Writes a batch of `messages`.
-pub fn write_batch<'m>(
+pub fn write_batch<'m, C: WireFormat>(
     (cluster, from, to): (ClusterId, NodeId, NodeId),
-    messages: impl ExactSizeIterator<Item = &'m PeerMessage<Message>>,
+    messages: impl ExactSizeIterator<Item = &'m PeerMessage<C::Message>>,
     mut batch: schema::batch::Builder<'_>,
 ) {
     batch.set_cluster(cluster.0);
@@ -92,13 +94,16 @@ pub fn write_batch<'m>(
     batch.set_to(to.0);
     let mut list = batch.init_messages(messages.len() as u32);
     for (at, message) in messages.enumerate() {
-        write_message(message, list.reborrow().get(at as u32));
+        write_message::<C>(message, list.reborrow().get(at as u32));
     }
 }
 
-fn write_message(message: &PeerMessage<Message>, to: schema::message::Builder<'_>) {
+fn write_message<C: WireFormat>(
+    message: &PeerMessage<C::Message>,
+    to: schema::message::Builder<'_>,
+) {
     match message {
-        PeerMessage::Consensus(message) => write_consensus(message, to),
+        PeerMessage::Consensus(message) => C::write_message(message, to),
         PeerMessage::Relay { ticket, term, request, timeout, trace } => {
             let mut relay = to.init_relay();
             relay.set_ticket(ticket.0);
@@ -144,112 +149,6 @@ fn write_message(message: &PeerMessage<Message>, to: schema::message::Builder<'_
     }
 }
 
-fn write_consensus(message: &Message, to: schema::message::Builder<'_>) {
-    match message {
-        Message::PreVote { next_term, last_log_index, last_log_term } => {
-            let mut vote = to.init_pre_vote();
-            vote.set_next_term(next_term.0);
-            vote.set_last_log_index(last_log_index.0);
-            vote.set_last_log_term(last_log_term.0);
-        }
-        Message::PreVoteReply { term, next_term, granted } => {
-            let mut reply = to.init_pre_vote_reply();
-            reply.set_term(term.0);
-            reply.set_next_term(next_term.0);
-            reply.set_granted(*granted);
-        }
-        Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
-            let mut vote = to.init_request_vote();
-            vote.set_term(term.0);
-            vote.set_last_log_index(last_log_index.0);
-            vote.set_last_log_term(last_log_term.0);
-            vote.set_transfer(*transfer);
-        }
-        Message::RequestVoteReply { term, granted } => {
-            let mut reply = to.init_request_vote_reply();
-            reply.set_term(term.0);
-            reply.set_granted(*granted);
-        }
-        Message::AppendEntries {
-            term,
-            prev_log_index,
-            prev_log_term,
-            entries,
-            leader_commit,
-            round,
-        } => {
-            let mut append = to.init_append_entries();
-            append.set_term(term.0);
-            append.set_prev_log_index(prev_log_index.0);
-            append.set_prev_log_term(prev_log_term.0);
-            append.set_leader_commit(leader_commit.0);
-            append.set_round(*round);
-            if !entries.is_empty() {
-                write_entries(entries, append.init_entries(entries.len() as u32));
-            }
-        }
-        Message::AppendEntriesReply { term, round, result } => {
-            let mut reply = to.init_append_entries_reply();
-            reply.set_term(term.0);
-            reply.set_round(*round);
-            match result {
-                AppendResult::Matched(index) => reply.set_matched(index.0),
-                AppendResult::Stale => reply.set_stale(()),
-                AppendResult::Conflict { rejected, term, index } => {
-                    let mut conflict = reply.init_conflict();
-                    conflict.set_rejected(rejected.0);
-                    conflict.set_term(term.0);
-                    conflict.set_index(index.0);
-                }
-            }
-        }
-        Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done } => {
-            let mut install = to.init_install_snapshot();
-            install.set_term(term.0);
-            install.set_snapshot_index(snapshot_index.0);
-            install.set_snapshot_term(snapshot_term.0);
-            install.set_offset(*offset);
-            install.set_data(data);
-            install.set_done(*done);
-        }
-        Message::InstallSnapshotReply { term, snapshot_index, result } => {
-            let mut reply = to.init_install_snapshot_reply();
-            reply.set_term(term.0);
-            reply.set_snapshot_index(snapshot_index.0);
-            match result {
-                SnapshotResult::Received { bytes } => reply.set_received(*bytes),
-                SnapshotResult::Installed => reply.set_installed(()),
-            }
-        }
-        Message::TimeoutNow { term } => {
-            let mut to = to;
-            to.set_timeout_now(term.0);
-        }
-        Message::ReadIndex { term, context } => {
-            let mut read_index = to.init_read_index();
-            read_index.set_term(term.0);
-            read_index.set_incarnation(context.incarnation);
-            read_index.set_counter(context.counter);
-        }
-        Message::ReadIndexReply { term, context, at } => {
-            let mut reply = to.init_read_index_reply();
-            reply.set_term(term.0);
-            reply.set_incarnation(context.incarnation);
-            reply.set_counter(context.counter);
-            reply.set_at(at.0);
-        }
-    }
-}
-
-fn write_entries(
-    entries: &[Entry],
-    mut list: capnp::struct_list::Builder<'_, log_capnp::entry::Owned>,
-) {
-    for (at, entry) in entries.iter().enumerate() {
-        write_entry(entry, list.reborrow().get(at as u32));
-    }
-}
-
 pub(super) fn write_entry(entry: &Entry, mut to: log_capnp::entry::Builder<'_>) {
     to.set_term(entry.term.0);
     to.set_index(entry.index.0);
@@ -261,7 +160,7 @@ pub(super) fn write_entry(entry: &Entry, mut to: log_capnp::entry::Builder<'_>) 
 }
 
 /// Reads a batch.
-pub fn read_batch(batch: schema::batch::Reader<'_>) -> Result<Batch, CodecError> {
+pub fn read_batch<C: WireFormat>(batch: schema::batch::Reader<'_>) -> Result<Batch<C>, CodecError> {
     let list = batch.get_messages()?;
     if list.len() as usize > MAX_MESSAGES {
         return Err(CodecError(format!(
@@ -273,83 +172,15 @@ pub fn read_batch(batch: schema::batch::Reader<'_>) -> Result<Batch, CodecError>
         cluster: ClusterId(batch.get_cluster()),
         from: node(batch.get_from())?,
         to: node(batch.get_to())?,
-        messages: list.iter().map(read_message).collect::<Result<_, _>>()?,
+        messages: list.iter().map(read_message::<C>).collect::<Result<_, _>>()?,
     })
 }
 
-fn read_message(from: schema::message::Reader<'_>) -> Result<PeerMessage<Message>, CodecError> {
+fn read_message<C: WireFormat>(
+    from: schema::message::Reader<'_>,
+) -> Result<PeerMessage<C::Message>, CodecError> {
     use schema::message::Which;
     Ok(match from.which()? {
-        Which::RequestVote(vote) => {
-            let vote = vote?;
-            PeerMessage::Consensus(Message::RequestVote {
-                term: term(vote.get_term())?,
-                last_log_index: index(vote.get_last_log_index())?,
-                last_log_term: term(vote.get_last_log_term())?,
-                transfer: vote.get_transfer(),
-            })
-        }
-        Which::RequestVoteReply(reply) => {
-            let reply = reply?;
-            PeerMessage::Consensus(Message::RequestVoteReply {
-                term: term(reply.get_term())?,
-                granted: reply.get_granted(),
-            })
-        }
-        Which::PreVote(vote) => {
-            let vote = vote?;
-            PeerMessage::Consensus(Message::PreVote {
-                next_term: term(vote.get_next_term())?,
-                last_log_index: index(vote.get_last_log_index())?,
-                last_log_term: term(vote.get_last_log_term())?,
-            })
-        }
-        Which::PreVoteReply(reply) => {
-            let reply = reply?;
-            PeerMessage::Consensus(Message::PreVoteReply {
-                term: term(reply.get_term())?,
-                next_term: term(reply.get_next_term())?,
-                granted: reply.get_granted(),
-            })
-        }
-        Which::InstallSnapshot(install) => PeerMessage::Consensus(read_install(install?)?),
-        Which::InstallSnapshotReply(reply) => {
-            use schema::install_snapshot_reply::Which;
-            let reply = reply?;
-            let result = match reply.which()? {
-                Which::Received(bytes) => {
-                    SnapshotResult::Received { bytes: number("byte count", bytes)? }
-                }
-                Which::Installed(()) => SnapshotResult::Installed,
-            };
-            PeerMessage::Consensus(Message::InstallSnapshotReply {
-                term: term(reply.get_term())?,
-                snapshot_index: index(reply.get_snapshot_index())?,
-                result,
-            })
-        }
-        Which::TimeoutNow(value) => {
-            PeerMessage::Consensus(Message::TimeoutNow { term: term(value)? })
-        }
-        Which::ReadIndex(read_index) => {
-            let read_index = read_index?;
-            let (incarnation, counter) = (read_index.get_incarnation(), read_index.get_counter());
-            PeerMessage::Consensus(Message::ReadIndex {
-                term: term(read_index.get_term())?,
-                context: ReadContext { incarnation, counter },
-            })
-        }
-        Which::ReadIndexReply(reply) => {
-            let reply = reply?;
-            let (incarnation, counter) = (reply.get_incarnation(), reply.get_counter());
-            PeerMessage::Consensus(Message::ReadIndexReply {
-                term: term(reply.get_term())?,
-                context: ReadContext { incarnation, counter },
-                at: index(reply.get_at())?,
-            })
-        }
-        Which::AppendEntries(append) => PeerMessage::Consensus(read_append(append?)?),
-        Which::AppendEntriesReply(reply) => PeerMessage::Consensus(read_append_reply(reply?)?),
         Which::Relay(relay) => {
             let relay = relay?;
             let ReceivedRequest { request, timeout, trace } =
@@ -374,73 +205,8 @@ fn read_message(from: schema::message::Reader<'_>) -> Result<PeerMessage<Message
         Which::RepairReply(reply) => repair_messages::read_reply(reply?)?,
         Which::SnapshotRequest(request) => repair_messages::read_snapshot_request(request?)?,
         Which::SnapshotReply(reply) => repair_messages::read_snapshot_reply(reply?)?,
+        of_core => PeerMessage::Consensus(C::read_message(of_core)?),
     })
-}
-
-fn read_append(append: schema::append_entries::Reader<'_>) -> Result<Message, CodecError> {
-    Ok(Message::AppendEntries {
-        term: term(append.get_term())?,
-        prev_log_index: index(append.get_prev_log_index())?,
-        prev_log_term: term(append.get_prev_log_term())?,
-        entries: read_entries(append.get_entries()?)?,
-        leader_commit: index(append.get_leader_commit())?,
-        round: number("round", append.get_round())?,
-    })
-}
-
-fn read_install(install: schema::install_snapshot::Reader<'_>) -> Result<Message, CodecError> {
-    Ok(Message::InstallSnapshot {
-        term: term(install.get_term())?,
-        snapshot_index: index(install.get_snapshot_index())?,
-        snapshot_term: term(install.get_snapshot_term())?,
-        offset: number("offset", install.get_offset())?,
-        data: Bytes::copy_from_slice(install.get_data()?),
-        done: install.get_done(),
-    })
-}
-
-fn read_append_reply(
-    reply: schema::append_entries_reply::Reader<'_>,
-) -> Result<Message, CodecError> {
-    let result = match reply.which()? {
-        schema::append_entries_reply::Matched(matched) => AppendResult::Matched(index(matched)?),
-        schema::append_entries_reply::Stale(()) => AppendResult::Stale,
-        schema::append_entries_reply::Conflict(conflict) => AppendResult::Conflict {
-            rejected: index(conflict.get_rejected())?,
-            term: term(conflict.get_term())?,
-            index: index(conflict.get_index())?,
-        },
-    };
-    Ok(Message::AppendEntriesReply {
-        term: term(reply.get_term())?,
-        round: number("round", reply.get_round())?,
-        result,
-    })
-}
-
-fn read_entries(
-    list: capnp::struct_list::Reader<'_, log_capnp::entry::Owned>,
-) -> Result<Vec<Entry>, CodecError> {
-    if list.len() as usize > MAX_ENTRIES {
-        let text = format!("the message has {} entries; the limit is {MAX_ENTRIES}", list.len());
-        return Err(CodecError(text));
-    }
-    let mut entries = Vec::with_capacity(list.len() as usize);
-    let mut total = 0;
-    for entry in list.iter() {
-        let payload = entry.get_payload()?;
-        total += payload.len();
-        let kind = entry.get_kind()?;
-        entries.push((term(entry.get_term())?, index(entry.get_index())?, kind, payload));
-    }
-    let mut arena = Vec::with_capacity(total);
-    entries.iter().for_each(|(_, _, _, payload)| arena.extend_from_slice(payload));
-    let mut arena = Bytes::from(arena);
-    let read = entries.into_iter().map(|(term, index, kind, payload)| {
-        let payload = decode_payload(kind, arena.split_to(payload.len()))?;
-        Ok(Entry { term, index, payload })
-    });
-    read.collect()
 }
 
 pub(super) fn term(value: u64) -> Result<Term, CodecError> {

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 
 use super::peer_messages::{index, number, term, write_entry};
-use kvraft_consensus::raft::Message;
 use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, SnapshotChunk};
 use kvraft_engine::codec::{CodecError, decode_payload};
@@ -20,9 +19,9 @@ pub fn write_request(
     to.set_term(entry_term.map_or(0, |term| term.0));
 }
 
-pub fn read_request(
+pub fn read_request<M>(
     request: schema::repair_request::Reader<'_>,
-) -> Result<PeerMessage<Message>, CodecError> {
+) -> Result<PeerMessage<M>, CodecError> {
     let entry_term = term(request.get_term())?;
     Ok(PeerMessage::RepairRequest {
         index: index(request.get_index())?,
@@ -43,9 +42,9 @@ pub fn write_reply(
     }
 }
 
-pub fn read_reply(
+pub fn read_reply<M>(
     reply: schema::repair_reply::Reader<'_>,
-) -> Result<PeerMessage<Message>, CodecError> {
+) -> Result<PeerMessage<M>, CodecError> {
     use schema::repair_reply::Which;
     let verdict = match reply.which()? {
         Which::Entry(entry) => {
@@ -79,9 +78,9 @@ pub fn write_snapshot_request(
     to.set_offset(offset);
 }
 
-pub fn read_snapshot_request(
+pub fn read_snapshot_request<M>(
     request: schema::snapshot_request::Reader<'_>,
-) -> Result<PeerMessage<Message>, CodecError> {
+) -> Result<PeerMessage<M>, CodecError> {
     let snapshot = index(request.get_snapshot())?;
     Ok(PeerMessage::SnapshotRequest {
         covers: index(request.get_covers())?,
@@ -103,9 +102,9 @@ pub fn write_snapshot_reply(
     to.set_done(chunk.done);
 }
 
-pub fn read_snapshot_reply(
+pub fn read_snapshot_reply<M>(
     reply: schema::snapshot_reply::Reader<'_>,
-) -> Result<PeerMessage<Message>, CodecError> {
+) -> Result<PeerMessage<M>, CodecError> {
     let data = Bytes::copy_from_slice(reply.get_data()?);
     Ok(PeerMessage::SnapshotReply {
         index: index(reply.get_index())?,

@@ -119,6 +119,7 @@ mod tests {
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
     use kvraft_api::access::{ConnectionAccess, Remote};
+    use kvraft_consensus::raft::Raft;
     use kvraft_engine::kv::{Command, Operation, RangeRequest, SortTarget};
     use kvraft_engine::replica::Event;
 
@@ -154,7 +155,7 @@ mod tests {
 
     /// Sends a read to a node with that many keys, and confirms it.
     async fn ask(keys: usize) -> tokio::task::JoinHandle<Response> {
-        let inbox = Rc::new(Inbox::default());
+        let inbox = Rc::new(Inbox::<Raft>::default());
         let in_flight = Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default()));
         let (share, state) = (Rc::default(), Rc::new(FixedState(machine(keys))));
         let replica = NodeReplica { in_flight: in_flight.clone(), share, state };

@@ -4,9 +4,11 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use super::*;
+use kvraft_consensus::raft::Raft;
+use kvraft_engine::replica::Event;
 
-fn fixture(limits: InFlightLimits) -> (Rc<Inbox>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
-    let inbox = Rc::new(Inbox::default());
+fn fixture(limits: InFlightLimits) -> (Rc<Inbox<Raft>>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
+    let inbox = Rc::new(Inbox::<Raft>::default());
     (inbox.clone(), Rc::new(InFlightRequests::new(inbox, limits)), Rc::default())
 }
 
@@ -72,7 +74,7 @@ fn large() -> Request {
 }
 
 /// Returns the IDs of the requests submitted since the last call.
-fn submitted_ids(inbox: &Inbox) -> Vec<RequestId> {
+fn submitted_ids(inbox: &Inbox<Raft>) -> Vec<RequestId> {
     let ticket = |event| match event {
         Event::Client { ticket, .. } => Some(ticket),
         _ => None,

@@ -150,6 +150,11 @@ fn planning_changes_nothing_and_recovery_backs_up_files_first() {
     let live: Vec<NodeId> = state.live().map(|(id, _)| id).collect();
     assert_eq!(live, [NodeId(2)]);
     let identity = Identity { cluster: config.id, node: NodeId(2) };
-    let held = offline_log::inspect(&directory.node(NodeId(2)).log_directory(), identity).unwrap();
+    let held = offline_log::inspect(
+        &directory.node(NodeId(2)).log_directory(),
+        identity,
+        hard_state_format(),
+    )
+    .unwrap();
     assert_eq!(held.configuration.voters, [NodeId(2)].into());
 }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use capnp::message::{Builder, Reader, ReaderOptions, SegmentArray};
 use capnp::{Word, serialize};
 
-use crate::rpc::peer_messages::{self, Batch};
+use crate::rpc::peer_messages;
 use crate::rpc::{Limits, client_messages};
-use kvraft_consensus::raft::{AppendResult, Message, ReadContext, SnapshotResult};
+use kvraft_consensus::raft::{AppendResult, Message, Raft, ReadContext, SnapshotResult};
 use kvraft_consensus::types::{
     ClusterId, LeaseId, LogIndex, NodeId, Random, RequestId, Revision, Term, TraceContext,
 };
@@ -19,6 +19,8 @@ use kvraft_engine::replica::{
     RefusalReason, RepairVerdict, Request, Response,
 };
 use kvraft_schema::{client_capnp, peer_capnp};
+
+type Batch = peer_messages::Batch<Raft>;
 
 fn responses() -> Vec<Response> {
     let refused = |why| Response::Refused { why, message: "wörds".into() };
@@ -174,7 +176,7 @@ fn batch() -> Batch {
 fn encode(batch: &Batch) -> Vec<u8> {
     let mut message = Builder::new_default();
     let route = (batch.cluster, batch.from, batch.to);
-    peer_messages::write_batch(route, batch.messages.iter(), message.init_root());
+    peer_messages::write_batch::<Raft>(route, batch.messages.iter(), message.init_root());
     serialize::write_message_to_words(&message)
 }
 
@@ -189,7 +191,7 @@ fn decode(bytes: &[u8]) -> Result<Batch, CodecError> {
 fn every_message_survives_the_wire() {
     let batch = batch();
     let bytes = encode(&batch);
-    let estimate: usize = batch.messages.iter().map(peer_messages::size).sum();
+    let estimate: usize = batch.messages.iter().map(peer_messages::size::<Raft>).sum();
     assert!(estimate + 64 >= bytes.len(), "estimated {estimate}, took {}", bytes.len());
     assert_eq!(decode(&bytes), Ok(batch));
 }
@@ -250,7 +252,7 @@ fn an_older_program_answers_a_relay() {
     let batch = Batch { messages: vec![reply], ..batch() };
     let mut message = Builder::new_default();
     let route = (batch.cluster, batch.from, batch.to);
-    peer_messages::write_batch(route, batch.messages.iter(), message.init_root());
+    peer_messages::write_batch::<Raft>(route, batch.messages.iter(), message.init_root());
     let canonical = message.into_reader().canonicalize().unwrap();
     let segments = [Word::words_to_bytes(&canonical)];
     assert!(segments[0].len() + 16 < encode(&batch).len(), "two fields are omitted");
