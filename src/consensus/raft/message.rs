@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::Entry;
 use crate::types::{LogIndex, Term};
+use crate::{Entry, MessageSummary};
 
 /// Message from one server to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -168,6 +168,16 @@ pub enum AppendResult {
 }
 
 impl Message {
+    pub(super) fn summary(&self) -> MessageSummary {
+        match self {
+            Message::AppendEntries { entries, .. } if !entries.is_empty() => MessageSummary::Bulk,
+            Message::InstallSnapshot { data, done, .. } => {
+                MessageSummary::SnapshotChunk { bytes: data.len(), is_last: *done }
+            }
+            _ => MessageSummary::Urgent,
+        }
+    }
+
     /// The sender's term.
     pub fn term(&self) -> Term {
         match self {

@@ -69,7 +69,7 @@ use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 use crate::{
     Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, MessageSummary, Persist,
-    PersistedState, Refusal, Role, Status, TermAndVote, ToBytes,
+    PersistedState, Refusal, Role, Status, TermAndVote,
 };
 
 /// Current term and vote: the persistent state besides the log (figure 2).
@@ -79,20 +79,6 @@ pub struct HardState {
     pub term: Term,
     /// Candidate that received this server's vote in that term.
     pub voted_for: Option<NodeId>,
-}
-
-impl ToBytes for HardState {
-    fn to_bytes(&self) -> Vec<u8> {
-        let vote = self.voted_for.map_or(0, |id| id.0);
-        [self.term.0.to_le_bytes(), vote.to_le_bytes()].concat()
-    }
-
-    fn from_bytes(bytes: &[u8]) -> Option<HardState> {
-        let (term, vote) = bytes.split_first_chunk::<8>()?;
-        let vote = u64::from_le_bytes(vote.try_into().ok()?);
-        let voted_for = (vote != 0).then_some(NodeId(vote));
-        Some(HardState { term: Term(u64::from_le_bytes(*term)), voted_for })
-    }
 }
 
 /// One server of a Raft group.
@@ -241,13 +227,7 @@ impl Consensus for Raft {
     }
 
     fn summarize(message: &Message) -> MessageSummary {
-        match message {
-            Message::AppendEntries { entries, .. } if !entries.is_empty() => MessageSummary::Bulk,
-            Message::InstallSnapshot { data, done, .. } => {
-                MessageSummary::SnapshotChunk { bytes: data.len(), is_last: *done }
-            }
-            _ => MessageSummary::Urgent,
-        }
+        message.summary()
     }
 
     fn term_and_vote(hard_state: &HardState) -> TermAndVote {
