@@ -368,8 +368,8 @@ pub mod replica {
     pub use self::snapshot_install as install;
     pub use kvraft_engine::replica::*;
     pub use kvraft_engine::replica::{
-        AdminRequest as Order, AdminResult as OrderResult, LeaseRequest as LeaseAsk,
-        MemberRequest as MemberOrder, RaftPosition as Place, RefusalReason as Refused,
+        AdminRequest as Order, AdminResult as OrderResult, CorePosition as Place,
+        LeaseRequest as LeaseAsk, MemberRequest as MemberOrder, RefusalReason as Refused,
         TracedRequest as Traced, lease_keep_alive as keep_alive,
     };
 
@@ -560,8 +560,16 @@ pub mod sim {
     };
 
     pub mod bug_search {
+        pub use self::search_for as steering;
+        use crate::consensus::raft::Raft;
+        use crate::known_bugs::Bug;
+        use kvraft_sim::SimulatedCore;
+        pub use kvraft_sim::bug_search::BugSearch as Steering;
         pub use kvraft_sim::bug_search::*;
-        pub use kvraft_sim::bug_search::{BugSearch as Steering, search_for as steering};
+
+        pub fn search_for(bug: Bug) -> BugSearch {
+            Raft::search_for(bug)
+        }
     }
 
     pub mod coverage {
@@ -580,16 +588,57 @@ pub mod sim {
     }
 
     pub mod format {
+        pub use self::{is_notable as is_worth_telling, peer_message as letter};
+        use crate::consensus::raft::{Message, Raft};
+        use kvraft_engine::link::Class;
+        use kvraft_engine::replica::{Observation, PeerMessage};
+        pub use kvraft_sim::format::duration as span;
         pub use kvraft_sim::format::*;
-        pub use kvraft_sim::format::{
-            duration as span, is_notable as is_worth_telling, peer_message as letter,
-        };
+        use kvraft_sim::{SimulatedCore, format as generic};
+
+        pub fn consensus(message: &Message) -> String {
+            Raft::describe(message)
+        }
+
+        pub fn observation(observation: &Observation<Raft>) -> Option<String> {
+            generic::observation(observation)
+        }
+
+        pub fn is_notable(message: &PeerMessage<Message>) -> bool {
+            matches!(message, PeerMessage::Consensus(message) if Raft::is_notable(message))
+        }
+
+        pub fn peer_message(message: &PeerMessage<Message>) -> String {
+            generic::peer_message::<Raft>(message)
+        }
+
+        pub fn class_and_size(message: &PeerMessage<Message>) -> (Class, usize) {
+            generic::class_and_size::<Raft>(message)
+        }
+    }
+
+    pub mod node {
+        use crate::consensus::raft::Raft;
+        pub use kvraft_sim::node::*;
+        pub type Node = kvraft_sim::node::Node<Raft>;
+    }
+
+    pub mod script {
+        use crate::consensus::raft::Raft;
+        pub type Script = kvraft_sim::script::Script<Raft>;
+        pub type ScriptEvent = kvraft_sim::script::ScriptEvent<Raft>;
     }
 
     pub mod properties {
         pub use self::log_model as mirror;
+        use crate::consensus::raft::Raft;
         pub use kvraft_sim::properties::*;
         pub use kvraft_sim::properties::{PropertyResult as Checked, PropertyViolation as Broken};
+        pub use kvraft_sim::raft::{
+            check_quorum, election_safety, leader_append_only, leader_completeness, pre_vote,
+            transfer,
+        };
+        pub type Properties = kvraft_sim::properties::Properties<Raft>;
 
         pub mod expectation {
             pub use kvraft_sim::properties::expectation::unmet as disappointed;
@@ -631,10 +680,12 @@ pub mod sim {
     }
 
     pub mod simulation {
+        pub use self::{InFlightMessage as Letter, Simulation as World};
+        use crate::consensus::raft::Raft;
+        pub use kvraft_sim::simulation::ScheduledEvent as Happening;
         pub use kvraft_sim::simulation::*;
-        pub use kvraft_sim::simulation::{
-            InFlightMessage as Letter, ScheduledEvent as Happening, Simulation as World,
-        };
+        pub type InFlightMessage = kvraft_sim::simulation::InFlightMessage<Raft>;
+        pub type Simulation = kvraft_sim::simulation::Simulation<Raft>;
     }
 
     pub mod swarm {

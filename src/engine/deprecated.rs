@@ -21,7 +21,7 @@ use crate::kv::TransactionResult;
 use crate::kv::cluster_info::ClusterInfo;
 use crate::kv::store::RevisionLog;
 use crate::kv::store::Store;
-use crate::replica::RaftPosition;
+use crate::replica::CorePosition;
 use crate::replica::Replica;
 use crate::replica::lease_deadlines::LeaseDeadlines;
 use crate::replica::pending::PendingRequests;
@@ -158,7 +158,7 @@ impl PendingRequests {
 #[doc(hidden)]
 impl<C: Consensus, D: Disk> Replica<C, D> {
     #[deprecated(note = "renamed to `position`")]
-    pub fn place(&self) -> Option<RaftPosition> {
+    pub fn place(&self) -> Option<CorePosition> {
         self.position()
     }
 

@@ -5,7 +5,7 @@
 
 use kvraft_api::observe::log::LogContext;
 use kvraft_consensus::Role;
-use kvraft_engine::replica::RaftPosition;
+use kvraft_engine::replica::CorePosition;
 
 const LOG_TARGET: &str = "kvraft::node::chronicle";
 
@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "kvraft::node::chronicle";
 #[derive(Debug)]
 pub struct StateChangeLog {
     log_context: LogContext,
-    last: Option<RaftPosition>,
+    last: Option<CorePosition>,
 }
 
 impl StateChangeLog {
@@ -24,7 +24,7 @@ impl StateChangeLog {
     }
 
     /// Logs the changes since the last turn. `now` is `None` while the node repairs its log.
-    pub fn turn(&mut self, now: Option<RaftPosition>) {
+    pub fn turn(&mut self, now: Option<CorePosition>) {
         if now == self.last {
             return;
         }
@@ -38,7 +38,7 @@ impl StateChangeLog {
     }
 }
 
-fn log_changes(before: &RaftPosition, now: &RaftPosition) {
+fn log_changes(before: &CorePosition, now: &CorePosition) {
     let (term, index) = (now.term, now.last_index);
     if now.role != before.role {
         match now.role {

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::node::Node;
 use super::properties::PropertyResult;
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation, unsound};
 use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
-use kvraft_consensus::{Configuration, Consensus, MembershipChange, Payload};
+use kvraft_consensus::{Configuration, MembershipChange, Payload};
 use kvraft_engine::replica::{AdminRequest, AdminResult, Event, Observation};
 
 /// Timeout of an operator's request.
@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// its process some time after the removal.
 const MAX_LINGER_MILLIS: u64 = 2_000;
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Sends an operator's request to the leader, or to the first node if no node leads. A snapshot
     /// request goes to its target.
     pub fn send_admin_request(&mut self, request: OperatorRequest) -> PropertyResult {
@@ -65,8 +65,7 @@ impl Simulation {
             let id = self.nodes[self.find(target)].id;
             let rest = current.voters.iter().filter(|other| **other != id);
             let sound = rest.clone().filter(|id| self.has_intact_disk(**id)).count();
-            let enough =
-                current.voters.len() > 2 && Raft::FAULT_MODEL.is_quorum(sound, rest.count());
+            let enough = current.voters.len() > 2 && C::FAULT_MODEL.is_quorum(sound, rest.count());
             (current.voters.contains(&id) && enough).then_some(id)
         };
         Ok(match request {
@@ -109,7 +108,7 @@ impl Simulation {
         known.chain([self.members.1.clone()]).all(|configuration| {
             [&configuration.voters, &configuration.outgoing].iter().all(|voters| {
                 let left = voters.iter().filter(is_left).count();
-                voters.is_empty() || Raft::FAULT_MODEL.is_quorum(left, voters.len())
+                voters.is_empty() || C::FAULT_MODEL.is_quorum(left, voters.len())
             })
         })
     }
@@ -191,11 +190,7 @@ impl Simulation {
     }
 
     /// Counts what an observation shows. Returns true if the state machine applied something.
-    pub fn count_observation(
-        &mut self,
-        node_index: usize,
-        observation: &Observation<Raft>,
-    ) -> bool {
+    pub fn count_observation(&mut self, node_index: usize, observation: &Observation<C>) -> bool {
         match observation {
             Observation::Asked(persist) => {
                 self.coverage

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::SimulatedCore;
 use super::format;
 use super::properties::PropertyResult;
 use super::properties::linearizability::history_is_linearizable;
@@ -344,7 +345,7 @@ fn put_in_a_transaction(key: Bytes, value: Bytes, besides: u32) -> Operation {
 }
 
 /// Client events of the simulation.
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Sends a client's next request, if it has one.
     pub fn client_acts(&mut self, client: usize) -> PropertyResult {
         let (now, setting) = (self.now, &self.schedule.setting);

@@ -2,7 +2,6 @@
 
 use std::ops::AddAssign;
 
-use kvraft_consensus::raft::Message;
 use kvraft_engine::replica::Counters;
 
 /// Declares the kinds of event.
@@ -116,20 +115,6 @@ impl Coverage {
     /// Iterates over all kinds with their counts.
     pub fn iter(&self) -> impl Iterator<Item = (CoverageEvent, u64)> + '_ {
         CoverageEvent::ALL.iter().map(|kind| (*kind, self.of(*kind)))
-    }
-}
-
-impl Coverage {
-    /// Counts a sent message if its type is a kind of event.
-    pub fn count_message(&mut self, message: &Message) {
-        match message {
-            Message::RequestVote { .. } => self.count(CoverageEvent::Election),
-            Message::PreVote { .. } => self.count(CoverageEvent::PreVote),
-            Message::TimeoutNow { .. } => self.count(CoverageEvent::TransferBegun),
-            Message::InstallSnapshot { .. } => self.count(CoverageEvent::SnapshotSent),
-            Message::ReadIndex { .. } => self.count(CoverageEvent::FollowerRead),
-            _ => {}
-        }
     }
 }
 

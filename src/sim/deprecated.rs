@@ -7,13 +7,15 @@ use crate::simulation::InFlightMessage;
 use crate::simulation::ScheduledEvent;
 use crate::simulation::Simulation;
 use crate::trace::Trace;
+use crate::{Coverage, SimulatedCore};
 use kvraft_consensus::Configuration;
+use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::Instant;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::storage::LogError;
 
 #[doc(hidden)]
-impl Node {
+impl Node<Raft> {
     #[deprecated(note = "renamed to `create_log`")]
     pub fn bear(&mut self, initial: Option<&Configuration>) -> Result<(), LogError> {
         self.create_log(initial)
@@ -26,6 +28,16 @@ impl Node {
 }
 
 #[doc(hidden)]
+impl Coverage {
+    #[deprecated(note = "use `SimulatedCore::coverage_of`")]
+    pub fn count_message(&mut self, message: &Message) {
+        if let Some(kind) = Raft::coverage_of(message) {
+            self.count(kind);
+        }
+    }
+}
+
+#[doc(hidden)]
 impl Trace {
     #[deprecated(note = "renamed to `record`")]
     pub fn tell(&mut self, now: Instant, says: impl FnOnce() -> String) {
@@ -34,7 +46,7 @@ impl Trace {
 }
 
 #[doc(hidden)]
-impl Simulation {
+impl Simulation<Raft> {
     #[deprecated(note = "renamed to `resume`")]
     pub fn go_on(&mut self, place: usize) -> PropertyResult {
         self.resume(place)
@@ -61,7 +73,7 @@ impl Simulation {
     }
 
     #[deprecated(note = "renamed to `should_trace`")]
-    pub fn is_news(&mut self, from: NodeId, to: NodeId, message: &InFlightMessage) -> bool {
+    pub fn is_news(&mut self, from: NodeId, to: NodeId, message: &InFlightMessage<Raft>) -> bool {
         self.should_trace(from, to, message)
     }
 

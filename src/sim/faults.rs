@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::format;
 use super::liveness::limit_jitter;
@@ -23,7 +24,7 @@ pub struct ActiveFault {
 }
 
 /// Start and end of faults.
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Schedules the faults that start at a fixed time.
     pub fn arrange_faults(&mut self) {
         for fault in 0..self.schedule.faults.len() {
@@ -207,7 +208,7 @@ impl Simulation {
 }
 
 /// Targets of faults, and the combined effect of all active faults.
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     fn affected_nodes(&self, what: &SimFaultKind) -> Vec<usize> {
         let one = |target: &Target| vec![self.find(*target)];
         match what {

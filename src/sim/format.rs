@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft, SnapshotResult};
-use kvraft_consensus::types::{NodeId, Term};
-use kvraft_consensus::{Configuration, Entry, Payload, Persist};
+use super::SimulatedCore;
+use super::properties::with_term_and_vote;
+use kvraft_consensus::types::NodeId;
+use kvraft_consensus::{Configuration, Entry, MessageSummary, Payload, Persist, TermAndVote};
 use kvraft_engine::kv::auth::{Caller, Envelope, Receipt};
 use kvraft_engine::kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
@@ -14,135 +15,27 @@ use kvraft_engine::kv::{
 use kvraft_engine::link::Class;
 use kvraft_engine::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
 
-/// Printer of Raft's messages and entries.
-#[derive(Clone, Copy, Debug)]
-pub struct RaftPrinter {
-    command: fn(&[u8]) -> String,
-    /// True if `AppendEntries` and its reply show the commit index and the heartbeat round.
-    shows_progress: bool,
-}
-
-impl RaftPrinter {
-    /// For traces of the key-value store: decodes commands and keeps lines short.
-    pub const STORE: RaftPrinter = RaftPrinter { command, shows_progress: false };
-
-    /// For traces of the core alone: shows commands as text, commit indexes and heartbeat rounds.
-    pub const CORE: RaftPrinter = RaftPrinter {
-        command: |bytes| String::from_utf8_lossy(bytes).into_owned(),
-        shows_progress: true,
-    };
-
-    /// Formats an entry as `index/term content`.
-    pub fn entry(&self, entry: &Entry) -> String {
-        format!("{}/{} {}", entry.index, entry.term, self.payload(&entry.payload))
-    }
-
-    fn payload(&self, payload: &Payload) -> String {
-        match payload {
-            Payload::Noop => "no-op".to_owned(),
-            Payload::Command(bytes) => (self.command)(bytes),
-            Payload::Configuration(c) => configuration(c),
-        }
-    }
-
-    /// Describes a Raft message.
-    pub fn message(&self, message: &Message) -> String {
-        match message {
-            Message::PreVote { next_term, last_log_index, last_log_term } => {
-                format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
-            }
-            Message::PreVoteReply { term, next_term, granted } => {
-                let said = if *granted { "granted" } else { "denied" };
-                format!("pre-vote for term {next_term} {said} in term {term}")
-            }
-            Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
-                let transfer = if *transfer { ", on request" } else { "" };
-                format!("RequestVote term {term}, last {last_log_index}/{last_log_term}{transfer}")
-            }
-            Message::RequestVoteReply { term, granted } => {
-                format!("vote {} in term {term}", if *granted { "granted" } else { "denied" })
-            }
-            Message::AppendEntries {
-                term,
-                prev_log_index,
-                prev_log_term,
-                entries,
-                leader_commit,
-                round,
-            } => {
-                let entries: Vec<_> = entries.iter().map(|entry| self.entry(entry)).collect();
-                let after = format!("after {prev_log_index}/{prev_log_term}");
-                let mut line =
-                    format!("AppendEntries term {term}, {after} [{}]", entries.join(", "));
-                if self.shows_progress {
-                    line += &format!(", commit {leader_commit}");
-                }
-                line + &self.round(*round)
-            }
-            Message::AppendEntriesReply { term, round, result } => {
-                self.append_reply(*term, *round, result)
-            }
-            Message::InstallSnapshot {
-                term,
-                snapshot_index,
-                snapshot_term,
-                offset,
-                data,
-                done,
-            } => {
-                let end = if *done { ", the end" } else { "" };
-                let bytes = format!("bytes {offset} to {}{end}", offset + data.len() as u64);
-                format!("InstallSnapshot {snapshot_index}/{snapshot_term} term {term}, {bytes}")
-            }
-            Message::InstallSnapshotReply { term, snapshot_index, result } => match result {
-                SnapshotResult::Received { bytes } => {
-                    format!("has {bytes} bytes of snapshot {snapshot_index} in term {term}")
-                }
-                SnapshotResult::Installed => format!("has all of {snapshot_index} in term {term}"),
-            },
-            Message::TimeoutNow { term } => format!("TimeoutNow term {term}"),
-            Message::ReadIndex { term, context } => {
-                format!("ReadIndex question {} in term {term}", context.counter)
-            }
-            Message::ReadIndexReply { term, context, at } => {
-                format!("ReadIndex question {}: {at} in term {term}", context.counter)
-            }
-        }
-    }
-
-    fn append_reply(&self, term: Term, round: u64, result: &AppendResult) -> String {
-        let round = self.round(round);
-        match result {
-            AppendResult::Stale => format!("stale: it is term {term}"),
-            AppendResult::Matched(index) => format!("matched {index} in term {term}{round}"),
-            AppendResult::Conflict { rejected, term: theirs, index } => {
-                let found = match theirs {
-                    Term(0) => format!("log ends before {index}"),
-                    _ => format!("term {theirs} there since {index}"),
-                };
-                format!("conflict at {rejected} in term {term}: {found}{round}")
-            }
-        }
-    }
-
-    fn round(&self, round: u64) -> String {
-        if self.shows_progress && round > 0 { format!(", round {round}") } else { String::new() }
-    }
-}
-
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
-    RaftPrinter::STORE.entry(entry)
+    entry_with(entry, command)
+}
+
+/// Formats an entry whose command, if it has one, `command` describes.
+pub(crate) fn entry_with(entry: &Entry, command: fn(&[u8]) -> String) -> String {
+    format!("{}/{} {}", entry.index, entry.term, payload_with(&entry.payload, command))
 }
 
 /// Describes the content of an entry.
 pub fn payload(payload: &Payload) -> String {
-    RaftPrinter::STORE.payload(payload)
+    payload_with(payload, command)
 }
 
-/// Describes a Raft message.
-pub fn consensus(message: &Message) -> String {
-    RaftPrinter::STORE.message(message)
+fn payload_with(payload: &Payload, command: fn(&[u8]) -> String) -> String {
+    match payload {
+        Payload::Noop => "no-op".to_owned(),
+        Payload::Command(bytes) => command(bytes),
+        Payload::Configuration(c) => configuration(c),
+    }
 }
 
 /// Formats a key or a value. Dots at the end are padding and left out.
@@ -234,9 +127,9 @@ pub fn configuration(c: &Configuration) -> String {
 }
 
 /// Describes a change of a node's log or state machine, if it belongs in the trace.
-pub fn observation(observation: &Observation<Raft>) -> Option<String> {
+pub fn observation<C: SimulatedCore>(observation: &Observation<C>) -> Option<String> {
     match observation {
-        Observation::Asked(persist) => Some(write(persist)),
+        Observation::Asked(persist) => Some(write(&with_term_and_vote::<C>(persist))),
         Observation::Durable(_) | Observation::ReadLog { .. } => None,
         Observation::SnapshotSaved { index } => Some(format!("has taken a snapshot of {index}")),
         Observation::Compacted { to } => Some(format!("may compact its log up to {to}")),
@@ -248,7 +141,7 @@ pub fn observation(observation: &Observation<Raft>) -> Option<String> {
 }
 
 /// Describes the changes that a write makes to the log.
-pub fn write(persist: &Persist<HardState>) -> String {
+pub fn write(persist: &Persist<TermAndVote>) -> String {
     let mut parts = Vec::new();
     if let Some(mark) = &persist.snapshot {
         let log = if persist.discard_log { ", and drops its log" } else { "" };
@@ -279,22 +172,10 @@ pub fn duration(time: Duration) -> String {
     }
 }
 
-/// Returns true if a message belongs in the trace. Heartbeats and their responses do not.
-pub fn is_notable(message: &PeerMessage<Message>) -> bool {
-    match message {
-        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => !entries.is_empty(),
-        PeerMessage::Consensus(Message::AppendEntriesReply { result, .. }) => {
-            matches!(result, AppendResult::Conflict { .. })
-        }
-        PeerMessage::Consensus(_) => true,
-        _ => false,
-    }
-}
-
 /// Describes a message between nodes.
-pub fn peer_message(message: &PeerMessage<Message>) -> String {
+pub fn peer_message<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> String {
     match message {
-        PeerMessage::Consensus(message) => consensus(message),
+        PeerMessage::Consensus(message) => C::describe(message),
         PeerMessage::Relay { request, .. } => format!("for a client: {}", self::request(request)),
         PeerMessage::RelayReply { response, .. } => {
             format!("to a client: {}", self::response(response))
@@ -366,18 +247,12 @@ pub fn response(response: &Response) -> String {
 
 /// Returns the class and the size of a message on a link. The class is the same as in a real node
 /// (`node::send_queue`). The size is approximately that on the wire.
-pub fn class_and_size(message: &PeerMessage<Message>) -> (Class, usize) {
+pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (Class, usize) {
     match message {
-        PeerMessage::Consensus(Message::AppendEntries { entries, .. }) => {
-            match entries.is_empty() {
-                true => (Class::Control, 80),
-                false => (Class::Bulk, 80 + entries.iter().map(|e| 40 + e.size()).sum::<usize>()),
-            }
-        }
-        PeerMessage::Consensus(Message::InstallSnapshot { data, .. }) => {
-            (Class::Bulk, 80 + data.len())
-        }
-        PeerMessage::Consensus(_) => (Class::Control, 64),
+        PeerMessage::Consensus(message) => match C::summarize(message) {
+            MessageSummary::Urgent => (Class::Control, C::link_bytes(message)),
+            _ => (Class::Bulk, C::link_bytes(message)),
+        },
         PeerMessage::Relay { request, .. } => {
             let payload = match request {
                 Request::Write { command: bytes } | Request::Read { query: bytes, .. } => {

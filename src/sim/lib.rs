@@ -23,7 +23,8 @@
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
 //! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
 //! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
-//! Some seeds have [`users`] with different rights.
+//! Some seeds have [`users`] with different rights. Everything that depends on the consensus core
+//! is behind [`SimulatedCore`], which [`raft`] implements.
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
@@ -33,6 +34,7 @@
 pub mod admin;
 pub mod bug_search;
 pub mod clients;
+mod core_choice;
 pub mod coverage;
 mod deprecated;
 pub mod fault_combinations;
@@ -43,12 +45,14 @@ pub mod liveness;
 pub mod node;
 pub mod node_step;
 pub mod properties;
+pub mod raft;
 mod response;
 pub mod saved_run;
 pub mod scenario_runner;
 pub mod schedule;
 pub mod script;
 pub mod shrink;
+mod simulated_core;
 pub mod simulation;
 pub mod swarm;
 pub mod trace;
@@ -61,10 +65,12 @@ use std::time::Duration;
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::Finding;
 
+pub use core_choice::run_schedule;
 pub use coverage::{Coverage, CoverageEvent};
 pub use properties::{PropertyViolation, Rule};
 pub use schedule::{RunSettings, Schedule};
 pub use shrink::shrink;
+pub use simulated_core::SimulatedCore;
 pub use swarm::{Bias, SimulationOptions, schedule as draw};
 
 use properties::soundness;
@@ -100,8 +106,8 @@ pub fn run(seed: u64, plan: &SimulationOptions) -> Report {
     run_schedule(draw(seed, plan), false)
 }
 
-/// Runs `schedule`. Records an event trace if `tracing` is true.
-pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
+/// Runs `schedule` with the core `C`.
+fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
     let (seed, nodes) = (schedule.seed, schedule.nodes);
     let mut report = Report {
         seed,
@@ -117,7 +123,7 @@ pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
         story: Vec::new(),
     };
     let fault_phase = schedule.duration;
-    let mut simulation = match begin(schedule, tracing) {
+    let mut simulation = match begin::<C>(schedule, tracing) {
         Ok(simulation) => simulation,
         Err(broken) => {
             report.broken = Some((broken, Instant::default()));
@@ -154,7 +160,10 @@ pub fn run_schedule(schedule: Schedule, tracing: bool) -> Report {
     report
 }
 
-fn begin(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolation> {
+fn begin<C: SimulatedCore>(
+    schedule: Schedule,
+    tracing: bool,
+) -> Result<Simulation<C>, PropertyViolation> {
     catch_unwind(AssertUnwindSafe(|| Simulation::new(schedule, tracing)))
         .unwrap_or_else(|panic| Err(panicked(&*panic)))
 }

@@ -11,13 +11,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::node::Node;
 use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_consensus::{Configuration, Consensus, FaultModel};
+use kvraft_consensus::{Configuration, FaultModel};
 use kvraft_engine::link::{Distribution, Policy};
 
 /// Returns true if the nodes in `left` form a quorum.
@@ -44,7 +44,7 @@ pub fn limit_jitter(network: Policy) -> Policy {
 /// Time limit for each condition that a healed cluster must reach.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Ends all faults and checks that the cluster makes progress.
     pub fn heal(&mut self) -> PropertyResult {
         self.story.record(self.now, || "— the faults end".to_owned());
@@ -91,7 +91,7 @@ impl Simulation {
         let cores = self.nodes.iter().filter_map(Node::core);
         let mut known: Vec<Configuration> = cores.map(|core| core.status().configuration).collect();
         known.push(self.members.1.clone());
-        let takes_part = |node: &&Node| node.core().is_some();
+        let takes_part = |node: &&Node<C>| node.core().is_some();
         let mut left: BTreeSet<NodeId> =
             self.nodes.iter().filter(takes_part).map(|node| node.id).collect();
         let mut indexes: Vec<usize> = (0..self.nodes.len()).collect();
@@ -100,7 +100,7 @@ impl Simulation {
             let node_index = indexes.swap_remove(random.below(indexes.len() as u64) as usize);
             let id = self.nodes[node_index].id;
             if left.remove(&id) {
-                match known.iter().all(|it| has_quorum(it, &left, Raft::FAULT_MODEL)) {
+                match known.iter().all(|it| has_quorum(it, &left, C::FAULT_MODEL)) {
                     true => down.push(node_index),
                     false => drop(left.insert(id)),
                 }
@@ -151,7 +151,7 @@ impl Simulation {
     pub fn run_until(
         &mut self,
         what: &str,
-        done: impl FnMut(&mut Simulation) -> bool,
+        done: impl FnMut(&mut Simulation<C>) -> bool,
     ) -> PropertyResult {
         let until = self.now + TIMEOUT;
         if self.run(until, done)? {
@@ -177,7 +177,7 @@ impl Simulation {
 
     /// Describes the state of each node in one line.
     pub fn describe(&self) -> String {
-        let line = |node: &Node| match node.core() {
+        let line = |node: &Node<C>| match node.core() {
             None if node.repairing => {
                 let repair = node.replica.as_ref().and_then(|replica| replica.status().repair);
                 format!("  {}", repair.map(|repair| repair.waits_for).unwrap_or_default())
@@ -207,13 +207,14 @@ impl Simulation {
 mod tests {
     use super::*;
     use crate::{SimulationOptions, draw};
+    use kvraft_consensus::raft::Raft;
     use kvraft_engine::link::{Class, Link};
 
     #[test]
     fn during_recovery_messages_arrive_well_within_an_election_timeout() {
         for seed in 0..50 {
             let mut simulation =
-                Simulation::new(draw(seed, &SimulationOptions::default()), false).unwrap();
+                Simulation::<Raft>::new(draw(seed, &SimulationOptions::default()), false).unwrap();
             simulation.end_all_faults().unwrap();
             let policy = simulation.links[1].policy().clone();
             let mut link = Link::new(Random::from_seed(seed));

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::schedule::{CrashLoss, RunSettings};
 use super::script::Script;
-use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_engine::chaos::SkewedClock;
@@ -27,11 +27,11 @@ const MAX_INBOX: usize = 4096;
 const RETENTION: Retention = Retention::Revisions(50);
 
 /// Node of the simulated cluster.
-pub struct Node {
+pub struct Node<C: SimulatedCore> {
     pub id: NodeId,
     pub disk: MemoryDisk,
     /// `None` while the node is down.
-    pub replica: Option<Replica<Raft, MemoryDisk>>,
+    pub replica: Option<Replica<C, MemoryDisk>>,
     pub clock: SkewedClock,
     /// True once the node has a log. A spare node gets one before it joins.
     pub born: bool,
@@ -52,7 +52,7 @@ pub struct Node {
     pub held_down: u32,
     pub paused: u32,
     /// Events that arrived during a pause.
-    pub inbox: VecDeque<Event<Message>>,
+    pub inbox: VecDeque<Event<C::Message>>,
     /// Time of the next wake-up, by the simulation's clock.
     pub wake: Option<Instant>,
     /// True while the disk performs an operation.
@@ -69,9 +69,9 @@ pub struct Node {
     random: Random,
 }
 
-impl Node {
+impl<C: SimulatedCore> Node<C> {
     /// Creates a node that is down and has no log.
-    pub fn new(id: NodeId, seed: u64, setting: &RunSettings) -> Node {
+    pub fn new(id: NodeId, seed: u64, setting: &RunSettings) -> Node<C> {
         let disk = MemoryDisk::new();
         disk.set_stepped(true);
         disk.set_ignore_syncs(setting.lying_disks);
@@ -126,7 +126,7 @@ impl Node {
         &mut self,
         now: Instant,
         setting: &RunSettings,
-        script: Option<&Script>,
+        script: Option<&Script<C>>,
     ) -> Result<OpenReport, LogError> {
         let origin = Instant(Duration::from_millis(self.random.below(1_000_000)));
         self.clock = SkewedClock::new(now, origin);
@@ -240,7 +240,7 @@ impl Node {
     }
 
     /// Returns the consensus core, if the node takes part in the cluster.
-    pub fn core(&self) -> Option<&Raft> {
+    pub fn core(&self) -> Option<&C> {
         self.replica.as_ref().filter(|_| !self.repairing).map(Replica::core)
     }
 
@@ -255,7 +255,7 @@ impl Node {
     }
 
     /// Queues an event until the node resumes.
-    pub fn keep(&mut self, event: Event<Message>) {
+    pub fn keep(&mut self, event: Event<C::Message>) {
         if self.inbox.len() < MAX_INBOX {
             self.inbox.push_back(event);
         }

@@ -2,20 +2,20 @@
 
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::format;
-use super::properties::{PropertyResult, PropertyViolation, check_quorum};
+use super::properties::{PropertyResult, PropertyViolation};
 use super::schedule::CrashLoss;
 use super::script::ScriptEvent;
 use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
 use kvraft_consensus::Consensus;
-use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{NodeId, RequestId};
 use kvraft_engine::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
 use kvraft_engine::storage::{DiskErrorKind, LogError};
 
 /// Event processing of the nodes.
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Starts a node, unless a fault keeps it down.
     pub fn start(&mut self, node_index: usize) -> PropertyResult {
         let (now, setting) = (self.now, &self.schedule.setting);
@@ -142,7 +142,7 @@ impl Simulation {
     }
 
     /// Processes one event at one node, with all its immediate effects.
-    pub fn turn(&mut self, node_index: usize, event: Event<Message>) -> PropertyResult {
+    pub fn turn(&mut self, node_index: usize, event: Event<C::Message>) -> PropertyResult {
         let node = &mut self.nodes[node_index];
         let id = node.id;
         let local = node.clock.local(self.now);
@@ -166,7 +166,7 @@ impl Simulation {
             Ok(outputs) => {
                 self.track_leadership(node_index)?;
                 if let Some(since) = self.nodes[node_index].superseded {
-                    check_quorum::leads_since(id, since, self.now)?;
+                    C::check_superseded(id, since, self.now)?;
                 }
                 for output in outputs {
                     self.handle_output(node_index, output)?;
@@ -189,7 +189,7 @@ impl Simulation {
         }
     }
 
-    fn observe(&mut self, node_index: usize, observations: &[Observation<Raft>]) -> PropertyResult {
+    fn observe(&mut self, node_index: usize, observations: &[Observation<C>]) -> PropertyResult {
         let id = self.nodes[node_index].id;
         let mut applied = false;
         for observation in observations {
@@ -257,7 +257,7 @@ impl Simulation {
         self.properties.leads(id, status.term)
     }
 
-    fn handle_output(&mut self, node_index: usize, output: Output<Message>) -> PropertyResult {
+    fn handle_output(&mut self, node_index: usize, output: Output<C::Message>) -> PropertyResult {
         if let Some(script) = &mut self.script {
             script.record_output(&self.nodes[node_index], &output);
         }
@@ -281,20 +281,24 @@ impl Simulation {
         }
     }
 
-    fn send(&mut self, node_index: usize, to: NodeId, message: InFlightMessage) -> PropertyResult {
+    fn send(
+        &mut self,
+        node_index: usize,
+        to: NodeId,
+        message: InFlightMessage<C>,
+    ) -> PropertyResult {
         let (from, size) = (self.nodes[node_index].id, self.nodes.len());
         if let PeerMessage::Consensus(message) = &message {
             self.properties.sends(from, to, message)?;
-            if let Message::TimeoutNow { .. } = message {
-                self.properties.hands_over(from, to)?;
+            if let Some(kind) = C::coverage_of(message) {
+                self.coverage.count(kind);
             }
-            self.coverage.count_message(message);
         }
         let Some(target) = to.0.checked_sub(1).map(|to| to as usize).filter(|to| *to < size) else {
             return Ok(());
         };
         let link = node_index * size + target;
-        let (class, bytes) = format::class_and_size(&message);
+        let (class, bytes) = format::class_and_size::<C>(&message);
         let leaves = self.links[link].admit(message, class, bytes, self.now);
         self.arrange_arrival(link);
         if let Some(message) = leaves {

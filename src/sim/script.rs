@@ -8,12 +8,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::SimulatedCore;
 use super::node::Node;
 use super::properties::PropertyViolation;
 use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind};
 use super::simulation::{InFlightMessage, Simulation};
-use kvraft_consensus::Consensus;
-use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{NodeId, RequestId, Revision};
 use kvraft_engine::replica::{
     AdminResult, Counters, Observation, Options, Output, PeerMessage, Response,
@@ -21,9 +20,9 @@ use kvraft_engine::replica::{
 use kvraft_engine::retention::Retention;
 
 /// Settings and events of a scripted run. A test may change the settings at any time.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 #[non_exhaustive]
-pub struct Script {
+pub struct Script<C: SimulatedCore> {
     /// Overrides [`Options::retention`] when a node starts.
     pub retention: Option<Retention>,
     /// Overrides [`Options::keep_log_bytes`] when a node starts.
@@ -33,34 +32,46 @@ pub struct Script {
     /// Leaves it to the replicas to detect that their states differ.
     pub allow_divergence: bool,
     /// Events that the test has not removed yet, oldest first.
-    pub events: Vec<(NodeId, ScriptEvent)>,
+    pub events: Vec<(NodeId, ScriptEvent<C>)>,
 }
 
 /// Event at one node of a scripted run.
 #[derive(Debug)]
-pub enum ScriptEvent {
+pub enum ScriptEvent<C: SimulatedCore> {
     /// The node answered a client while its state had this `revision`.
     Response { ticket: RequestId, response: Response, revision: Revision },
     /// The node answered an operator.
     AdminResult { ticket: RequestId, result: AdminResult },
     /// The node's log or state machine changed.
-    Observed(Observation<Raft>),
+    Observed(Observation<C>),
     /// The node crashed, and lost its counters and these client requests.
     Crashed { counters: Box<Counters>, unanswered: BTreeSet<RequestId> },
 }
 
-impl Script {
+impl<C: SimulatedCore> Default for Script<C> {
+    fn default() -> Script<C> {
+        Script {
+            retention: None,
+            keep_log_bytes: None,
+            lose_entries_to: None,
+            allow_divergence: false,
+            events: Vec::new(),
+        }
+    }
+}
+
+impl<C: SimulatedCore> Script<C> {
     pub(crate) fn override_options(&self, options: &mut Options) {
         options.retention = self.retention.unwrap_or(options.retention);
         options.keep_log_bytes = self.keep_log_bytes.unwrap_or(options.keep_log_bytes);
     }
 
-    pub(crate) fn loses(&self, to: NodeId, message: &InFlightMessage) -> bool {
+    pub(crate) fn loses(&self, to: NodeId, message: &InFlightMessage<C>) -> bool {
         self.lose_entries_to == Some(to)
-            && matches!(message, PeerMessage::Consensus(message) if Raft::log_bytes(message) > 0)
+            && matches!(message, PeerMessage::Consensus(message) if C::log_bytes(message) > 0)
     }
 
-    pub(crate) fn record_output(&mut self, node: &Node, output: &Output<Message>) {
+    pub(crate) fn record_output(&mut self, node: &Node<C>, output: &Output<C::Message>) {
         let event = match (output, &node.replica) {
             (Output::Reply { ticket, response }, Some(replica)) => {
                 let revision = replica.status().revision;
@@ -74,21 +85,24 @@ impl Script {
         self.events.push((node.id, event));
     }
 
-    pub(crate) fn record_crash(&mut self, node: &Node) {
+    pub(crate) fn record_crash(&mut self, node: &Node<C>) {
         let Some(replica) = &node.replica else { return };
         let (counters, unanswered) = (Box::new(replica.status().counters), node.asked.clone());
         self.events.push((node.id, ScriptEvent::Crashed { counters, unanswered }));
     }
 }
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Starts a scripted run. A node that stops itself is not restarted, but fails the run.
-    pub fn scripted(schedule: Schedule, script: Script) -> Result<Simulation, PropertyViolation> {
+    pub fn scripted(
+        schedule: Schedule,
+        script: Script<C>,
+    ) -> Result<Simulation<C>, PropertyViolation> {
         Simulation::create(schedule, false, Some(script))
     }
 
     /// Returns the script, if the run has one.
-    pub fn script(&mut self) -> Option<&mut Script> {
+    pub fn script(&mut self) -> Option<&mut Script<C>> {
         self.script.as_mut()
     }
 

@@ -8,21 +8,19 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
+use super::SimulatedCore;
 use super::clients::Clients;
 use super::coverage::{Coverage, CoverageEvent};
 use super::faults::ActiveFault;
 use super::format;
 use super::node::Node;
-use super::properties::{
-    Properties, PropertyResult, PropertyViolation, pre_vote, progress, soundness,
-};
+use super::properties::{Properties, PropertyResult, PropertyViolation, progress, soundness};
 use super::scenario_runner::SimScenarioRunner;
 use super::schedule::Schedule;
 use super::script::Script;
 use super::trace::Trace;
-use kvraft_consensus::Configuration;
-use kvraft_consensus::raft::Message;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
+use kvraft_consensus::{Configuration, Consensus};
 use kvraft_engine::chaos::Fault;
 use kvraft_engine::link::{Link, Policy};
 use kvraft_engine::replica::{Event, PeerMessage};
@@ -74,18 +72,18 @@ pub enum ScheduledEvent {
 }
 
 /// Message in flight.
-pub type InFlightMessage = PeerMessage<Message>;
+pub type InFlightMessage<C> = PeerMessage<<C as Consensus>::Message>;
 
 /// State of a simulated run.
-pub struct Simulation {
+pub struct Simulation<C: SimulatedCore> {
     pub now: Instant,
     queue: BinaryHeap<Reverse<(Instant, u64, ScheduledEvent)>>,
     enqueued: u64,
     pub schedule: Schedule,
-    pub nodes: Vec<Node>,
-    pub links: Vec<Link<InFlightMessage>>,
+    pub nodes: Vec<Node<C>>,
+    pub links: Vec<Link<InFlightMessage<C>>>,
     arrivals: Vec<Option<Instant>>,
-    pub at_once: VecDeque<(usize, usize, InFlightMessage)>,
+    pub at_once: VecDeque<(usize, usize, InFlightMessage<C>)>,
     pub clients: Clients,
     pub in_force: BTreeMap<usize, ActiveFault>,
     /// Scenario in progress, if there is one.
@@ -96,7 +94,7 @@ pub struct Simulation {
     pub members: (LogIndex, Configuration),
     /// Time and winner of each election so far.
     pub elected: Vec<(Instant, NodeId)>,
-    pub properties: Properties,
+    pub properties: Properties<C>,
     pub coverage: Coverage,
     pub story: Trace,
     /// Latest acknowledgement from each node to each other node in the trace.
@@ -108,20 +106,20 @@ pub struct Simulation {
     pub digest: u64,
     /// True once the faults have ended. No further fault begins.
     pub peace: bool,
-    pub(crate) script: Option<Script>,
+    pub(crate) script: Option<Script<C>>,
 }
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Starts the run that `schedule` describes. Records a trace if `tracing` is true.
-    pub fn new(schedule: Schedule, tracing: bool) -> Result<Simulation, PropertyViolation> {
+    pub fn new(schedule: Schedule, tracing: bool) -> Result<Simulation<C>, PropertyViolation> {
         Simulation::create(schedule, tracing, None)
     }
 
     pub(crate) fn create(
         schedule: Schedule,
         tracing: bool,
-        script: Option<Script>,
-    ) -> Result<Simulation, PropertyViolation> {
+        script: Option<Script<C>>,
+    ) -> Result<Simulation<C>, PropertyViolation> {
         let size = (schedule.nodes + schedule.spares) as usize;
         let voters = (1..=schedule.nodes).map(NodeId).collect();
         let initial = Configuration { voters, ..Configuration::default() };
@@ -192,7 +190,7 @@ impl Simulation {
     pub fn run(
         &mut self,
         until: Instant,
-        mut done: impl FnMut(&mut Simulation) -> bool,
+        mut done: impl FnMut(&mut Simulation<C>) -> bool,
     ) -> Result<bool, PropertyViolation> {
         while let Some(Reverse((at, _, scheduled))) = self.queue.peek().copied() {
             if at > until {
@@ -307,7 +305,7 @@ impl Simulation {
             return Ok(());
         }
         self.arrivals[link] = None;
-        let messages: Vec<InFlightMessage> = self.links[link].due(self.now).collect();
+        let messages: Vec<InFlightMessage<C>> = self.links[link].due(self.now).collect();
         self.arrange_arrival(link);
         let (from, to) = self.ends(link);
         for message in messages {
@@ -316,7 +314,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn deliver(&mut self, from: usize, to: usize, message: InFlightMessage) -> PropertyResult {
+    fn deliver(&mut self, from: usize, to: usize, message: InFlightMessage<C>) -> PropertyResult {
         let (sender, now) = (self.nodes[from].id, self.now);
         let node = &self.nodes[to];
         if !node.is_up() || self.script.as_ref().is_some_and(|it| it.loses(node.id, &message)) {
@@ -326,22 +324,26 @@ impl Simulation {
         if self.story.is_wanted() && self.should_trace(sender, receiver, &message) {
             self.story.record(now, || {
                 let still = if paused { " (paused)" } else { "" };
-                format!("{sender} → {receiver}{still}: {}", format::peer_message(&message))
+                format!("{sender} → {receiver}{still}: {}", format::peer_message::<C>(&message))
             });
         }
-        let asks = matches!(message, PeerMessage::Consensus(Message::PreVote { .. }));
+        let to_leader = match &message {
+            PeerMessage::Consensus(message) if self.nodes[to].leads => Some(message.clone()),
+            _ => None,
+        };
         let event = Event::Peer { from: sender, message };
         let node = &mut self.nodes[to];
         if node.paused > 0 {
             node.keep(event);
             return Ok(());
         }
-        let led = node.leads && asks;
         self.turn(to, event)?;
-        if led && !self.nodes[to].leads && self.nodes[to].is_up() {
-            return pre_vote::deposes(self.nodes[to].id, sender);
+        match to_leader {
+            Some(message) if !self.nodes[to].leads && self.nodes[to].is_up() => {
+                C::check_step_down(receiver, sender, &message)
+            }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     pub fn arrange_arrival(&mut self, link: usize) {

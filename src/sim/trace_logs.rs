@@ -3,10 +3,9 @@
 //! Readers of a trace look for the moment at which the run goes wrong. That moment is rarely a
 //! message. It is usually a conclusion that a node draws from one.
 
+use super::SimulatedCore;
 use super::properties::log_model::Log;
 use super::simulation::{InFlightMessage, Simulation};
-use kvraft_consensus::Consensus;
-use kvraft_consensus::raft::{AppendResult, Message};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::replica::PeerMessage;
 
@@ -16,21 +15,14 @@ const MAX_ENTRIES: usize = 12;
 /// Start of a line that shows a log, indented below the event it belongs to.
 const LOG_PREFIX: &str = "               log of ";
 
-impl Simulation {
-    /// Returns true if a message from `from` to `to` belongs in the trace. Of successful append
-    /// responses, only those that acknowledge more than the one before do.
-    pub fn should_trace(&mut self, from: NodeId, to: NodeId, message: &InFlightMessage) -> bool {
-        let PeerMessage::Consensus(Message::AppendEntriesReply { term, result, .. }) = message
-        else {
-            return super::format::is_notable(message);
-        };
-        match result {
-            AppendResult::Matched(index) => {
-                let said = (*term, *index);
-                self.told.insert((from, to), said).is_none_or(|before| said > before)
-            }
-            AppendResult::Conflict { .. } => true,
-            AppendResult::Stale => false,
+impl<C: SimulatedCore> Simulation<C> {
+    /// Returns true if a message from `from` to `to` belongs in the trace. Of routine
+    /// acknowledgements, only those that acknowledge more than the one before do.
+    pub fn should_trace(&mut self, from: NodeId, to: NodeId, message: &InFlightMessage<C>) -> bool {
+        let PeerMessage::Consensus(message) = message else { return false };
+        match C::acknowledged(message) {
+            Some(said) => self.told.insert((from, to), said).is_none_or(|before| said > before),
+            None => C::is_notable(message),
         }
     }
 

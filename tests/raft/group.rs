@@ -16,7 +16,7 @@ use kvraft::consensus::{
     Persist, Proposal, Role, SnapshotMetadata,
 };
 use kvraft::known_bugs::EnabledBug;
-use kvraft::sim::format::RaftPrinter;
+use kvraft::sim::raft::RaftPrinter;
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
 use crate::disk::{Disk, Received};

@@ -1,7 +1,7 @@
 //! Formatting of traces.
 
 use kvraft::consensus::MembershipChange;
-use kvraft::sim::format::RaftPrinter;
+use kvraft::sim::raft::RaftPrinter;
 
 use crate::explore::Counterexample;
 use crate::node::NodeFacts;

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
-use kvraft_consensus::raft::Raft;
+use kvraft_consensus::Consensus;
 use kvraft_engine::record::{MAX_FILE, Reader, Record, State, Unreadable, block};
 use kvraft_node::recorder::spool::{Part, UnwrittenParts};
 use kvraft_node::recorder::{self, ring};
@@ -28,10 +28,10 @@ impl RecordingFiles {
     }
 
     /// Returns the time of the last readable step, in nanoseconds of Unix time.
-    pub fn end(&self) -> Result<Option<u64>, Failure> {
+    pub fn end<C: Consensus>(&self) -> Result<Option<u64>, Failure> {
         for path in self.paths.iter().rev() {
             let Some(file) = self.read(path)? else { continue };
-            let Ok((_, records)) = Reader::<Raft>::open(&file) else { continue };
+            let Ok((_, records)) = Reader::<C>::open(&file) else { continue };
             let (mut noted, mut end): (Option<State>, _) = (None, None);
             for record in records.map_while(Result::ok) {
                 match record {

@@ -4,6 +4,7 @@
 //! files, converts the times given by the user into times of the recording and prints the verdict.
 //! The replay runs in its own thread, where a panic of the core is a finding.
 
+mod core_choice;
 mod files;
 mod render;
 mod time_argument;
@@ -76,7 +77,7 @@ pub async fn run(global: &Global, command: Replay) -> CommandResult {
     let work = move || {
         let times = command.requested_times(&files)?;
         let mut events = ReplayTrace::new(command.window(&times)?, command.trace);
-        let verdict = verdict::replay_all(&files, &mut events)?;
+        let verdict = core_choice::replay_all(&files, &mut events)?;
         Ok::<_, Failure>((verdict, events, times))
     };
     let thread = std::thread::Builder::new().name(THREAD.into()).spawn(work);
@@ -126,7 +127,7 @@ impl Replay {
         if self.at.is_none() && self.from.is_none() && self.to.is_none() {
             return Ok(RequestedTimes::default());
         }
-        let Some(end) = files.end()? else { return Ok(RequestedTimes::default()) };
+        let Some(end) = core_choice::end(files)? else { return Ok(RequestedTimes::default()) };
         let resolve = |argument: &Option<TimeArgument>| {
             argument.as_ref().map(|argument| argument.resolve(end))
         };

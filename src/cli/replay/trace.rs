@@ -1,12 +1,11 @@
 //! Description of the replayed steps in the format of the simulator's traces.
 
 use super::time_argument::TimeWindow;
-use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Role};
 use kvraft_engine::record::ReplayedStep;
-use kvraft_engine::replica::PeerMessage;
-use kvraft_sim::format;
+use kvraft_sim::properties::with_term_and_vote;
+use kvraft_sim::{SimulatedCore, format};
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 100_000;
@@ -46,7 +45,7 @@ impl ReplayTrace {
     }
 
     /// Adds a replayed step.
-    pub fn add_step(&mut self, step: &ReplayedStep<'_, Raft>) {
+    pub fn add_step<C: SimulatedCore>(&mut self, step: &ReplayedStep<'_, C>) {
         let leader = step.core.leader();
         let previous_leader = std::mem::replace(&mut self.leader, leader);
         if !self.window.is_some_and(|window| window.contains(step.unix)) {
@@ -66,12 +65,12 @@ impl ReplayTrace {
     }
 
     /// Describes an input of the core.
-    fn input(&self, id: NodeId, input: &Input<Raft>) -> Option<String> {
+    fn input<C: SimulatedCore>(&self, id: NodeId, input: &Input<C>) -> Option<String> {
         let verbose = self.verbose;
         let minor = |says: String| verbose.then(|| format!("{id} {says}"));
         let major = |says: String| Some(format!("{id} {says}"));
         match input {
-            Input::Receive { from, message } => self.message(*from, id, message, ""),
+            Input::Receive { from, message } => self.message::<C>(*from, id, message, ""),
             Input::Elapsed => minor("checks its timers".into()),
             Input::Propose(batch) => minor(format!("is asked to write {} commands", batch.len())),
             Input::Read { ticket } => minor(format!("is asked to read (request {ticket})")),
@@ -109,19 +108,19 @@ impl ReplayTrace {
     }
 
     /// Describes an effect that the core requests.
-    fn effect(&self, id: NodeId, effect: &Effect<Raft>) -> Option<String> {
+    fn effect<C: SimulatedCore>(&self, id: NodeId, effect: &Effect<C>) -> Option<String> {
         let verbose = self.verbose;
         let minor = |says: String| verbose.then(|| format!("{id} {says}"));
         let major = |says: String| Some(format!("{id} {says}"));
         match effect {
             Effect::Persist(persist) => {
-                let mut persist = persist.clone();
+                let mut persist = with_term_and_vote::<C>(persist);
                 let more = cut(&mut persist.entries);
                 major(format!("{}{more}", format::write(&persist)))
             }
             Effect::Send { to, message, after } => {
                 let waits = after.map(|seq| format!("  (once write {seq} is on its disk)"));
-                self.message(id, *to, message, &waits.unwrap_or_default())
+                self.message::<C>(id, *to, message, &waits.unwrap_or_default())
             }
             Effect::Apply { entries, .. } => {
                 let mut shown = entries.clone();
@@ -152,22 +151,24 @@ impl ReplayTrace {
         }
     }
 
-    fn message(&self, from: NodeId, to: NodeId, says: &Message, also: &str) -> Option<String> {
+    fn message<C: SimulatedCore>(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        says: &C::Message,
+        also: &str,
+    ) -> Option<String> {
         let mut message = says.clone();
-        let mut more = String::new();
-        if let Message::AppendEntries { entries, .. } = &mut message {
-            more = cut(entries);
-        }
-        let message = PeerMessage::Consensus(message);
-        let wanted = self.verbose || format::is_notable(&message);
-        wanted.then(|| format!("{from} → {to}: {}{more}{also}", format::peer_message(&message)))
+        let more = C::entries_mut(&mut message).map(cut).unwrap_or_default();
+        let wanted = self.verbose || C::is_notable(&message);
+        wanted.then(|| format!("{from} → {to}: {}{more}{also}", C::describe(&message)))
     }
 }
 
 /// Describes changes of the node's role, term, leader and commit index.
-fn change(
+fn change<C: Consensus>(
     id: NodeId,
-    step: &ReplayedStep<'_, Raft>,
+    step: &ReplayedStep<'_, C>,
     previous_leader: Option<NodeId>,
 ) -> Vec<String> {
     let (before, now) = (step.before, step.core.checkpoint());

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use super::files::RecordingFiles;
 use super::trace::ReplayTrace;
 use crate::failure::{Exit, Failure};
-use kvraft_consensus::raft::Raft;
 use kvraft_engine::record::{
     Damage, Divergence, Ending, Header, Reader, Replayed, State, Unreadable, replay,
 };
+use kvraft_sim::SimulatedCore;
 
 /// Result of the replay of a recording.
 pub struct ReplayResult {
@@ -90,7 +90,7 @@ pub struct FirstDivergence {
 }
 
 /// Replays all files up to the first difference.
-pub fn replay_all(
+pub fn replay_all<C: SimulatedCore>(
     files: &RecordingFiles,
     trace: &mut ReplayTrace,
 ) -> Result<ReplayResult, Failure> {
@@ -98,7 +98,7 @@ pub fn replay_all(
     let mut skipped = Vec::new();
     for path in files.paths() {
         let Some(file) = files.read(path)? else { continue };
-        let (header, reader) = match Reader::<Raft>::open(&file) {
+        let (header, reader) = match Reader::<C>::open(&file) {
             Ok(open) => open,
             Err(why) => {
                 skipped.push((path.clone(), why));

@@ -8,8 +8,9 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use kvraft_consensus::known_bugs::{self, AccessBug, Bug, BugDescription, EnabledBug};
-use kvraft_sim::bug_search::{BugSearch, search_for, search_for_access};
-use kvraft_sim::{self as sim, SimulationOptions};
+use kvraft_consensus::raft::Raft;
+use kvraft_sim::bug_search::{BugSearch, search_for_access};
+use kvraft_sim::{self as sim, SimulatedCore, SimulationOptions};
 
 /// Known bug of consensus and storage, or of access control.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +51,7 @@ impl KnownBug {
 
     fn search(self) -> BugSearch {
         match self {
-            KnownBug::Raft(bug) => search_for(bug),
+            KnownBug::Raft(bug) => Raft::search_for(bug),
             KnownBug::Access(bug) => search_for_access(bug),
         }
     }

@@ -15,7 +15,7 @@ use super::relay::Relays;
 use super::repair_responder::{ReadRecipient, SnapshotReads};
 use super::snapshot_install::SnapshotInstall;
 use super::snapshots::Snapshots;
-use super::status::{Counters, RaftPosition, TracedRequest};
+use super::status::{CorePosition, Counters, TracedRequest};
 use super::upgrade::Upgrade;
 use super::{
     Event, Fatal, Observation, Options, Output, PeerMessage, Recorder, ReplicaStatus, Response,
@@ -273,9 +273,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.pending.traced().filter_map(traced).collect()
     }
 
-    pub fn position(&self) -> RaftPosition {
+    pub fn position(&self) -> CorePosition {
         let Checkpoint { role, term, commit_index, last_index, .. } = self.core.checkpoint();
-        RaftPosition {
+        CorePosition {
             role,
             term,
             leader: self.core.leader(),

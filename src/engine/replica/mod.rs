@@ -295,7 +295,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
 
     /// Current role, term and log position; `None` while the replica
     /// [repairs](Replica::is_repairing) its log, or if the repair has failed.
-    pub fn position(&self) -> Option<RaftPosition> {
+    pub fn position(&self) -> Option<CorePosition> {
         self.running().map(ActiveReplica::position)
     }
 

@@ -40,7 +40,7 @@ pub struct Counters {
 
 /// Position of a replica in the history of its group. It is cheap to read after every turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RaftPosition {
+pub struct CorePosition {
     pub role: Role,
     pub term: Term,
     /// Current leader, if known.

@@ -15,9 +15,8 @@ use std::collections::BTreeMap;
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use kvraft_consensus::Persist;
-use kvraft_consensus::raft::HardState;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Persist, TermAndVote};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
@@ -42,7 +41,7 @@ impl Promises {
 
     /// Updates a node's promise before a write. A new leader may remove entries, which revokes the
     /// promise for them.
-    pub fn asked(&mut self, id: NodeId, model: &LogModel, persist: &Persist<HardState>) {
+    pub fn asked(&mut self, id: NodeId, model: &LogModel, persist: &Persist<TermAndVote>) {
         // A snapshot whose last entry conflicts with the log removes entries too (figure 13).
         let conflict = persist.snapshot.as_ref().filter(|snapshot| {
             let held = model.held.term(snapshot.index);
@@ -93,13 +92,13 @@ pub fn recovered(
     id: NodeId,
     model: &mut LogModel,
     tail: Tail,
-    hard: &HardState,
+    hard: &TermAndVote,
 ) -> Result<usize, PropertyViolation> {
     let durable = (model.durable.tail(), model.durable.hard.clone());
     let lost = model.recover(|log| {
         // A node's term is never lower than that of its last entry.
         let own = match log.hard.term < log.tail().term {
-            true => HardState { term: log.tail().term, voted_for: None },
+            true => TermAndVote { term: log.tail().term, voted_for: None },
             false => log.hard.clone(),
         };
         log.tail() == tail && own == *hard
@@ -122,7 +121,7 @@ pub fn recovered(
     })
 }
 
-fn vote(hard: &HardState) -> String {
+fn vote(hard: &TermAndVote) -> String {
     hard.voted_for.map_or("no vote".to_owned(), |id| format!("a vote for node {id}"))
 }
 

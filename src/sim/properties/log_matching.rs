@@ -11,9 +11,8 @@ use std::collections::BTreeMap;
 
 use super::log_model::{Chain, LogModel};
 use super::{PropertyResult, Rule};
-use kvraft_consensus::Persist;
-use kvraft_consensus::raft::HardState;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Persist, TermAndVote};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
@@ -29,7 +28,7 @@ pub static RULE: Rule = Rule {
 pub fn follows_snapshot(
     id: NodeId,
     model: &LogModel,
-    persist: &Persist<HardState>,
+    persist: &Persist<TermAndVote>,
     chain: Option<Chain>,
 ) -> PropertyResult {
     let Some(mark) = persist.snapshot.as_ref().filter(|_| !persist.discard_log) else {
@@ -60,7 +59,7 @@ impl LogMatching {
         &mut self,
         id: NodeId,
         model: &LogModel,
-        persist: &Persist<HardState>,
+        persist: &Persist<TermAndVote>,
     ) -> PropertyResult {
         for entry in &persist.entries {
             let Some(chain) = model.held.chain(entry.index) else { continue };

@@ -6,9 +6,8 @@ use std::hash::{Hash, Hasher};
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use kvraft_consensus::raft::HardState;
 use kvraft_consensus::types::{LogIndex, Term, WriteId};
-use kvraft_consensus::{Payload, Persist};
+use kvraft_consensus::{Payload, Persist, TermAndVote};
 
 /// Hash of an entry and all entries before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +51,7 @@ pub struct Log {
     start: Tail,
     start_chain: Chain,
     entries: VecDeque<(Term, Chain)>,
-    pub hard: HardState,
+    pub hard: TermAndVote,
 }
 
 impl Log {
@@ -112,7 +111,7 @@ impl Log {
 #[derive(Clone, Debug)]
 struct PendingChange {
     seq: WriteId,
-    hard: Option<HardState>,
+    hard: Option<TermAndVote>,
     /// Snapshot that replaces the whole log.
     replaced_by: Option<(Tail, Chain)>,
     truncate_from: Option<LogIndex>,
@@ -146,7 +145,7 @@ impl LogModel {
     }
 
     /// Records a requested write. `snapshot` is the chain up to the snapshot in it, if it has one.
-    pub fn asked(&mut self, persist: &Persist<HardState>, snapshot: Option<Chain>) {
+    pub fn asked(&mut self, persist: &Persist<TermAndVote>, snapshot: Option<Chain>) {
         let mark = persist.snapshot.as_ref().filter(|_| persist.discard_log);
         let replaced_by = mark.map(|mark| {
             let tail = Tail { index: mark.index, term: mark.term };

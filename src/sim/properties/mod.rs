@@ -1,5 +1,6 @@
-//! Properties that must always hold, checked after every step. Each file defines one property:
-//! those of the paper's figure 3, under the same names, and others that follow from them.
+//! Properties that must hold for every core, checked after every step. Each file defines one
+//! property: those of the Raft paper's figure 3 under the same names, and others that follow from
+//! them. A core adds its own through [`SimulatedCore`], as [`raft`](super::raft) does for leaders.
 //!
 //! # Cost of the checks
 //! A replica reports the changes in its log and its state machine ([`Observation`]), and a property
@@ -20,28 +21,22 @@
 //! the harm that the bug does.
 
 pub mod access_control;
-pub mod check_quorum;
 pub mod durability;
-pub mod election_safety;
 pub mod exactly_once;
 pub mod expectation;
-pub mod leader_append_only;
-pub mod leader_completeness;
 pub mod linearizability;
 pub mod log_matching;
 pub mod log_model;
-pub mod pre_vote;
 pub mod progress;
 pub mod replica_equality;
 pub mod soundness;
 pub mod state_machine_safety;
-pub mod transfer;
 
 use std::collections::BTreeMap;
 
-use kvraft_consensus::raft::{AppendResult, HardState, Message, Raft};
+use crate::SimulatedCore;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_consensus::{Configuration, Payload, Status};
+use kvraft_consensus::{Configuration, Consensus, Payload, Persist, Status, TermAndVote};
 use kvraft_engine::replica::Observation;
 
 use log_model::{LogModel, Tail};
@@ -68,33 +63,46 @@ pub struct PropertyViolation {
 pub type PropertyResult = Result<(), PropertyViolation>;
 
 impl Rule {
-    fn violated(&'static self, how: impl Into<String>) -> PropertyResult {
+    pub(crate) fn violated(&'static self, how: impl Into<String>) -> PropertyResult {
         Err(PropertyViolation { rule: self, how: how.into() })
+    }
+}
+
+/// Returns a write of the core `C` in the form that the shared checks and the traces take.
+pub fn with_term_and_vote<C: Consensus>(persist: &Persist<C::HardState>) -> Persist<TermAndVote> {
+    Persist {
+        seq: persist.seq,
+        snapshot: persist.snapshot.clone(),
+        discard_log: persist.discard_log,
+        hard_state: persist.hard_state.as_ref().map(C::term_and_vote),
+        truncate_from: persist.truncate_from,
+        entries: persist.entries.clone(),
     }
 }
 
 /// Checkers of all properties, for one run.
 #[derive(Debug)]
-pub struct Properties {
-    strict: bool,
-    logs: BTreeMap<NodeId, LogModel>,
-    election_safety: election_safety::ElectionSafety,
+pub struct Properties<C: SimulatedCore> {
+    pub(crate) strict: bool,
+    pub(crate) logs: BTreeMap<NodeId, LogModel>,
+    /// State of the core's own checks.
+    pub(crate) own: C::Checks,
     log_matching: log_matching::LogMatching,
-    committed: state_machine_safety::Committed,
-    durability: durability::Promises,
+    pub(crate) committed: state_machine_safety::Committed,
+    pub(crate) durability: durability::Promises,
     exactly_once: exactly_once::ExactlyOnce,
     access_control: access_control::AccessControl,
     replica_equality: replica_equality::ReplicaEquality,
 }
 
-impl Properties {
+impl<C: SimulatedCore> Properties<C> {
     /// Creates the checkers for a new cluster. `strict` enables the checks of rules that can be
     /// violated without harm.
-    pub fn new(strict: bool) -> Properties {
+    pub fn new(strict: bool) -> Properties<C> {
         Properties {
             strict,
             logs: BTreeMap::new(),
-            election_safety: Default::default(),
+            own: Default::default(),
             log_matching: Default::default(),
             committed: Default::default(),
             durability: Default::default(),
@@ -121,20 +129,12 @@ impl Properties {
         self.durability.forget(id);
     }
 
-    /// Checks a leader that tells another node to start an election.
-    pub fn hands_over(&mut self, id: NodeId, to: NodeId) -> PropertyResult {
-        match (self.logs.get(&id), self.logs.get(&to)) {
-            (Some(leader), Some(target)) => transfer::hands_over((id, leader), (to, target)),
-            _ => Ok(()),
-        }
-    }
-
     /// Checks the state of a node that starts for the first time or after a crash. `repaired` is
     /// true if its peers have repaired its log. Returns the number of requested writes that the
     /// node lost.
     pub fn started(&mut self, status: &Status, repaired: bool) -> Result<usize, PropertyViolation> {
         let Some(model) = self.logs.get_mut(&status.id) else { return Ok(0) };
-        let hard = HardState { term: status.term, voted_for: status.voted_for };
+        let hard = TermAndVote { term: status.term, voted_for: status.voted_for };
         let tail = Tail { index: status.last_index, term: status.last_term };
         let covered = status.snapshot_index;
         if let Some(chain) = self.committed.chain(covered)
@@ -193,11 +193,14 @@ impl Properties {
     }
 
     /// Checks a change in a node's log or state machine.
-    pub fn observe(&mut self, id: NodeId, observation: &Observation<Raft>) -> PropertyResult {
+    pub fn observe(&mut self, id: NodeId, observation: &Observation<C>) -> PropertyResult {
+        if let Observation::Asked(persist) = observation {
+            C::check_write(self, id, persist)?;
+        }
         let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
         match observation {
             Observation::Asked(persist) => {
-                leader_append_only::check(id, model, persist)?;
+                let persist = &with_term_and_vote::<C>(persist);
                 self.durability.asked(id, model, persist);
                 self.committed.is_not_removed(id, persist)?;
                 let snapshot = persist.snapshot.as_ref().map(|mark| mark.index);
@@ -229,32 +232,16 @@ impl Properties {
     }
 
     /// Checks a message that a node sends.
-    pub fn sends(&mut self, id: NodeId, to: NodeId, message: &Message) -> PropertyResult {
-        let Some(model) = self.logs.get(&id) else { return Ok(()) };
-        match message {
-            Message::RequestVoteReply { term, granted: true } => {
-                if self.strict {
-                    durability::vote_is_durable(id, model, *term, to)?;
-                }
-                self.election_safety.votes(id, *term, to)
-            }
-            Message::AppendEntriesReply { result: AppendResult::Matched(index), .. } => {
-                if self.strict {
-                    durability::entry_is_durable(id, model, *index)?;
-                }
-                self.durability.promised(id, model, *index);
-                Ok(())
-            }
-            _ => Ok(()),
-        }
+    pub fn sends(&mut self, id: NodeId, to: NodeId, message: &C::Message) -> PropertyResult {
+        C::check_send(self, id, to, message)
     }
 
     /// Checks a new leader.
     pub fn leads(&mut self, id: NodeId, term: Term) -> PropertyResult {
-        self.election_safety.leads(id, term)?;
-        let Some(model) = self.logs.get_mut(&id) else { return Ok(()) };
-        model.leads = Some(term);
-        leader_completeness::check(id, term, model, &self.committed)
+        if let Some(model) = self.logs.get_mut(&id) {
+            model.leads = Some(term);
+        }
+        C::check_leader(self, id, term)
     }
 
     /// Records that a node stopped leading or went down.

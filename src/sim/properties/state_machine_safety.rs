@@ -7,9 +7,8 @@
 
 use super::log_model::{Chain, LogModel, Tail};
 use super::{PropertyResult, PropertyViolation, Rule};
-use kvraft_consensus::raft::HardState;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_consensus::{Payload, Persist};
+use kvraft_consensus::{Payload, Persist, TermAndVote};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {
@@ -111,7 +110,7 @@ impl Committed {
     }
 
     /// Checks that a write removes no entry that the node has applied.
-    pub fn is_not_removed(&self, id: NodeId, persist: &Persist<HardState>) -> PropertyResult {
+    pub fn is_not_removed(&self, id: NodeId, persist: &Persist<TermAndVote>) -> PropertyResult {
         let applied = self.applied.get(&id).copied().unwrap_or_default();
         match persist.truncate_from {
             Some(from) if from <= applied => COMMITS_STAY.violated(format!(

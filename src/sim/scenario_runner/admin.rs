@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use super::{RESTART_DELAY, SimScenarioRunner};
+use crate::SimulatedCore;
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::Consensus;
-use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_engine::chaos::{NodeFault, NodeSelector};
 use kvraft_scenario::action::{AdminStep, StepAction};
@@ -35,7 +34,7 @@ enum Next {
     Ask(OperatorRequest),
 }
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     pub(super) fn begin_admin_step(
         &mut self,
         runner: &mut SimScenarioRunner,
@@ -43,11 +42,11 @@ impl Simulation {
     ) -> Result<Option<String>, PropertyViolation> {
         let view = self.view();
         let indexes = |whos: &[NodeSelector]| -> Result<Vec<usize>, String> {
-            let nodes = view.select(whos, Raft::FAULT_MODEL)?;
+            let nodes = view.select(whos, C::FAULT_MODEL)?;
             Ok(nodes.into_iter().map(|id| (id.0 - 1) as usize).collect())
         };
         let one = |who: NodeSelector| -> Result<NodeId, String> {
-            let nodes = view.select(&[who], Raft::FAULT_MODEL)?;
+            let nodes = view.select(&[who], C::FAULT_MODEL)?;
             nodes.into_iter().next().ok_or_else(|| format!("no node matches `{who}`"))
         };
         let (leader, due) = (view.leader, self.now);

@@ -10,11 +10,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{RESTART_DELAY, SimScenarioRunner, millis};
+use crate::SimulatedCore;
 use crate::properties::{PropertyResult, PropertyViolation};
 use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::Consensus;
-use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
 use kvraft_engine::link::Policy;
@@ -59,7 +58,7 @@ fn index_of(id: NodeId) -> usize {
     (id.0 - 1) as usize
 }
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     fn table(&self, of: usize) -> FaultTable {
         Fault::table(0, self.injected.iter().map(|(_, fault)| fault), self.nodes[of].id)
     }
@@ -106,7 +105,7 @@ impl Simulation {
             blind: false,
         };
         let (id, view) = (FaultId(runner.faults), self.view());
-        let fault = match injection.start(id, &view, Raft::FAULT_MODEL, millis(self.now)) {
+        let fault = match injection.start(id, &view, C::FAULT_MODEL, millis(self.now)) {
             Ok(fault) => fault,
             Err(why) => return Ok(Some(why)),
         };
@@ -198,7 +197,7 @@ impl Simulation {
             self.end_on_nodes(runner, &fault)?;
             self.apply_injected(runner);
         }
-        let is_new = |(index, node): (usize, &crate::node::Node)| {
+        let is_new = |(index, node): (usize, &crate::node::Node<C>)| {
             runner.incarnations.get(index).is_some_and(|life| *life != node.life)
         };
         let restarted = !runner.jumps.is_empty() && self.nodes.iter().enumerate().any(is_new);

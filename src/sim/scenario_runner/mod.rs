@@ -19,7 +19,7 @@ use std::time::Duration;
 use self::admin::PendingStep;
 use super::properties::{PropertyResult, PropertyViolation};
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::Consensus;
+use crate::SimulatedCore;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use kvraft_engine::chaos::{ClusterView, FaultId};
 use kvraft_scenario::action::StepAction;
@@ -103,7 +103,7 @@ fn millis(now: Instant) -> u64 {
 }
 
 /// Execution of a scenario.
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Runs the scenario from beginning to end.
     pub fn run_scenario(&mut self) -> PropertyResult {
         self.enqueue(self.now, ScheduledEvent::Scene);
@@ -200,7 +200,7 @@ impl Simulation {
     }
 
     fn view(&self) -> ClusterView {
-        let is_there = |node: &&super::node::Node| node.born && !node.retired && !node.removed;
+        let is_there = |node: &&super::node::Node<C>| node.born && !node.retired && !node.removed;
         ClusterView {
             all: self.nodes.iter().filter(is_there).map(|node| node.id).collect(),
             voters: self.members.1.voters.clone(),

@@ -1,13 +1,14 @@
 //! Evaluates the expectations of a scenario.
 
 use super::SimScenarioRunner;
+use crate::SimulatedCore;
 use crate::properties::{PropertyResult, expectation};
 use crate::simulation::Simulation;
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ExpectationResult, Finding, evaluate};
 
-impl Simulation {
+impl<C: SimulatedCore> Simulation<C> {
     /// Evaluates the scenario's expectations, after all other checks.
     pub fn judge_scenario(&mut self) -> PropertyResult {
         let Some(mut runner) = self.stage.take() else { return Ok(()) };

@@ -2,7 +2,7 @@
 //! one as a predicate over a state, or over a step between two states.
 //!
 //! # Comparison with the simulator
-//! `src/sim/properties` checks the same properties in long runs of whole replicas. To be fast, it
+//! The simulator checks the same properties in long runs of whole replicas. To be fast, it
 //! looks only at changes, such as a new entry or a vote, and so could overlook a violation. The
 //! predicates here check the *complete* state every time. They are slow, but as simple as the
 //! paper's own definitions. If only one of the two finds a violation, the other has a bug.

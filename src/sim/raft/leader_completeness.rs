@@ -9,9 +9,9 @@
 //! applied it. That is the term of the committing leader or a later one, which only weakens the
 //! check.
 
-use super::log_model::LogModel;
-use super::state_machine_safety::Committed;
-use super::{PropertyResult, Rule};
+use crate::properties::log_model::LogModel;
+use crate::properties::state_machine_safety::Committed;
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::types::{NodeId, Term};
 
 /// Rule that this module checks.

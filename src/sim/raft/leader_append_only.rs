@@ -4,8 +4,8 @@
 //! Why it matters: all other logs are made equal to the leader's. A leader that changed existing
 //! entries could revoke one that it has already counted as committed.
 
-use super::log_model::LogModel;
-use super::{PropertyResult, Rule};
+use crate::properties::log_model::LogModel;
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::Persist;
 use kvraft_consensus::raft::HardState;
 use kvraft_consensus::types::NodeId;

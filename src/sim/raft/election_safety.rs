@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{PropertyResult, Rule};
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::types::{NodeId, Term};
 
 /// At most one leader per term.

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use super::{PropertyResult, Rule};
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::types::{Instant, NodeId};
 
 /// Rule that this module checks.

@@ -3,7 +3,7 @@
 //! Why it matters: a server that comes back from a partition has not heard from a leader for a long
 //! time. If its question alone raised terms, it would depose a leader that works well.
 
-use super::{PropertyResult, Rule};
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::types::NodeId;
 
 /// Rule that this module checks.

@@ -4,8 +4,8 @@
 //! Why it matters: a server that lacks entries cannot win the election. It only raises the term,
 //! and the cluster is without a leader for longer than after a crash of the old one.
 
-use super::log_model::LogModel;
-use super::{PropertyResult, Rule};
+use crate::properties::log_model::LogModel;
+use crate::properties::{PropertyResult, Rule};
 use kvraft_consensus::types::NodeId;
 
 /// Rule that this module checks.

@@ -1,0 +1,114 @@
+//! Text descriptions of Raft's messages.
+
+use crate::format::{command, entry_with};
+use kvraft_consensus::Entry;
+use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
+use kvraft_consensus::types::Term;
+
+/// Printer of Raft's messages and entries.
+#[derive(Clone, Copy, Debug)]
+pub struct RaftPrinter {
+    command: fn(&[u8]) -> String,
+    /// True if `AppendEntries` and its reply show the commit index and the heartbeat round.
+    shows_progress: bool,
+}
+
+impl RaftPrinter {
+    /// For traces of the key-value store: decodes commands and keeps lines short.
+    pub const STORE: RaftPrinter = RaftPrinter { command, shows_progress: false };
+
+    /// For traces of the core alone: shows commands as text, commit indexes and heartbeat rounds.
+    pub const CORE: RaftPrinter = RaftPrinter {
+        command: |bytes| String::from_utf8_lossy(bytes).into_owned(),
+        shows_progress: true,
+    };
+
+    /// Formats an entry as `index/term content`.
+    pub fn entry(&self, entry: &Entry) -> String {
+        entry_with(entry, self.command)
+    }
+
+    /// Describes a Raft message.
+    pub fn message(&self, message: &Message) -> String {
+        match message {
+            Message::PreVote { next_term, last_log_index, last_log_term } => {
+                format!("PreVote for term {next_term}, last {last_log_index}/{last_log_term}")
+            }
+            Message::PreVoteReply { term, next_term, granted } => {
+                let said = if *granted { "granted" } else { "denied" };
+                format!("pre-vote for term {next_term} {said} in term {term}")
+            }
+            Message::RequestVote { term, last_log_index, last_log_term, transfer } => {
+                let transfer = if *transfer { ", on request" } else { "" };
+                format!("RequestVote term {term}, last {last_log_index}/{last_log_term}{transfer}")
+            }
+            Message::RequestVoteReply { term, granted } => {
+                format!("vote {} in term {term}", if *granted { "granted" } else { "denied" })
+            }
+            Message::AppendEntries {
+                term,
+                prev_log_index,
+                prev_log_term,
+                entries,
+                leader_commit,
+                round,
+            } => {
+                let entries: Vec<_> = entries.iter().map(|entry| self.entry(entry)).collect();
+                let after = format!("after {prev_log_index}/{prev_log_term}");
+                let mut line =
+                    format!("AppendEntries term {term}, {after} [{}]", entries.join(", "));
+                if self.shows_progress {
+                    line += &format!(", commit {leader_commit}");
+                }
+                line + &self.round(*round)
+            }
+            Message::AppendEntriesReply { term, round, result } => {
+                self.append_reply(*term, *round, result)
+            }
+            Message::InstallSnapshot {
+                term,
+                snapshot_index,
+                snapshot_term,
+                offset,
+                data,
+                done,
+            } => {
+                let end = if *done { ", the end" } else { "" };
+                let bytes = format!("bytes {offset} to {}{end}", offset + data.len() as u64);
+                format!("InstallSnapshot {snapshot_index}/{snapshot_term} term {term}, {bytes}")
+            }
+            Message::InstallSnapshotReply { term, snapshot_index, result } => match result {
+                SnapshotResult::Received { bytes } => {
+                    format!("has {bytes} bytes of snapshot {snapshot_index} in term {term}")
+                }
+                SnapshotResult::Installed => format!("has all of {snapshot_index} in term {term}"),
+            },
+            Message::TimeoutNow { term } => format!("TimeoutNow term {term}"),
+            Message::ReadIndex { term, context } => {
+                format!("ReadIndex question {} in term {term}", context.counter)
+            }
+            Message::ReadIndexReply { term, context, at } => {
+                format!("ReadIndex question {}: {at} in term {term}", context.counter)
+            }
+        }
+    }
+
+    fn append_reply(&self, term: Term, round: u64, result: &AppendResult) -> String {
+        let round = self.round(round);
+        match result {
+            AppendResult::Stale => format!("stale: it is term {term}"),
+            AppendResult::Matched(index) => format!("matched {index} in term {term}{round}"),
+            AppendResult::Conflict { rejected, term: theirs, index } => {
+                let found = match theirs {
+                    Term(0) => format!("log ends before {index}"),
+                    _ => format!("term {theirs} there since {index}"),
+                };
+                format!("conflict at {rejected} in term {term}: {found}{round}")
+            }
+        }
+    }
+
+    fn round(&self, round: u64) -> String {
+        if self.shows_progress && round > 0 { format!(", round {round}") } else { String::new() }
+    }
+}
