@@ -4,6 +4,7 @@
 //!
 //! - Inside the crates with several parts, a module uses only modules of lower layers.
 //! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
+//! - Outside `consensus`, only a few adapter files name Raft.
 //! - Only the simulator, and nodes built with the feature `museum`, enable a known bug.
 //! - Log statements name their target, so that moving a file does not break `KVRAFT_LOG` filters.
 //! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first
@@ -11,6 +12,8 @@
 //!
 //! The test does not see what dependencies do, or what their macros expand to.
 
+#[path = "layering/cores.rs"]
+mod cores;
 #[path = "layering/scan.rs"]
 mod scan;
 

@@ -69,6 +69,15 @@ pub fn references(module: &[String], text: &str) -> Vec<Reference> {
     found
 }
 
+/// Every identifier and keyword in `text`, with its line.
+pub fn words(text: &str) -> Vec<(String, usize)> {
+    let word = |(token, line)| match token {
+        Token::Word(word) => Some((word, line)),
+        _ => None,
+    };
+    tokens(text).into_iter().filter_map(word).collect()
+}
+
 /// Turns `self::` and `super::` into a path from the crate's root.
 fn resolve(module: &[String], path: &mut Vec<String>) {
     let mut base = module.to_vec();

@@ -3,6 +3,7 @@
 //! release.
 
 mod command_line;
+mod fixed_to_raft;
 mod json_fields;
 mod library_paths;
 mod schemas;
