@@ -16,12 +16,14 @@
 //! finds the bug in a running cluster.
 
 mod access;
+mod byzantine;
 mod descriptions;
 
 use std::fmt;
 use std::str::FromStr;
 
 pub use access::AccessBug;
+pub use byzantine::ByzantineBug;
 pub use descriptions::{BugDescription, describe};
 use serde::{Deserialize, Serialize};
 
@@ -135,22 +137,35 @@ pub struct EnabledBug {
     /// Not stored, because only runs with users have one, and these are replayed from their seed.
     #[serde(skip)]
     access_bug: Option<AccessBug>,
+    /// Not stored, for the same reason.
+    #[serde(skip)]
+    byzantine_bug: Option<ByzantineBug>,
 }
 
 impl EnabledBug {
     /// Returns a value without a bug.
     pub const fn none() -> EnabledBug {
-        EnabledBug { bug: None, access_bug: None }
+        EnabledBug { bug: None, access_bug: None, byzantine_bug: None }
     }
 
     /// Returns a value with one enabled bug.
     pub const fn only(bug: Bug) -> EnabledBug {
-        EnabledBug { bug: Some(bug), access_bug: None }
+        EnabledBug { bug: Some(bug), ..EnabledBug::none() }
     }
 
     /// Returns a value with one enabled bug of access control.
     pub const fn only_access(bug: AccessBug) -> EnabledBug {
-        EnabledBug { bug: None, access_bug: Some(bug) }
+        EnabledBug { access_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns a value with one enabled bug of Byzantine consensus.
+    pub const fn only_byzantine(bug: ByzantineBug) -> EnabledBug {
+        EnabledBug { byzantine_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_byzantine(self, bug: ByzantineBug) -> bool {
+        self.byzantine_bug == Some(bug)
     }
 
     /// Returns true if `bug` is enabled.

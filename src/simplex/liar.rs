@@ -1,0 +1,220 @@
+//! A node that lies on purpose.
+//!
+//! A [`Liar`] sits between an honest core and the network, and has the node's key. It sees what
+//! arrives, and replaces what the core sends. The core needs no code for lying, and keeps the liar
+//! in step with the group.
+//!
+//! Each choice depends only on the seed, the view and the receiver. So a repeated message carries
+//! the same lie, and a seed replays a run.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kvraft_consensus::types::{NodeId, Random};
+
+use crate::block::Header;
+use crate::keys::{Keyring, Scheme};
+use crate::{Block, Certificate, Digest, Evidence, Kind, Message, Statement, View, Vote, Voters};
+
+/// Number of views by which a liar overstates its progress.
+const FEIGNED_LEAD: u64 = 1_000_000;
+
+/// Way of lying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Lie {
+    /// Proposes different blocks to different nodes, and votes for each.
+    Equivocate,
+    /// Sends its votes and certificates to only some nodes, chosen anew in each view.
+    VoteSelectively,
+    /// Votes like an honest node, but never proposes.
+    ProposeNothing,
+    /// Sends everything just before the timeout.
+    AnswerLate,
+    /// Signs both `Finalize` and `Nullify` in a view, as a node does that forgets its votes.
+    ForgetVotes,
+    /// Sends certificates and evidence with forged signatures, and blocks that skip a view
+    /// without its nullification.
+    ForgeProofs,
+    /// Overstates its progress, and answers nodes that catch up with altered blocks and snapshots.
+    ForgeHistory,
+}
+
+impl Lie {
+    pub const ALL: [Lie; 7] = [
+        Lie::Equivocate,
+        Lie::VoteSelectively,
+        Lie::ProposeNothing,
+        Lie::AnswerLate,
+        Lie::ForgetVotes,
+        Lie::ForgeProofs,
+        Lie::ForgeHistory,
+    ];
+}
+
+/// Filter for the messages of one node. See the [module](self).
+#[derive(Clone, Debug)]
+pub struct Liar {
+    lies: BTreeSet<Lie>,
+    voters: Voters,
+    seed: u64,
+    /// Shortest timeout of a view.
+    timeout: Duration,
+    /// Hashes of its last block and of that block's rival.
+    rival: Option<(Digest, Digest)>,
+    /// Last proposal of another node, and last `Notarize`.
+    seen_block: Option<Block>,
+    seen_vote: Option<Vote>,
+}
+
+impl Liar {
+    pub fn new(lies: BTreeSet<Lie>, voters: Voters, seed: u64, timeout: Duration) -> Liar {
+        Liar { lies, voters, seed, timeout, rival: None, seen_block: None, seen_vote: None }
+    }
+
+    /// Notes a message from another node, as material for forgeries.
+    pub fn observe(&mut self, message: &Message) {
+        match message {
+            Message::Propose { block, .. } => self.seen_block = Some(block.clone()),
+            Message::Vote(vote) if vote.statement.kind() == Kind::Notarize => {
+                self.seen_vote = Some(*vote);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the time for which the driver holds each message back.
+    pub fn delay(&self) -> Duration {
+        if self.lies.contains(&Lie::AnswerLate) { self.timeout * 9 / 10 } else { Duration::ZERO }
+    }
+
+    /// Returns the messages that `to` gets instead of `message`.
+    pub fn distort<S: Scheme>(
+        &mut self,
+        keys: &mut Keyring<S>,
+        to: NodeId,
+        message: Message,
+    ) -> Vec<Message> {
+        let mut messages = match message {
+            Message::Propose { block, .. } => self.propose(keys, to, block).into_iter().collect(),
+            Message::Vote(vote) => self.vote(keys, to, vote),
+            Message::Certificate(certificate) => self.pass_on(keys, certificate),
+            other if self.lies.contains(&Lie::ForgeHistory) => vec![self.forge_history(other)],
+            other => vec![other],
+        };
+        messages.retain(|message| match message {
+            Message::Vote(Vote { statement, .. })
+            | Message::Certificate(Certificate { statement, .. }) => {
+                let receiver = to.0 << 3 | statement.kind() as u64;
+                !self.tells(Lie::VoteSelectively, statement.view(), receiver)
+            }
+            _ => true,
+        });
+        messages
+    }
+
+    /// Returns true for about half of all pairs of `view` and `target`, if it tells this lie.
+    fn tells(&self, lie: Lie, view: View, target: u64) -> bool {
+        let mix = |seed, number| Random::from_seed(seed ^ number).bits();
+        let choice = [lie as u64, view.0, target].into_iter().fold(self.seed, mix);
+        self.lies.contains(&lie) && choice & 1 == 1
+    }
+
+    fn propose<S: Scheme>(
+        &mut self,
+        keys: &mut Keyring<S>,
+        to: NodeId,
+        mut block: Block,
+    ) -> Option<Message> {
+        let view = block.view();
+        if self.lies.contains(&Lie::ProposeNothing) {
+            return None;
+        }
+        if let Some(last) = self.seen_block.as_ref().filter(|last| last.view() < view)
+            && self.tells(Lie::ForgeProofs, view, 0)
+        {
+            // The new block takes the place of the last one, without proof that it may.
+            let forged = Block::new(Header { view, ..last.header().clone() }, Vec::new());
+            self.rival = Some((block.hash(), forged.hash()));
+            block = forged;
+        } else if self.tells(Lie::Equivocate, view, to.0) {
+            let rival = altered(&block);
+            self.rival = Some((block.hash(), rival.hash()));
+            block = rival;
+        }
+        let vote = keys.sign(Statement::Propose { view, block: block.hash() })?;
+        Some(Message::Propose { vote, block })
+    }
+
+    fn vote<S: Scheme>(&self, keys: &mut Keyring<S>, to: NodeId, vote: Vote) -> Vec<Message> {
+        let (view, mut statement) = (vote.statement.view(), vote.statement);
+        let backs_rival =
+            self.tells(Lie::Equivocate, view, to.0) || self.tells(Lie::ForgeProofs, view, 0);
+        if let Statement::Notarize { block, .. } | Statement::Finalize { block, .. } =
+            &mut statement
+            && let Some((_, rival)) = self.rival.filter(|(own, _)| own == block && backs_rival)
+        {
+            *block = rival;
+        }
+        let mut statements = vec![statement];
+        if let (Some(block), true) = (statement.block(), self.lies.contains(&Lie::ForgetVotes)) {
+            statements.extend([Statement::Finalize { view, block }, Statement::Nullify { view }]);
+        }
+        let mut messages = self.forge_proofs(vote);
+        messages.extend(statements.into_iter().filter_map(|it| keys.sign(it)).map(Message::Vote));
+        messages
+    }
+
+    fn pass_on<S: Scheme>(&self, keys: &mut Keyring<S>, certificate: Certificate) -> Vec<Message> {
+        let finalize = match certificate.statement {
+            Statement::Notarize { view, block } if self.lies.contains(&Lie::ForgetVotes) => {
+                keys.sign(Statement::Finalize { view, block })
+            }
+            _ => None,
+        };
+        [Message::Certificate(certificate)].into_iter().chain(finalize.map(Message::Vote)).collect()
+    }
+
+    /// Returns a certificate with its own signature in everyone's name, and false evidence.
+    fn forge_proofs(&self, own: Vote) -> Vec<Message> {
+        if !self.lies.contains(&Lie::ForgeProofs) {
+            return Vec::new();
+        }
+        let signatures = self.voters.iter().map(|id| (id, own.signature)).collect();
+        let certificate = Certificate { statement: own.statement, signatures };
+        let accusation = self.seen_vote.map(|real| {
+            let (view, block) = (real.statement.view(), Digest::default());
+            let forged = Vote { statement: Statement::Notarize { view, block }, ..real };
+            Message::Evidence(Box::new(Evidence { votes: [real, forged] }))
+        });
+        [Message::Certificate(certificate)].into_iter().chain(accusation).collect()
+    }
+
+    fn forge_history(&self, mut message: Message) -> Message {
+        match &mut message {
+            Message::Progress(progress) => {
+                progress.view.0 += FEIGNED_LEAD;
+                progress.notarized.0 += FEIGNED_LEAD;
+                progress.finalized.0 += FEIGNED_LEAD;
+            }
+            Message::Blocks { blocks, .. } => {
+                blocks.last_mut().into_iter().for_each(|block| *block = altered(block));
+            }
+            // Its other offers are true, so that it is asked for the file.
+            Message::SnapshotOffer(offer) if self.tells(Lie::ForgeHistory, offer.view, 0) => {
+                offer.content.digest = Digest::default();
+            }
+            Message::Snapshot { chunk, .. } => {
+                chunk.data = chunk.data.iter().map(|byte| byte ^ 1).collect();
+            }
+            _ => {}
+        }
+        message
+    }
+}
+
+/// Returns a different block for the same place in the chain.
+fn altered(block: &Block) -> Block {
+    let mut header = block.header().clone();
+    header.reads.push(block.hash());
+    Block::new(header, block.commands().iter().skip(1).cloned().collect())
+}

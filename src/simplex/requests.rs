@@ -1,0 +1,298 @@
+//! Requests of clients: commands and reads.
+//!
+//! # Problem
+//! There is no leader to send a request to, and a lying proposer may leave it out. A node cannot
+//! serve a read from its own state either, because it may lag without knowing it.
+//!
+//! # Rule
+//! Any node accepts a request, and relays it to all others. Each node keeps it until it is
+//! committed, so the next honest proposer includes it. A proposer takes requests from each source
+//! in turn, and each source has its own limit, so a liar's flood displaces nobody else's requests.
+//!
+//! A request is identified by its digest, because the block that contains it may be skipped and
+//! another proposer may include it at another index. The node reports the index
+//! ([`Effect::Accepted`]) only when it is committed.
+//!
+//! A read is a nonce that goes through the log. Its block was proposed after the read began, so it
+//! follows every write that was acknowledged before.
+//!
+//! Unlike with Raft, commands may be reordered, equal commands in flight become one, and a liar can
+//! commit a command again. So the state machine must recognize repeats, as it does with sessions.
+//!
+//! # What can go wrong
+//! A liar that can predict a nonce can make a read stale:
+//! 1. S1 is partitioned. The liar commits S1's next nonce at index 10.
+//! 2. A client writes x=2 at index 11, and then reads x at S1.
+//! 3. The liar sends S1 the blocks up to index 10. S1 finds its nonce, and answers x=1.
+//!
+//! So a nonce is a digest of the core's seed, which must be secret and new at each start.
+//!
+//! # Scripts
+//! `a_read_goes_through_the_log`, `a_notarized_block_can_be_abandoned`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId};
+use kvraft_consensus::{Effect, Entry, Proposal, Refusal};
+use serde::{Deserialize, Serialize};
+
+use crate::proposal::MAX_BLOCK_BYTES;
+use crate::{Block, Digest, Message, Simplex};
+
+/// Number of committed requests that are remembered, so that a late relay is not committed again.
+const REMEMBERED: usize = 8192;
+
+/// Maximum size of the requests of one source that a heartbeat repeats, unless one is larger.
+const REPEAT_BYTES: usize = 64 << 10;
+
+/// Limit of the delay between two repeats of a request, in timeouts.
+const MAX_REPEAT_DELAY: u32 = 16;
+
+/// Something that a client wants ordered.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Request {
+    /// Command for the state machine.
+    Command(Bytes),
+    /// Nonce of a read.
+    Read(Digest),
+}
+
+impl Request {
+    pub(crate) fn command_id(command: &[u8]) -> Digest {
+        Digest::of("command", [command])
+    }
+
+    pub(crate) fn read_id(nonce: &Digest) -> Digest {
+        Digest::of("read", [&nonce.0[..]])
+    }
+
+    fn id(&self) -> Digest {
+        match self {
+            Request::Command(command) => Request::command_id(command),
+            Request::Read(nonce) => Request::read_id(nonce),
+        }
+    }
+
+    /// Returns the size that counts towards limits.
+    pub fn size(&self) -> usize {
+        Entry::OVERHEAD + if let Request::Command(command) = self { command.len() } else { 0 }
+    }
+}
+
+/// Requests that are not committed yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Pool {
+    waiting: BTreeMap<Digest, Waiting>,
+    /// Waiting requests by the node from which they first came.
+    sources: BTreeMap<NodeId, Source>,
+    /// Number of requests added since the start.
+    added: u64,
+    /// Number of waiting tickets of local clients, and how many of them are reads.
+    tickets: usize,
+    pub reads: usize,
+    /// Index of each recently committed request, and the requests in the order of their commits.
+    committed: BTreeMap<Digest, LogIndex>,
+    commit_order: VecDeque<Digest>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Source {
+    /// Requests by their number of arrival.
+    queue: BTreeMap<u64, Digest>,
+    bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Waiting {
+    request: Request,
+    /// Source and number of arrival.
+    place: (NodeId, u64),
+    /// Local clients that wait for the request.
+    tickets: Vec<RequestId>,
+    /// Time of its arrival or of its last repeat, and the number of timeouts until the next.
+    sent: Instant,
+    delay: u32,
+}
+
+impl Pool {
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    pub fn bytes_from(&self, source: NodeId) -> usize {
+        self.sources.get(&source).map_or(0, |source| source.bytes)
+    }
+
+    fn add(&mut self, now: Instant, source: NodeId, id: Digest, request: Request) -> &mut Waiting {
+        self.waiting.entry(id).or_insert_with(|| {
+            self.added += 1;
+            let of_source = self.sources.entry(source).or_default();
+            of_source.queue.insert(self.added, id);
+            of_source.bytes += request.size();
+            Waiting { request, place: (source, self.added), tickets: vec![], sent: now, delay: 1 }
+        })
+    }
+
+    fn commit(&mut self, id: Digest, index: LogIndex) -> Option<Waiting> {
+        if self.committed.insert(id, index).is_none() {
+            self.commit_order.push_back(id);
+        }
+        if self.commit_order.len() > REMEMBERED {
+            self.commit_order.pop_front().map(|oldest| self.committed.remove(&oldest));
+        }
+        let waiting = self.waiting.remove(&id)?;
+        let source = self.sources.get_mut(&waiting.place.0).expect("a request has a source");
+        source.queue.remove(&waiting.place.1);
+        source.bytes -= waiting.request.size();
+        self.tickets -= waiting.tickets.len();
+        Some(waiting)
+    }
+
+    /// Returns requests of up to `limit` bytes, or a single larger one, that are not `included`
+    /// yet. The sources take turns, beginning with the one that has waited longest.
+    pub fn choose(&self, included: &BTreeSet<Digest>, limit: usize) -> Vec<Request> {
+        let queues = self
+            .sources
+            .values()
+            .map(|source| source.queue.iter().filter(|(_, id)| !included.contains(id)).peekable());
+        let mut queues: VecDeque<_> = queues.collect();
+        let oldest = queues.iter_mut().enumerate().filter_map(|(at, it)| Some((*it.peek()?.0, at)));
+        let first = oldest.min().map_or(0, |(_, at)| at);
+        queues.rotate_left(first);
+        let (mut chosen, mut bytes) = (Vec::new(), 0);
+        while let Some(mut queue) = queues.pop_front() {
+            let Some((_, id)) = queue.next() else { continue };
+            let request = &self.waiting[id].request;
+            if chosen.is_empty() || bytes + request.size() <= limit {
+                bytes += request.size();
+                chosen.push(request.clone());
+                queues.push_back(queue);
+            }
+        }
+        chosen
+    }
+
+    /// Returns the oldest requests of each source that have waited too long.
+    fn overdue(&mut self, now: Instant, timeout: Duration) -> Vec<Request> {
+        let mut overdue = Vec::new();
+        for source in self.sources.values() {
+            let mut bytes = 0;
+            for id in source.queue.values() {
+                let waiting = self.waiting.get_mut(id).expect("a queued request is waiting");
+                if now >= waiting.sent + timeout * waiting.delay {
+                    (waiting.sent, waiting.delay) =
+                        (now, (2 * waiting.delay).min(MAX_REPEAT_DELAY));
+                    overdue.push(waiting.request.clone());
+                }
+                bytes += waiting.request.size();
+                if bytes >= REPEAT_BYTES {
+                    break;
+                }
+            }
+        }
+        overdue
+    }
+}
+
+impl Simplex {
+    pub(crate) fn submit_commands(&mut self, now: Instant, proposals: Vec<Proposal>) {
+        let mut accepted = Vec::new();
+        for Proposal { ticket, command } in proposals {
+            let request = Request::Command(command);
+            if request.size() > MAX_BLOCK_BYTES {
+                self.refuse_invalid(ticket, "the command is larger than a block");
+            } else if self.submit(now, ticket, request.clone()) {
+                accepted.push(request);
+            }
+        }
+        self.relay(accepted);
+    }
+
+    pub(crate) fn submit_read(&mut self, now: Instant, ticket: RequestId) {
+        if self.pool.reads >= self.config.max_pending_reads {
+            return self.effect(Effect::Refuse { ticket, why: Refusal::Busy });
+        }
+        let numbers = [self.config.seed, self.id().0, self.pool.added].map(u64::to_le_bytes);
+        let request = Request::Read(Digest::of("nonce", [numbers.as_flattened()]));
+        if self.submit(now, ticket, request.clone()) {
+            self.pool.reads += 1;
+            self.relay(vec![request]);
+        }
+    }
+
+    /// Adds the request of a local client. Returns false if it is refused.
+    fn submit(&mut self, now: Instant, ticket: RequestId, request: Request) -> bool {
+        // A retry adds only a ticket, so the tickets need their own limit.
+        let has_room = self.has_room(self.id(), &request)
+            && self.pool.tickets < self.config.max_uncommitted_bytes / Entry::OVERHEAD;
+        if has_room {
+            self.pool.add(now, self.config.id, request.id(), request).tickets.push(ticket);
+            self.pool.tickets += 1;
+        } else {
+            self.effect(Effect::Refuse { ticket, why: Refusal::Busy });
+        }
+        has_room
+    }
+
+    fn has_room(&self, source: NodeId, request: &Request) -> bool {
+        let bytes = self.pool.bytes_from(source);
+        bytes == 0 || bytes + request.size() <= self.config.max_uncommitted_bytes
+    }
+
+    fn relay(&mut self, mut requests: Vec<Request>) {
+        while !requests.is_empty() {
+            let mut bytes = 0;
+            let fitting = requests.iter().take_while(|request| {
+                bytes += request.size();
+                bytes <= self.config.max_message_bytes
+            });
+            let rest = requests.split_off(fitting.count().max(1));
+            self.broadcast(&Message::Requests { committed: self.chain.committed_index, requests });
+            requests = rest;
+        }
+    }
+
+    pub(crate) fn receive_requests(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        committed: LogIndex,
+        requests: Vec<Request>,
+    ) {
+        for request in requests {
+            let id = request.id();
+            // The sender finds such a request in the log when it gets there. One that it has passed
+            // is a client's retry, which waits for a new commit.
+            let is_answered = self.pool.committed.get(&id).is_some_and(|index| *index > committed);
+            if !is_answered && self.has_room(from, &request) {
+                self.pool.add(now, from, id, request);
+            }
+        }
+    }
+
+    /// Relays old requests again, including those of other nodes. Their source may have crashed, or
+    /// told only this node, and the other nodes stay idle until they know a request too.
+    pub(crate) fn repeat_requests(&mut self, now: Instant) {
+        let overdue = self.pool.overdue(now, self.config.election_timeout.start);
+        self.relay(overdue);
+    }
+
+    /// Removes the requests of a committed block, and answers the local clients that wait for them.
+    pub(crate) fn answer_requests(&mut self, block: &Block) {
+        for (id, index) in block.requests() {
+            let Some(Waiting { request, tickets, .. }) = self.pool.commit(id, index) else {
+                continue;
+            };
+            for ticket in tickets {
+                if let Request::Read(_) = request {
+                    self.pool.reads -= 1;
+                    self.effect(Effect::ServeRead { ticket, at: index });
+                } else {
+                    self.effect(Effect::Accepted { ticket, index, term: block.view() });
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The download of a snapshot that `f + 1` nodes have offered.
+
+use std::time::Duration;
+
+use kvraft_consensus::types::{Instant, LogIndex, NodeId};
+use kvraft_consensus::{Effect, SnapshotChunk, SnapshotMetadata};
+use serde::{Deserialize, Serialize};
+
+use super::{Content, SnapshotOffer};
+use crate::apply::ApplyProgress;
+use crate::chain::Chain;
+use crate::{Message, Simplex};
+
+/// Snapshot that this node is receiving.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Download {
+    offer: SnapshotOffer,
+    from: NodeId,
+    received: Content,
+    /// Times of the first and the last request for the next chunk; `None` while the disk writes.
+    asked: Option<(Instant, Instant)>,
+}
+
+impl Simplex {
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.snapshots.download.is_some()
+    }
+
+    pub(crate) fn receive_offer(&mut self, now: Instant, from: NodeId, offer: SnapshotOffer) {
+        self.fetch_refused(from);
+        self.snapshots.offers.insert(from, offer);
+        let equal = self.snapshots.offers.iter().filter(|(_, other)| **other == offer);
+        let witnesses: Vec<NodeId> = equal.map(|(id, _)| *id).collect();
+        if witnesses.len() <= self.voters.tolerated() || self.is_receiving_snapshot() {
+            return;
+        }
+        if offer.view < self.chain.tip().0 {
+            // The log's last block is newer, so it descends from the block that the offer names.
+            self.chain.decided = self.chain.decided.max(offer.view);
+        } else if self.needs_snapshot(&offer) {
+            self.snapshots.downloads += 1;
+            let from = witnesses[self.snapshots.downloads % witnesses.len()];
+            let received = Content::default();
+            self.snapshots.download = Some(Download { offer, from, received, asked: None });
+            self.ask_for_chunk(now);
+        }
+    }
+
+    /// Returns true if the snapshot is useful, and discards no later block that this node has voted
+    /// for. It must not be ahead of the known finalization, which keeps the current view after it.
+    fn needs_snapshot(&self, offer: &SnapshotOffer) -> bool {
+        offer.view > self.chain.decided
+            && offer.view <= self.certificates.finalized_view()
+            && offer.view >= self.chain.tip().0
+    }
+
+    fn ask_for_chunk(&mut self, now: Instant) {
+        let Some(download) = &mut self.snapshots.download else { return };
+        download.asked = Some((download.asked.map_or(now, |(first, _)| first), now));
+        let (to, index, offset) = (download.from, download.offer.index, download.received.bytes);
+        self.send(to, Message::FetchSnapshot { index, offset });
+    }
+
+    /// Repeats a request that may have been lost, or gives up on the peer after `timeout`.
+    pub(super) fn retry_download(&mut self, now: Instant, timeout: Duration) {
+        let Some((first, last)) = self.snapshots.download.as_ref().and_then(|it| it.asked) else {
+            return;
+        };
+        if now >= first + timeout {
+            self.snapshots.download = None;
+        } else if now >= last + self.config.election_timeout.start {
+            self.ask_for_chunk(now);
+        }
+    }
+
+    pub(crate) fn receive_chunk(
+        &mut self,
+        from: NodeId,
+        (index, offset): (LogIndex, u64),
+        chunk: SnapshotChunk,
+    ) {
+        let Some(download) = self.snapshots.download.as_mut().filter(|it| it.asked.is_some())
+        else {
+            return;
+        };
+        let Download { offer, received, .. } = download;
+        if (download.from, offer.index, received.bytes) != (from, index, offset) {
+            return;
+        }
+        received.extend(&chunk.data);
+        let is_valid = match chunk.done {
+            true => *received == offer.content,
+            false => {
+                chunk.data.len() == self.config.snapshot_chunk_bytes
+                    && received.bytes <= offer.content.bytes
+            }
+        };
+        let term = offer.view;
+        if is_valid {
+            download.asked = None;
+            self.effect(Effect::WriteSnapshot { index, term, offset, chunk });
+        } else {
+            self.snapshots.download = None;
+            let why = format!("its snapshot of index {index} differs from the one that it offered");
+            self.effect(Effect::PeerRejected { from, why });
+        }
+    }
+
+    pub(crate) fn snapshot_written(&mut self, now: Instant, index: LogIndex, bytes: u64) {
+        let Some(download) = &self.snapshots.download else { return };
+        if (download.offer.index, download.received.bytes) == (index, bytes) {
+            self.ask_for_chunk(now);
+        } else {
+            self.snapshots.download = None;
+        }
+    }
+
+    pub(crate) fn snapshot_rejected(&mut self, index: LogIndex) {
+        self.snapshots.download.take_if(|download| download.offer.index == index);
+    }
+
+    /// Replaces the log with a snapshot that is complete, verified and durable.
+    pub(crate) fn snapshot_received(&mut self, snapshot: SnapshotMetadata) {
+        let (index, view) = (snapshot.index, snapshot.term);
+        let download = self.snapshots.download.take_if(|download| download.offer.index == index);
+        if !download.is_some_and(|download| self.needs_snapshot(&download.offer)) {
+            return;
+        }
+        let blocks = std::mem::take(&mut self.chain.blocks);
+        self.chain = Chain { blocks, ..Chain::starting_after(view, index) };
+        self.applying = ApplyProgress::starting_after(view, index);
+        self.snapshots.replace_newest(index, view);
+        self.snapshots.compacted = index;
+        self.forget_settled();
+        let draft = self.draft();
+        (draft.snapshot, draft.discard_log) = (Some(snapshot), true);
+        self.effect(Effect::InstallSnapshot { index });
+    }
+}

@@ -1,0 +1,156 @@
+//! The properties that must hold over the honest nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kvraft_consensus::Payload;
+use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
+use kvraft_simplex::{Evidence, Kind, Statement, View, Vote, Voters};
+
+use crate::disk::Machine;
+use crate::node::Action;
+
+/// Description of a violated property.
+pub type Violation = String;
+
+/// Request of a client that has no answer yet.
+enum Open {
+    Write(Bytes),
+    /// A read, with the last index that was acknowledged when it began.
+    Read(LogIndex),
+}
+
+pub struct Properties {
+    voters: Voters,
+    pub liars: BTreeSet<NodeId>,
+    /// Judges the votes, and not only what comes of them. Scripts turn it off to show the damage.
+    pub judges_votes: bool,
+    states: BTreeMap<LogIndex, (Machine, NodeId)>,
+    commands: BTreeMap<LogIndex, Bytes>,
+    votes: BTreeMap<View, BTreeSet<Vote>>,
+    finalized: BTreeSet<View>,
+    open: BTreeMap<RequestId, Open>,
+    /// Index that each answered write has, until an honest node applies it.
+    promised: BTreeMap<LogIndex, Bytes>,
+    acknowledged: LogIndex,
+    tickets: u64,
+}
+
+impl Properties {
+    pub fn new(voters: Voters, liars: BTreeSet<NodeId>) -> Properties {
+        let (states, commands, votes, finalized, open, promised) = Default::default();
+        let (judges_votes, acknowledged, tickets) = (true, LogIndex(0), 0);
+        Properties {
+            voters,
+            liars,
+            judges_votes,
+            states,
+            commands,
+            votes,
+            finalized,
+            open,
+            promised,
+            acknowledged,
+            tickets,
+        }
+    }
+
+    /// Registers a write of `command`, or a read, and returns its ticket.
+    pub fn begin(&mut self, command: Option<Bytes>) -> RequestId {
+        self.tickets += 1;
+        let ticket = RequestId(self.tickets);
+        self.open.insert(ticket, command.map_or(Open::Read(self.acknowledged), Open::Write));
+        ticket
+    }
+
+    pub fn is_open(&self, ticket: RequestId) -> bool {
+        self.open.contains_key(&ticket)
+    }
+
+    pub fn check(&mut self, id: NodeId, action: &Action) -> Result<(), Violation> {
+        if self.liars.contains(&id) {
+            return Ok(());
+        }
+        match action {
+            Action::Signed { vote, parent } if self.judges_votes => self.check_vote(*vote, *parent),
+            Action::Reached { state, entry } => {
+                let (first, by) = *self.states.entry(state.index).or_insert((*state, id));
+                let index = state.index;
+                if first != *state {
+                    return Err(format!("one chain: nodes {by} and {id} differ at index {index}"));
+                }
+                if let Some(Payload::Command(command)) = entry.as_ref().map(|it| &it.payload) {
+                    self.commands.insert(index, command.clone());
+                }
+                match self.promised.remove(&index) {
+                    Some(command) => self.check_write(index, command),
+                    None => Ok(()),
+                }
+            }
+            Action::Wrote { ticket, index } => {
+                let Some(Open::Write(command)) = self.open.remove(ticket) else {
+                    return Err(format!("clients: node {id} answers write {ticket} twice"));
+                };
+                self.acknowledged = self.acknowledged.max(*index);
+                if self.states.contains_key(index) {
+                    return self.check_write(*index, command);
+                }
+                self.promised.insert(*index, command);
+                Ok(())
+            }
+            Action::Read { ticket, at } => match self.open.remove(ticket) {
+                Some(Open::Read(floor)) if *at >= floor => Ok(()),
+                _ => Err(format!("clients: node {id} serves a stale read at index {at}")),
+            },
+            Action::Rejected { from, why } if !self.liars.contains(from) => {
+                Err(format!("trust: node {id} rejects a message of the honest node {from}: {why}"))
+            }
+            Action::Convicted(evidence)
+                if self.judges_votes && !self.liars.contains(&evidence.culprit()) =>
+            {
+                Err(format!("trust: node {id} convicts an honest node: {evidence}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_write(&self, index: LogIndex, command: Bytes) -> Result<(), Violation> {
+        match self.commands.get(&index) == Some(&command) {
+            true => Ok(()),
+            false => Err(format!("clients: the write acknowledged at index {index} is lost")),
+        }
+    }
+
+    /// Checks the certificates that could exist, since the liars may sign anything at any time.
+    fn check_vote(&mut self, vote: Vote, parent: Option<View>) -> Result<(), Violation> {
+        let view = vote.statement.view();
+        let votes = self.votes.entry(view).or_default();
+        votes.insert(vote);
+        if let Some(evidence) = Evidence::among(votes.iter().copied()).values().next() {
+            return Err(format!("honesty: {evidence}"));
+        }
+        if self.liars.len() > self.voters.tolerated() {
+            return Ok(());
+        }
+        let support = |statement| votes.iter().filter(|it| it.statement == statement).count();
+        let is_possible = |it: &Statement| support(*it) + self.liars.len() >= self.voters.quorum();
+        let possible: BTreeSet<_> =
+            votes.iter().map(|it| it.statement).filter(is_possible).collect();
+        let count = |kind| possible.iter().filter(|it| it.kind() == kind).count();
+        if count(Kind::Notarize) > 1 {
+            return Err(format!("one block per view: view {view} has two notarized blocks"));
+        }
+        if count(Kind::Finalize) > 0 && count(Kind::Nullify) > 0 {
+            return Err(format!("finality: view {view} is both finalized and nullified"));
+        }
+        if count(Kind::Finalize) > 0 {
+            self.finalized.insert(view);
+        }
+        match parent.and_then(|parent| self.finalized.range(parent.next()..view).next()) {
+            Some(skipped) => {
+                Err(format!("finality: view {view} skips the finalized view {skipped}"))
+            }
+            None => Ok(()),
+        }
+    }
+}
