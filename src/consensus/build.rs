@@ -1,4 +1,4 @@
-//! Computes `KVRAFT_CORE`, a digest of this crate's source.
+//! Computes `KVRAFT_CORE`, a digest of the source of a crate with a consensus core.
 //!
 //! Only the core that made a recording can replay it. A version number cannot identify the core,
 //! because every build of a branch has the same one.
@@ -26,7 +26,8 @@ fn main() -> io::Result<()> {
 fn collect_sources(directory: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in directory.read_dir()? {
         let path = entry?.path();
-        if path.is_dir() && !path.ends_with("examples") && !path.ends_with("target") {
+        let is_source = !["examples", "target", "tests"].iter().any(|name| path.ends_with(name));
+        if path.is_dir() && is_source {
             collect_sources(&path, files)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             files.push(path);

@@ -6,8 +6,8 @@
 //! transfers. So the same core runs in a node, in a simulator, and in a test that steps it by hand.
 //! All events go through [`Consensus::step`], so a recorded run can be replayed elsewhere.
 //!
-//! Raft ([`raft`]) is the only core so far. The layers above this interface must not depend on the
-//! core that they drive.
+//! This crate has Raft ([`raft`]), and `kvraft-simplex` has a core that tolerates lying members.
+//! The layers above this interface must not depend on the core that they drive.
 //!
 //! ```text
 //!              Input                                   Effect
@@ -57,12 +57,14 @@ pub mod known_bugs;
 mod message_summary;
 pub mod raft;
 mod role;
+mod signer;
 pub mod types;
 
 pub use config::{Config, Lease};
 pub use fault_model::FaultModel;
 pub use message_summary::MessageSummary;
 pub use role::Role;
+pub use signer::{CommandCheck, Signer};
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
 pub type TermAndVote = raft::HardState;

@@ -132,8 +132,9 @@ impl Simplex {
 
     pub(crate) fn fetch_blocks(&mut self, now: Instant) {
         // Fetched blocks stay in memory until they are durable, so the disk sets the pace.
-        let is_busy =
-            self.chain.decided > self.chain.committed_view || self.is_receiving_snapshot();
+        let is_busy = self.chain.decided > self.chain.committed_view
+            || self.has_disk_backlog()
+            || self.is_receiving_snapshot();
         let (Some(view), false) = (self.missing_block(), is_busy) else {
             (self.catch_up.waiting_until, self.catch_up.refusals) = (None, 0);
             return;

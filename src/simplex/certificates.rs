@@ -97,8 +97,8 @@ impl Certificates {
 
 impl Simplex {
     /// Returns true if the message is a certificate that this node holds. Every node passes every
-    /// certificate on, so a driver saves most verifications by dropping these.
-    pub fn is_redundant(&self, message: &Message) -> bool {
+    /// certificate on, so dropping these saves most verifications.
+    pub(crate) fn is_redundant(&self, message: &Message) -> bool {
         matches!(message, Message::Certificate(it) if self.certificates.contains(&it.statement))
     }
 

@@ -6,10 +6,10 @@
 //! certificate, and in the next header.
 //!
 //! # Rule
-//! The driver owns a [`Keyring`]. It answers each [`Message::Sign`] of its core with
-//! [`Keyring::sign`]. It passes a peer's message to the core only after [`Keyring::verify`] has
-//! accepted every vote in it. The keyring remembers recent valid votes, and nothing about invalid
-//! ones.
+//! The driver owns a [`Keyring`], which is its [`Signer`](kvraft_consensus::Signer). It answers
+//! each [`Message::Sign`] of its core with a vote. It passes a peer's message to the core only if
+//! every vote and every proposed command in it is valid. The keyring remembers recent valid votes,
+//! and nothing about invalid ones.
 //!
 //! Signatures are Ed25519 under the rules of ZIP 215, with which all nodes agree on what is valid.
 //! Otherwise a liar could craft a signature that some honest nodes put into a certificate and
@@ -162,7 +162,7 @@ impl<S: Scheme> Keyring<S> {
     }
 
     /// Signs a statement; returns `None` if this node has no secret key.
-    pub fn sign(&mut self, statement: Statement) -> Option<Vote> {
+    pub fn vote(&mut self, statement: Statement) -> Option<Vote> {
         let signature = self.scheme.sign(&statement.signed_bytes(&self.scheme.domain()))?;
         let vote = Vote { statement, signer: self.id, signature };
         self.remember(vote);
@@ -170,7 +170,7 @@ impl<S: Scheme> Keyring<S> {
     }
 
     /// Checks every signature in a message, and stops at the first invalid one.
-    pub fn verify(&mut self, message: &Message) -> Result<(), Forgery> {
+    pub fn check(&mut self, message: &Message) -> Result<(), Forgery> {
         for vote in message.votes() {
             let Vote { signer, statement, .. } = vote;
             if self.invalid.contains(&statement) && !matches!(message, Message::Vote(_)) {

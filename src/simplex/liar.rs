@@ -1,6 +1,6 @@
 //! A node that lies on purpose.
 //!
-//! A [`Liar`] sits between an honest core and the network, and has the node's key. It sees what
+//! A [`Liar`] is a [`Signer`] that sits between an honest core and the network. It sees what
 //! arrives, and replaces what the core sends. The core needs no code for lying, and keeps the liar
 //! in step with the group.
 //!
@@ -11,10 +11,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvraft_consensus::types::{NodeId, Random};
+use kvraft_consensus::{CommandCheck, Config, Signer};
 
 use crate::block::Header;
 use crate::keys::{Keyring, Scheme};
-use crate::{Block, Certificate, Digest, Evidence, Kind, Message, Statement, View, Vote, Voters};
+use crate::{
+    Block, Certificate, Digest, Evidence, Kind, Message, Simplex, Statement, View, Vote, Voters,
+};
 
 /// Number of views by which a liar overstates its progress.
 const FEIGNED_LEAD: u64 = 1_000_000;
@@ -49,11 +52,31 @@ impl Lie {
         Lie::ForgeProofs,
         Lie::ForgeHistory,
     ];
+
+    /// Returns its short name.
+    pub fn slug(self) -> &'static str {
+        match self {
+            Lie::Equivocate => "equivocate",
+            Lie::VoteSelectively => "vote-selectively",
+            Lie::ProposeNothing => "propose-nothing",
+            Lie::AnswerLate => "answer-late",
+            Lie::ForgetVotes => "forget-votes",
+            Lie::ForgeProofs => "forge-proofs",
+            Lie::ForgeHistory => "forge-history",
+        }
+    }
+
+    /// Draws one lie, and each of the others with a probability of 30 %.
+    pub fn draw(random: &mut Random) -> BTreeSet<Lie> {
+        let first = Lie::ALL[random.below(Lie::ALL.len() as u64) as usize];
+        Lie::ALL.into_iter().filter(|_| random.chance(0.3)).chain([first]).collect()
+    }
 }
 
 /// Filter for the messages of one node. See the [module](self).
 #[derive(Clone, Debug)]
-pub struct Liar {
+pub struct Liar<S> {
+    keys: Keyring<S>,
     lies: BTreeSet<Lie>,
     voters: Voters,
     seed: u64,
@@ -66,9 +89,10 @@ pub struct Liar {
     seen_vote: Option<Vote>,
 }
 
-impl Liar {
-    pub fn new(lies: BTreeSet<Lie>, voters: Voters, seed: u64, timeout: Duration) -> Liar {
-        Liar { lies, voters, seed, timeout, rival: None, seen_block: None, seen_vote: None }
+impl<S: Scheme> Liar<S> {
+    pub fn new(keys: Keyring<S>, lies: BTreeSet<Lie>, voters: Voters, config: &Config) -> Liar<S> {
+        let (seed, timeout) = (config.seed, config.election_timeout.start);
+        Liar { keys, lies, voters, seed, timeout, rival: None, seen_block: None, seen_vote: None }
     }
 
     /// Notes a message from another node, as material for forgeries.
@@ -82,36 +106,6 @@ impl Liar {
         }
     }
 
-    /// Returns the time for which the driver holds each message back.
-    pub fn delay(&self) -> Duration {
-        if self.lies.contains(&Lie::AnswerLate) { self.timeout * 9 / 10 } else { Duration::ZERO }
-    }
-
-    /// Returns the messages that `to` gets instead of `message`.
-    pub fn distort<S: Scheme>(
-        &mut self,
-        keys: &mut Keyring<S>,
-        to: NodeId,
-        message: Message,
-    ) -> Vec<Message> {
-        let mut messages = match message {
-            Message::Propose { block, .. } => self.propose(keys, to, block).into_iter().collect(),
-            Message::Vote(vote) => self.vote(keys, to, vote),
-            Message::Certificate(certificate) => self.pass_on(keys, certificate),
-            other if self.lies.contains(&Lie::ForgeHistory) => vec![self.forge_history(other)],
-            other => vec![other],
-        };
-        messages.retain(|message| match message {
-            Message::Vote(Vote { statement, .. })
-            | Message::Certificate(Certificate { statement, .. }) => {
-                let receiver = to.0 << 3 | statement.kind() as u64;
-                !self.tells(Lie::VoteSelectively, statement.view(), receiver)
-            }
-            _ => true,
-        });
-        messages
-    }
-
     /// Returns true for about half of all pairs of `view` and `target`, if it tells this lie.
     fn tells(&self, lie: Lie, view: View, target: u64) -> bool {
         let mix = |seed, number| Random::from_seed(seed ^ number).bits();
@@ -119,12 +113,7 @@ impl Liar {
         self.lies.contains(&lie) && choice & 1 == 1
     }
 
-    fn propose<S: Scheme>(
-        &mut self,
-        keys: &mut Keyring<S>,
-        to: NodeId,
-        mut block: Block,
-    ) -> Option<Message> {
+    fn propose(&mut self, to: NodeId, mut block: Block) -> Option<Message> {
         let view = block.view();
         if self.lies.contains(&Lie::ProposeNothing) {
             return None;
@@ -141,11 +130,11 @@ impl Liar {
             self.rival = Some((block.hash(), rival.hash()));
             block = rival;
         }
-        let vote = keys.sign(Statement::Propose { view, block: block.hash() })?;
+        let vote = self.keys.vote(Statement::Propose { view, block: block.hash() })?;
         Some(Message::Propose { vote, block })
     }
 
-    fn vote<S: Scheme>(&self, keys: &mut Keyring<S>, to: NodeId, vote: Vote) -> Vec<Message> {
+    fn vote(&mut self, to: NodeId, vote: Vote) -> Vec<Message> {
         let (view, mut statement) = (vote.statement.view(), vote.statement);
         let backs_rival =
             self.tells(Lie::Equivocate, view, to.0) || self.tells(Lie::ForgeProofs, view, 0);
@@ -160,14 +149,15 @@ impl Liar {
             statements.extend([Statement::Finalize { view, block }, Statement::Nullify { view }]);
         }
         let mut messages = self.forge_proofs(vote);
-        messages.extend(statements.into_iter().filter_map(|it| keys.sign(it)).map(Message::Vote));
+        messages
+            .extend(statements.into_iter().filter_map(|it| self.keys.vote(it)).map(Message::Vote));
         messages
     }
 
-    fn pass_on<S: Scheme>(&self, keys: &mut Keyring<S>, certificate: Certificate) -> Vec<Message> {
+    fn pass_on(&mut self, certificate: Certificate) -> Vec<Message> {
         let finalize = match certificate.statement {
             Statement::Notarize { view, block } if self.lies.contains(&Lie::ForgetVotes) => {
-                keys.sign(Statement::Finalize { view, block })
+                self.keys.vote(Statement::Finalize { view, block })
             }
             _ => None,
         };
@@ -209,6 +199,45 @@ impl Liar {
             _ => {}
         }
         message
+    }
+}
+
+impl<S: Scheme> Signer<Simplex> for Liar<S> {
+    fn sign(&mut self, request: Message) -> Option<Message> {
+        self.keys.sign(request)
+    }
+
+    fn verify(
+        &mut self,
+        core: &Simplex,
+        message: &Message,
+        check: CommandCheck,
+    ) -> Result<bool, String> {
+        self.observe(message);
+        self.keys.verify(core, message, check)
+    }
+
+    fn delay(&self) -> Duration {
+        if self.lies.contains(&Lie::AnswerLate) { self.timeout * 9 / 10 } else { Duration::ZERO }
+    }
+
+    fn outgoing(&mut self, to: NodeId, message: Message) -> Vec<Message> {
+        let mut messages = match message {
+            Message::Propose { block, .. } => self.propose(to, block).into_iter().collect(),
+            Message::Vote(vote) => self.vote(to, vote),
+            Message::Certificate(certificate) => self.pass_on(certificate),
+            other if self.lies.contains(&Lie::ForgeHistory) => vec![self.forge_history(other)],
+            other => vec![other],
+        };
+        messages.retain(|message| match message {
+            Message::Vote(Vote { statement, .. })
+            | Message::Certificate(Certificate { statement, .. }) => {
+                let receiver = to.0 << 3 | statement.kind() as u64;
+                !self.tells(Lie::VoteSelectively, statement.view(), receiver)
+            }
+            _ => true,
+        });
+        messages
     }
 }
 

@@ -76,6 +76,7 @@ pub mod quorum;
 pub mod requests;
 pub mod restart;
 mod serve;
+mod signer;
 pub mod snapshot;
 mod state;
 mod tally;

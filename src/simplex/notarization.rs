@@ -41,7 +41,8 @@ impl Simplex {
         let is_notarized = self.certificates.notarized(view) == Some(block.hash());
         let is_first = !self.chain.blocks.contains_key(&view);
         let is_nearby = (self.oldest_nearby_view()..=self.view).contains(&view);
-        if view > self.chain.committed_view && is_nearby && (is_first || is_notarized) {
+        let is_useful = view > self.chain.committed_view && is_nearby && (is_first || is_notarized);
+        if is_useful && !self.has_disk_backlog() {
             self.chain.blocks.insert(view, block);
         }
     }

@@ -27,6 +27,7 @@
 
 use std::collections::BTreeSet;
 
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -51,12 +52,12 @@ impl Voters {
 
     /// Returns `f`, the number of liars that the group tolerates.
     pub fn tolerated(&self) -> usize {
-        (self.count() - 1) / 3
+        FaultModel::Byzantine.tolerated(self.count())
     }
 
     /// Returns `q`, the number of signatures in a certificate.
     pub fn quorum(&self) -> usize {
-        self.count() - self.tolerated()
+        FaultModel::Byzantine.quorum(self.count())
     }
 
     /// Returns the voter that proposes in `view`.
@@ -71,25 +72,5 @@ impl Voters {
     /// Returns the voters in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = NodeId> + Clone + '_ {
         self.0.iter().copied()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn two_quorums_share_an_honest_voter() {
-        for count in 1..=100 {
-            let voters = Voters::new(&(1..=count).map(NodeId).collect());
-            let shared = 2 * voters.quorum() - voters.count();
-            assert!(shared > voters.tolerated(), "{count} voters");
-        }
-    }
-
-    #[test]
-    fn four_voters_are_the_fewest_that_tolerate_a_liar() {
-        let tolerated = |count| Voters::new(&(1..=count).map(NodeId).collect()).tolerated();
-        assert_eq!([3, 4, 5, 6, 7, 10].map(tolerated), [0, 1, 1, 1, 2, 3]);
     }
 }

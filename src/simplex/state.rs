@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvraft_consensus::known_bugs::ByzantineBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use kvraft_consensus::{
-    Checkpoint, Config, Configuration, Consensus, Effect, Input, Persist, PersistedState, Refusal,
-    Role, Status,
+    Checkpoint, Config, Configuration, Consensus, Effect, FaultModel, Input, MessageSummary,
+    Persist, PersistedState, Refusal, Role, Status, TermAndVote,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,10 @@ use crate::restart::Recovery;
 use crate::serve::LogReads;
 use crate::snapshot::Snapshots;
 use crate::tally::Tally;
-use crate::{Block, Evidence, HardState, Kind, Message, Statement, View, Voters};
+use crate::{Block, Evidence, GENESIS, HardState, Kind, Message, Statement, View, Voters};
+
+/// Maximum number of writes that wait for the disk. A view takes two.
+const MAX_PENDING_WRITES: u64 = 32;
 
 /// One node of a Simplex group.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -66,6 +69,10 @@ impl Consensus for Simplex {
     type HardState = HardState;
     /// The headers in the log hold the certificates.
     type Proof = ();
+
+    const NAME: &'static str = "Simplex";
+    const FINGERPRINT: &'static str = env!("KVRAFT_CORE");
+    const FAULT_MODEL: FaultModel = FaultModel::Byzantine;
 
     fn recover(now: Instant, config: Config, saved: PersistedState<Simplex>) -> Simplex {
         Simplex::restore(now, config, saved)
@@ -113,6 +120,22 @@ impl Consensus for Simplex {
         message.blocks().iter().map(Block::size).sum()
     }
 
+    fn summarize(message: &Message) -> MessageSummary {
+        match message {
+            Message::Requests { .. } | Message::Propose { .. } | Message::Blocks { .. } => {
+                MessageSummary::Bulk
+            }
+            Message::Snapshot { chunk, .. } => {
+                MessageSummary::SnapshotChunk { bytes: chunk.data.len(), is_last: chunk.done }
+            }
+            _ => MessageSummary::Urgent,
+        }
+    }
+
+    fn term_and_vote(hard_state: &HardState) -> TermAndVote {
+        TermAndVote { term: hard_state.view.max(GENESIS.next()), voted_for: None }
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
         let deadlines =
             [self.proposal_deadline(), self.nullify_deadline(), self.catch_up.deadline()];
@@ -122,6 +145,10 @@ impl Consensus for Simplex {
     /// Returns the proposer of the current view.
     fn leader(&self) -> Option<NodeId> {
         Some(self.proposer())
+    }
+
+    fn proposal_target(&self) -> Option<NodeId> {
+        Some(self.id())
     }
 
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {
@@ -185,7 +212,11 @@ impl Simplex {
 
     /// Tries every rule. Each one does nothing unless its condition holds.
     fn act(&mut self, now: Instant) {
-        if self.recovery.is_none() {
+        if self.has_disk_backlog() {
+            self.timer.since = None;
+            self.commit_finalized();
+            self.fetch_blocks(now);
+        } else if self.recovery.is_none() {
             self.vote_to_finalize();
             self.commit_finalized();
             self.run_timer(now);
@@ -242,6 +273,12 @@ impl Simplex {
     /// Returns the view and the index of the log's last entry.
     fn last_entry(&self) -> (View, LogIndex) {
         self.recovery.as_ref().map_or(self.chain.tip(), |recovery| recovery.last)
+    }
+
+    /// Returns true if the disk cannot keep up. The node then signs nothing and stores no proposal,
+    /// because the other nodes go on without it, and its queue of writes would grow for ever.
+    pub(crate) fn has_disk_backlog(&self) -> bool {
+        self.requested.0 - self.durable.0 >= MAX_PENDING_WRITES
     }
 
     pub(crate) fn id(&self) -> NodeId {

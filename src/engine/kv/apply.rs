@@ -118,6 +118,13 @@ impl StateMachine {
         self.options.bugs.has(bug)
     }
 
+    /// Raises a new machine to `version` without entries of the log.
+    pub(crate) fn start_at(&mut self, version: u16) {
+        for to in self.version + 1..=version {
+            self.raise(to).expect("each version follows the one before");
+        }
+    }
+
     fn raise(&mut self, to: u16) -> Result<Outcome, Refusal> {
         if self.version.checked_add(1) != Some(to) {
             return Err(Refusal::UnknownVersion);

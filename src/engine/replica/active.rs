@@ -6,6 +6,8 @@ use super::admin::AdminRequests;
 use super::apply::Backlog;
 use super::attribute_publisher::AttributePublisher;
 use super::auto_compaction::AutoCompactor;
+use super::byzantine::{self, Signing, is_byzantine};
+use super::common_snapshots::CommonSnapshots;
 use super::divergence::DivergenceDetector;
 use super::lessor::Lessor;
 use super::member_requests::{Membership, is_member};
@@ -60,6 +62,9 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
     pub(super) applied_configuration: Configuration,
     pub(super) admin: AdminRequests,
     pub(super) snapshots: Snapshots,
+    /// Present if members may lie.
+    pub(super) common_snapshots: Option<CommonSnapshots>,
+    pub(super) signing: Option<Signing<C>>,
     /// Last received snapshot, until the core decides what to do with it.
     pub(super) received: Option<SnapshotMetadata>,
     pub(super) installing: Option<SnapshotInstall>,
@@ -107,7 +112,10 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         let Options { consensus, machine, .. } = options;
         let (id, seed, bugs) = (consensus.id, consensus.seed, consensus.bugs);
         let snapshot_reads = SnapshotReads::new(consensus.snapshot_chunk_bytes);
-        let machine = StateMachine::with(StateMachineOptions { replica: id.0, ..machine });
+        let mut machine = StateMachine::with(StateMachineOptions { replica: id.0, ..machine });
+        if is_byzantine::<C>() {
+            machine.start_at(byzantine::VERSION);
+        }
         let machine = load(&mut log, &recovered.snapshot, machine)?;
         let SnapshotMetadata { index, term, configuration } = recovered.snapshot.clone();
         let heartbeat = consensus.heartbeat_interval;
@@ -135,6 +143,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             applied_configuration: configuration,
             admin: AdminRequests::default(),
             snapshots: Snapshots::starting_from(index, options.snapshot_log_bytes, seed),
+            common_snapshots: is_byzantine::<C>()
+                .then(|| CommonSnapshots::every(options.snapshot_log_bytes)),
+            signing: None,
             received: None,
             installing: None,
             backlog: Backlog::new(options.apply_bytes),
@@ -207,6 +218,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.answer_relayed_writes(now);
         self.complete_transfers();
         self.maintain_snapshots(now);
+        self.send_signed(now);
         self.log.flush();
         self.reset_apply_budget(now);
         match self.failure.take() {
@@ -229,6 +241,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.leases_deadline(),
             self.publish_deadline(),
             self.membership_deadline(),
+            self.signing_deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -317,7 +330,10 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
         for ticket in self.pending.expired(now) {
             if let Some(pending) = self.pending.remove(ticket) {
-                let response = pending.timed_out();
+                let response = match pending.stage {
+                    pending::Stage::Proposing if is_byzantine::<C>() => byzantine::not_committed(),
+                    _ => pending.timed_out(),
+                };
                 self.answer(pending.origin, response);
             }
         }
@@ -330,6 +346,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         from: NodeId,
         message: PeerMessage<C::Message>,
     ) {
+        if is_byzantine::<C>() && !self.screen(from, &message) {
+            return;
+        }
         if is_member(&self.configuration, from) {
             self.membership.heard(now, from);
         }

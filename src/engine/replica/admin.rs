@@ -18,6 +18,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::byzantine::{is_byzantine, unsupported};
 use super::{ActiveReplica, AdminRequest, AdminResult, Output};
 use crate::storage::Disk;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
@@ -116,6 +117,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             let result = AdminResult::Refused { leader: None, message };
             self.outputs.push(Output::OrderDone { ticket: reply_to, result });
             return;
+        }
+        if is_byzantine::<C>() && admin == AdminRequest::TakeSnapshot {
+            let message = unsupported("snapshots on request: all members take the same ones");
+            let result = AdminResult::Refused { leader: None, message };
+            return self.outputs.push(Output::OrderDone { ticket: reply_to, result });
         }
         let goal = match &admin {
             AdminRequest::Transfer { to } => {

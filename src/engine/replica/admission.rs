@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::byzantine::{self, is_byzantine};
 use super::member_requests::is_member;
 use super::serve::RETRY_AFTER_MILLIS;
 use super::{ActiveReplica, RefusalReason, Request, Response};
@@ -35,6 +36,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             );
         }
         let checked = match request {
+            _ if is_byzantine::<C>()
+                && let Err(why) = byzantine::check_request(request) =>
+            {
+                Err(why)
+            }
             Request::Write { command } => self.check_write(command, from),
             Request::Read { query, .. } => Query::decode(query)
                 .map_err(|error| error.to_string())

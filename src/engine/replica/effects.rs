@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
+use super::byzantine::is_byzantine;
 use super::repair_responder::ReadRecipient;
-use super::{ActiveReplica, Observation, Output, PeerMessage, pending};
+use super::{ActiveReplica, Observation, Output, pending};
 use crate::kv::auth::EntryResult;
 use crate::kv::{self, version::CLUSTER_INFO_VERSION};
 use crate::storage::{Disk, LogEvent};
 use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{Instant, LogIndex, WriteId};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
@@ -31,7 +32,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             LogEvent::Durable(seq) => {
                 self.record_observation(|| Observation::Durable(seq));
                 self.step(now, Input::Persisted { seq });
-                self.release(seq);
+                self.release(now, seq);
             }
             LogEvent::Read { from, entries } => self.log_read(now, from, entries),
             LogEvent::ReadFailed { from } => self.log_read(now, from, Vec::new()),
@@ -73,10 +74,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     }
 
     /// Sends the messages that waited for `seq` to be durable.
-    fn release(&mut self, seq: WriteId) {
+    fn release(&mut self, now: Instant, seq: WriteId) {
         while let Some(first) = self.held.first_entry().filter(|entry| *entry.key() <= seq) {
             for (to, message) in first.remove() {
-                self.outputs.push(Output::Send { to, message: PeerMessage::Consensus(message) });
+                if let Some(signed) = self.send(now, to, message) {
+                    self.step(now, signed);
+                }
             }
         }
     }
@@ -110,9 +113,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             Effect::Send { to, message, after: Some(seq) } => {
                 self.held.entry(seq).or_default().push((to, message));
             }
-            Effect::Send { to, message, after: None } => {
-                self.outputs.push(Output::Send { to, message: PeerMessage::Consensus(message) });
-            }
+            Effect::Send { to, message, after: None } => return self.send(now, to, message),
             Effect::Apply { entries, .. } => {
                 self.backlog.push(entries);
                 let index = self.apply(now)?;
@@ -147,12 +148,15 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.record_observation(|| Observation::Compacted { to });
                 self.log.compact(to);
             }
-            Effect::PeerRejected { from, why } => {
-                self.counters.peers_rejected += 1;
-                self.outputs.push(Output::PeerRejected { from, why });
-            }
+            Effect::PeerRejected { from, why } => self.reject(from, why),
         }
         None
+    }
+
+    /// Counts and reports a message that no correct member sends.
+    pub(super) fn reject(&mut self, from: NodeId, why: String) {
+        self.counters.peers_rejected += 1;
+        self.outputs.push(Output::PeerRejected { from, why });
     }
 
     fn persist(&mut self, persist: &Persist<C::HardState>) {
@@ -162,7 +166,10 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.removed = Some((first, self.log.status().last_index));
         }
         self.log.append(persist);
-        self.pending.unapplied.log_changes(persist);
+        // A lying proposer can give two entries the same index and term, so no retry waits for one.
+        if !is_byzantine::<C>() {
+            self.pending.unapplied.log_changes(persist);
+        }
         let changes = |entry: &Entry| matches!(entry.payload, Payload::Configuration(_));
         if persist.truncate_from.is_some()
             || persist.snapshot.is_some()
@@ -180,6 +187,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub(super) fn apply_one(&mut self, now: Instant, entry: Entry) {
         self.counters.entries_applied += 1;
         self.snapshots.count(entry.size());
+        self.schedule_common_snapshot(entry.term, entry.size());
         if self.bugs.has(Bug::SnapshotAheadOfState) {
             self.snapshots.remember(self.machine.clone());
         }

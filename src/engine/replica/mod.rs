@@ -29,6 +29,8 @@ mod admission;
 pub mod apply;
 pub mod attribute_publisher;
 pub mod auto_compaction;
+pub mod byzantine;
+mod common_snapshots;
 pub mod divergence;
 mod effects;
 mod latency_samples;
@@ -69,6 +71,7 @@ use crate::quota::Quota;
 use crate::retention::Retention;
 use crate::storage::{DamagedEntry, Disk, Identity, LogError, LogOptions, SegmentLog, TornTail};
 use active::ActiveReplica;
+use byzantine::is_byzantine;
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{ClusterId, Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Config, Consensus, GroupCommit};
@@ -207,8 +210,12 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// another node, or has damage that peers cannot repair.
     pub fn open(now: Instant, options: Options, disk: D) -> Result<(Self, OpenReport), LogError> {
         let identity = Identity { cluster: options.cluster, node: options.consensus.id };
-        let (mut log, mut recovered, is_damaged) =
-            SegmentLog::open_damaged(disk, identity, options.log.clone())?;
+        let (mut log, mut recovered, is_damaged) = match is_byzantine::<C>() {
+            // A repair believes a single peer's entry.
+            true => SegmentLog::open(disk, identity, options.log.clone())
+                .map(|(log, recovered)| (log, recovered, false))?,
+            false => SegmentLog::open_damaged(disk, identity, options.log.clone())?,
+        };
         let damaged = log.damaged();
         // All entries are intact, so the log heals without its peers.
         if is_damaged && damaged.is_empty() {

@@ -95,7 +95,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     }
 
     fn enforces_quota(&self) -> bool {
-        self.machine.version() >= CLUSTER_INFO_VERSION && self.core.leader() == Some(self.id)
+        self.machine.version() >= CLUSTER_INFO_VERSION
+            && self.core.proposal_target() == Some(self.id)
     }
 
     /// True if writes wait for space that compaction frees.

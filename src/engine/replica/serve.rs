@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::active::MAX_SAMPLES;
+use super::byzantine::is_byzantine;
 use super::pending::{Origin, PendingRequest, Stage};
 use super::{
     ActiveReplica, Consistency, MemberRequest, MemberResult, Output, PeerMessage, RefusalReason,
@@ -107,7 +108,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Returns `None` if this replica is stopping, the replicas' states differ, or the log has no
     /// room. The operation gets no response; its result appears in the state machine.
     pub(super) fn propose_internal(&mut self, operation: Operation) -> Option<RequestId> {
-        let needs_caller = !operation.is_internal() && self.machine.version() >= AUTH_VERSION;
+        let has_users = self.machine.version() >= AUTH_VERSION && !is_byzantine::<C>();
+        let needs_caller = !operation.is_internal() && has_users;
         let command = Command { session: None, operation }.encode();
         let command = if needs_caller { Caller::System.wrap(&command) } else { command };
         let fits = command.len() as u64 + self.log_reserve <= self.log.room();

@@ -50,6 +50,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Starts to install the received snapshot of `index`.
     pub(super) fn install_snapshot(&mut self, index: LogIndex) {
         self.abandon_snapshot();
+        self.restart_common_snapshots();
         let Some(mark) = self.received.take().filter(|mark| mark.index == index) else {
             let why = "it was never received".to_owned();
             self.failure.get_or_insert(Fatal::Snapshot { index, why });

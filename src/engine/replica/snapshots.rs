@@ -52,7 +52,7 @@ use super::ActiveReplica;
 use crate::kv::{MachineSnapshot, StateMachine};
 use crate::storage::Disk;
 use kvraft_consensus::known_bugs::Bug;
-use kvraft_consensus::types::{Instant, LogIndex, Random};
+use kvraft_consensus::types::{Instant, LogIndex, Random, Term};
 use kvraft_consensus::{Consensus, Input, SnapshotMetadata};
 
 /// Delay before the next attempt after a failed snapshot. The usual cause is a full disk.
@@ -182,6 +182,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 }
             }
             Some(_) => {}
+            None if self.common_snapshots.is_some() => {
+                if let Some((state, term)) = self.take_common_snapshot() {
+                    self.write_snapshot(state.applied_index(), term, state.snapshot());
+                }
+            }
             None if self.is_snapshot_due(now) => self.begin_snapshot(),
             None => {}
         }
@@ -212,14 +217,18 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     fn begin_snapshot(&mut self) {
         let index = self.machine.applied_index();
         self.snapshots.state_bytes = Some(self.machine.size());
-        let mut parts = match self.snapshots.before_last.take() {
+        let parts = match self.snapshots.before_last.take() {
             Some(mut before) if self.bugs.has(Bug::SnapshotAheadOfState) => {
                 before.skip(index);
                 before.snapshot()
             }
             _ => self.machine.snapshot(),
         };
-        let (term, configuration) = (self.applied_term, self.applied_configuration.clone());
+        self.write_snapshot(index, self.applied_term, parts);
+    }
+
+    fn write_snapshot(&mut self, index: LogIndex, term: Term, mut parts: MachineSnapshot) {
+        let configuration = self.applied_configuration.clone();
         self.log.snapshot_begin(SnapshotMetadata { index, term, configuration });
         if let Some(part) = parts.next() {
             self.log.snapshot_write(&part);

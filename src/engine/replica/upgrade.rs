@@ -22,6 +22,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::byzantine::is_byzantine;
 use super::member_requests::is_member;
 use super::{ActiveReplica, Output, PeerMessage};
 use crate::kv::Operation;
@@ -58,7 +59,8 @@ impl Upgrade {
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Time of the next report or check; `None` if the latest known version is active.
     pub(super) fn upgrade_deadline(&self) -> Option<Instant> {
-        (self.machine.supports() > self.machine.version()).then_some(self.upgrade.next)
+        let can_rise = self.machine.supports() > self.machine.version() && !is_byzantine::<C>();
+        can_rise.then_some(self.upgrade.next)
     }
 
     /// Reports the supported version to the leader. If this replica leads and all members are

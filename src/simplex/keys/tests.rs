@@ -16,9 +16,9 @@ fn keyring(cluster: ClusterId, id: u8) -> Keyring {
 #[test]
 fn a_signature_holds_only_for_its_signer_kind_view_block_and_cluster() {
     let (view, block) = (5.into(), BLOCK);
-    let vote = keyring(CLUSTER, 1).sign(Statement::Notarize { view, block }).unwrap();
+    let vote = keyring(CLUSTER, 1).vote(Statement::Notarize { view, block }).unwrap();
     let mut receiver = keyring(CLUSTER, 2);
-    assert_eq!(receiver.verify(&Message::Vote(vote)), Ok(()));
+    assert_eq!(receiver.check(&Message::Vote(vote)), Ok(()));
     for forged in [
         Vote { signer: NodeId(3), ..vote },
         Vote { signer: NodeId(5), ..vote },
@@ -26,12 +26,12 @@ fn a_signature_holds_only_for_its_signer_kind_view_block_and_cluster() {
         Vote { statement: Statement::Notarize { view: 6.into(), block }, ..vote },
         Vote { statement: Statement::Notarize { view, block: Digest::default() }, ..vote },
         Vote { signature: Signature::default(), ..vote },
-        keyring(ClusterId(8), 1).sign(vote.statement).unwrap(),
+        keyring(ClusterId(8), 1).vote(vote.statement).unwrap(),
     ] {
         let expected = Forgery::Signature { signer: forged.signer, statement: forged.statement };
-        assert_eq!(receiver.verify(&Message::Vote(forged)), Err(expected));
+        assert_eq!(receiver.check(&Message::Vote(forged)), Err(expected));
     }
-    assert_eq!(receiver.verify(&Message::Vote(vote)), Ok(()));
+    assert_eq!(receiver.check(&Message::Vote(vote)), Ok(()));
 }
 
 #[test]
@@ -39,9 +39,9 @@ fn evidence_is_checked_with_the_public_keys_alone() {
     let public = Ed25519::new(CLUSTER, &public_keys()).unwrap();
     let (view, block, mut liar) = (5.into(), BLOCK, keyring(CLUSTER, 3));
     let statements = [Statement::Nullify { view }, Statement::Finalize { view, block }];
-    let [nullify, finalize] = statements.map(|statement| liar.sign(statement).unwrap());
+    let [nullify, finalize] = statements.map(|statement| liar.vote(statement).unwrap());
     assert_eq!(Evidence { votes: [nullify, finalize] }.verify(&public), Ok(NodeId(3)));
-    let notarize = liar.sign(Statement::Notarize { view, block }).unwrap();
+    let notarize = liar.vote(Statement::Notarize { view, block }).unwrap();
     let honest = Evidence { votes: [nullify, notarize] };
     assert_eq!(honest.verify(&public), Err(Forgery::NoContradiction));
     let framed = Evidence { votes: [nullify, Vote { statement: statements[1], ..notarize }] };

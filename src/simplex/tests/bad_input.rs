@@ -8,10 +8,12 @@ use kvraft_simplex::block::{Header, Justification, MAX_NUMBER};
 use kvraft_simplex::catch_up::Progress;
 use kvraft_simplex::proposal::{MAX_BLOCK_BYTES, MAX_LOADED_VIEWS};
 use kvraft_simplex::requests::Request;
-use kvraft_simplex::{Block, Certificate, Digest, Evidence, HardState, Message, Statement, Vote};
+use kvraft_simplex::{
+    Block, Certificate, Digest, Evidence, HardState, Message, Statement, View, Vote,
+};
 
 use crate::disk::Disk;
-use crate::node::{Action, Node};
+use crate::node::{Action, Node, POISON};
 use crate::script::sign;
 
 const NOW: Instant = Instant::from_millis(0);
@@ -75,6 +77,11 @@ fn invalid_messages() -> Vec<(Message, &'static str)> {
     let late = 2 + MAX_LOADED_VIEWS.next_multiple_of(4);
     let evidence = |a, b| Message::Evidence(Box::new(Evidence { votes: [a, b] }));
     vec![
+        (proposal(block(2, vec!["x=1".into(), POISON])), "invalid command"),
+        (
+            Message::Requests { committed: LogIndex(1), requests: vec![Request::Command(POISON)] },
+            "invalid command",
+        ),
         (Message::Sign(nullify(2)), "only what its own core asks for"),
         (
             Message::Vote(Vote { signer: NodeId(2), ..sign(LIAR, nullify(2)) }),
@@ -236,4 +243,35 @@ fn the_hard_states_of_the_two_algorithms_cannot_be_confused() {
     use kvraft_consensus::raft;
     assert_eq!(HardState::from_bytes(&raft::HardState::default().to_bytes()), None);
     assert_eq!(raft::HardState::from_bytes(&HardState::default().to_bytes()), None);
+}
+
+#[test]
+fn a_node_whose_disk_hangs_uses_limited_memory() {
+    let (mut node, mut parent) = (node(), None::<Block>);
+    let mut sizes = Vec::new();
+    for view in (200..1000).map(View::from) {
+        let proven = |kind: fn(View, Digest) -> Statement| {
+            parent.as_ref().map(|it| certificate(kind(it.view(), it.hash()), &[2, 3, 4]))
+        };
+        let justification = Justification {
+            parent: proven(|view, block| Statement::Notarize { view, block }),
+            finalized: proven(|view, block| Statement::Finalize { view, block }),
+            skipped: Vec::new(),
+        };
+        let next = match &parent {
+            Some(it) => {
+                let header =
+                    Header { view, index: it.last_index().next(), justification, reads: vec![] };
+                Block::new(header, Vec::new())
+            }
+            None => block(view.0, Vec::new()),
+        };
+        let proposer = NodeId(view.0 % 4 + 1);
+        let vote = sign(proposer, Statement::Propose { view, block: next.hash() });
+        node.receive(NOW, proposer, Message::Propose { vote, block: next.clone() });
+        sizes.push(postcard::to_stdvec(node.core.as_ref().unwrap()).unwrap().len());
+        parent = Some(next);
+    }
+    assert!(sizes[799] < sizes[99] * 11 / 10, "{} and {} bytes", sizes[99], sizes[799]);
+    assert!(node.core.unwrap().status().last_index > LogIndex(10));
 }

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use kvraft_consensus::{
-    Config, Consensus, Effect, Entry, Input, Persist, Refusal, SnapshotMetadata,
+    Config, Consensus, Effect, Entry, Input, Persist, Refusal, Signer, SnapshotMetadata,
 };
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::{Digest, Evidence, HardState, Message, Signature, Simplex, View, Vote};
@@ -30,6 +31,13 @@ impl Scheme for FastScheme {
     fn domain(&self) -> Digest {
         Digest::default()
     }
+}
+
+/// The only command that the state machine of these tests cannot apply.
+pub const POISON: Bytes = Bytes::from_static(b"poison");
+
+fn check_command(command: &Bytes) -> Result<(), String> {
+    if *command == POISON { Err("it is poison".into()) } else { Ok(()) }
 }
 
 /// Something that a node has done.
@@ -78,7 +86,7 @@ pub struct Node {
     pub disk: Disk,
     /// `None` while the node is down.
     pub core: Option<Simplex>,
-    pub keys: Keyring<FastScheme>,
+    keys: Keyring<FastScheme>,
     pub machine: Machine,
     pub actions: Vec<Action>,
     /// Minimum number of entries between two snapshots.
@@ -134,12 +142,11 @@ impl Node {
     }
 
     pub fn receive(&mut self, now: Instant, from: NodeId, message: Message) {
-        if self.core.as_ref().is_none_or(|core| core.is_redundant(&message)) {
-            return;
-        }
-        match self.keys.verify(&message) {
-            Ok(()) => self.step(now, Input::Receive { from, message }),
-            Err(why) => self.actions.push(Action::Rejected { from, why: why.to_string() }),
+        let Some(core) = &self.core else { return };
+        match self.keys.verify(core, &message, check_command) {
+            Ok(true) => self.step(now, Input::Receive { from, message }),
+            Ok(false) => {}
+            Err(why) => self.actions.push(Action::Rejected { from, why }),
         }
     }
 
@@ -247,7 +254,7 @@ impl Node {
         let Message::Sign(statement) = message else {
             return self.actions.push(Action::Sent { to, message });
         };
-        let vote = self.keys.sign(statement).expect("every node has its key");
+        let vote = self.keys.vote(statement).expect("every node has its key");
         let block = statement.block().and_then(|hash| self.disk.block(hash));
         let parent = block.map(|block| block.justification().parent_view());
         self.actions.push(Action::Signed { vote, parent });

@@ -42,8 +42,7 @@ impl Plan {
         let mut liars = BTreeMap::new();
         let count = if random.chance(0.1) { 0 } else { (nodes - 1) / 3 };
         while liars.len() < count as usize {
-            let mut lies = BTreeSet::from([pick(random, &Lie::ALL)]);
-            lies.extend(Lie::ALL.into_iter().filter(|_| random.chance(0.3)));
+            let lies = Lie::draw(random);
             let misconduct =
                 if random.chance(0.25) { Misconduct::Twins } else { Misconduct::Lies(lies) };
             liars.insert(NodeId(1 + random.below(nodes)), misconduct);

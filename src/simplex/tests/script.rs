@@ -117,7 +117,7 @@ fn setup(words: &[&str]) -> Outcome<Setup> {
 }
 
 pub fn sign(id: NodeId, statement: Statement) -> Vote {
-    Keyring::new(id, FastScheme(id), EnabledBug::none()).sign(statement).expect("it has a key")
+    Keyring::new(id, FastScheme(id), EnabledBug::none()).vote(statement).expect("it has a key")
 }
 
 fn lie(group: &Group, words: &[&str]) -> Outcome<Message> {

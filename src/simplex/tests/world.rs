@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvraft_consensus::types::{Instant, NodeId, Random, RequestId};
-use kvraft_consensus::{Consensus, Input, Proposal};
+use kvraft_consensus::{Consensus, Input, Proposal, Signer};
+use kvraft_simplex::keys::Keyring;
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::{Certificate, Evidence, Message, Simplex, Voters};
 
 use crate::disk::Disk;
-use crate::node::{Action, Node};
+use crate::node::{Action, FastScheme, Node};
 use crate::plan::{Misconduct, Plan};
 use crate::properties::{Properties, Violation};
 
@@ -36,7 +37,7 @@ enum Event {
 /// One process: an honest node, a liar, or a twin.
 struct Process {
     node: Node,
-    liar: Option<Liar>,
+    liar: Option<Liar<FastScheme>>,
     /// Only processes on the same side reach each other.
     side: u64,
     /// True for a liar that has stopped sending.
@@ -78,10 +79,10 @@ impl World {
             for copy in 0..=u64::from(matches!(misconduct, Some(Misconduct::Twins))) {
                 let mut config = plan.config(id);
                 config.seed += copy << 32;
-                let timeout = config.election_timeout.start;
                 let liar = match misconduct {
                     Some(Misconduct::Lies(lies)) => {
-                        Some(Liar::new(lies.clone(), voters.clone(), config.seed, timeout))
+                        let keys = Keyring::new(id, FastScheme(id), config.bugs);
+                        Some(Liar::new(keys, lies.clone(), voters.clone(), &config))
                     }
                     _ => None,
                 };
@@ -312,7 +313,7 @@ impl World {
         let (from, side) = (node.id(), *side);
         let (messages, held) = match liar {
             _ if *is_mute => return,
-            Some(liar) => (liar.distort(&mut node.keys, to, message), liar.delay()),
+            Some(liar) => (liar.outgoing(to, message), liar.delay()),
             None => (vec![message], Duration::ZERO),
         };
         for receiver in 0..self.processes.len() {

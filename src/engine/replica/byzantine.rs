@@ -1,0 +1,154 @@
+//! What a replica does differently if members may lie.
+//!
+//! # The problem
+//! With Raft, a replica believes its peers, and a leader decides some things alone: when a lease
+//! expires, who is a member, when the state machine's version rises. One lying member could abuse
+//! each of these. A command that raises the version too far would stop every node.
+//!
+//! # The rule
+//! - The core gets a peer's message only after the [`Signer`] has verified it.
+//! - A member votes for a command only if it passes [`check_command`], whoever proposes it.
+//! - A write needs a session, because the core may commit a command twice.
+//! - The replica refuses what would need one member's word: leases, users, changes of the members,
+//!   relayed requests, and the repair of a damaged log by peers.
+//! - The state machine starts at a fixed version, which never rises.
+//! - All members take their snapshots at the [same indexes](super::common_snapshots).
+//!
+//! # Caveats
+//! Clients do not sign their commands. So a lying member can propose any write that a client could,
+//! even in that client's session, and can answer its own clients with anything.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::{ActiveReplica, Output, PeerMessage, Replica, Request, Response};
+use crate::kv::auth::Envelope;
+use crate::kv::{Command, Operation};
+use crate::storage::Disk;
+use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_consensus::{Consensus, FaultModel, Input, Signer};
+
+/// Version of the state machine in a cluster whose members may lie.
+pub(super) const VERSION: u16 = 6;
+
+/// Returns true if members of a cluster of `C` may lie.
+pub(super) fn is_byzantine<C: Consensus>() -> bool {
+    C::FAULT_MODEL == FaultModel::Byzantine
+}
+
+/// Checks that a command is safe in the log whoever has proposed it, and however often. The result
+/// depends only on the bytes, so all honest members agree on it.
+pub fn check_command(bytes: &Bytes) -> Result<(), String> {
+    if Envelope::is_present(bytes) {
+        return Err(unsupported("users"));
+    }
+    let command = Command::decode_shared(bytes).map_err(|error| error.to_string())?;
+    command.validate().map_err(|error| error.to_string())?;
+    match command.operation {
+        Operation::RaiseVersion { .. } => Err(unsupported("upgrades of the state machine")),
+        Operation::Enlist { .. } => Err(unsupported("changes of the members")),
+        Operation::LeaseGrant { .. }
+        | Operation::LeaseRevoke { .. }
+        | Operation::LeaseCheckpoint(_) => Err(unsupported("leases")),
+        // The members propose these themselves. A repeat changes no key.
+        Operation::Compact { .. } | Operation::Alarm(_) | Operation::Announce(_) => Ok(()),
+        _ if command.session.is_none() => Err(unsupported("writes without a session")),
+        _ => Ok(()),
+    }
+}
+
+/// Checks a request of a local client.
+pub(super) fn check_request(request: &Request) -> Result<(), String> {
+    match request {
+        Request::Write { command } => check_command(command),
+        Request::Read { .. } => Ok(()),
+        Request::Lease { .. } => Err(unsupported("leases")),
+        Request::Member(_) => Err(unsupported("changes of the members")),
+    }
+}
+
+pub(super) fn unsupported(what: &str) -> String {
+    format!("a Byzantine-fault-tolerant cluster does not support {what}")
+}
+
+/// Returns the response for a write whose time ran out while the core kept it.
+pub(super) fn not_committed() -> Response {
+    Response::Unknown("no quorum committed the write in time, but one may still do so".into())
+}
+
+/// The signer of a replica, and the messages that it holds back.
+pub(super) struct Signing<C: Consensus> {
+    signer: Box<dyn Signer<C>>,
+    delayed: VecDeque<(Instant, NodeId, C::Message)>,
+}
+
+impl<C: Consensus, D: Disk> Replica<C, D> {
+    /// Sets the holder of this member's keys. A core whose members may lie needs one before its
+    /// first event. Without it, the replica signs nothing and refuses all messages of its peers.
+    pub fn set_signer(&mut self, signer: Box<dyn Signer<C>>) {
+        if let Some(running) = self.running_mut() {
+            running.signing = Some(Signing { signer, delayed: VecDeque::new() });
+        }
+    }
+}
+
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
+    /// Returns true if a message of a member that may lie is to be handled. Reports invalid ones.
+    pub(super) fn screen(&mut self, from: NodeId, message: &PeerMessage<C::Message>) -> bool {
+        let verdict = match (message, &mut self.signing) {
+            (PeerMessage::Consensus(message), Some(signing)) => {
+                signing.signer.verify(&self.core, message, check_command)
+            }
+            (PeerMessage::Consensus(_), None) => Err("this node has no keys to verify it".into()),
+            // Only a quorum of equal hashes has any effect.
+            (PeerMessage::StateHash { .. }, _) => Ok(true),
+            _ => Err(unsupported("relays, upgrades and repairs")),
+        };
+        verdict.unwrap_or_else(|why| {
+            self.reject(from, why);
+            false
+        })
+    }
+
+    /// Sends a message of the core. Returns the core's next input if it has asked for a signature.
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        to: NodeId,
+        message: C::Message,
+    ) -> Option<Input<C>> {
+        match &mut self.signing {
+            Some(signing) if to == self.id => {
+                return signing
+                    .signer
+                    .sign(message)
+                    .map(|message| Input::Receive { from: to, message });
+            }
+            Some(Signing { signer, delayed }) => {
+                let due = now + signer.delay();
+                delayed.extend(signer.outgoing(to, message).into_iter().map(|it| (due, to, it)));
+            }
+            None if is_byzantine::<C>() && to == self.id => {}
+            None => {
+                self.outputs.push(Output::Send { to, message: PeerMessage::Consensus(message) })
+            }
+        }
+        None
+    }
+
+    /// Sends the messages that have passed the signer, unless it delays them.
+    pub(super) fn send_signed(&mut self, now: Instant) {
+        let Some(signing) = &mut self.signing else { return };
+        while let Some((_, to, message)) = signing.delayed.pop_front_if(|it| it.0 <= now) {
+            self.outputs.push(Output::Send { to, message: PeerMessage::Consensus(message) });
+        }
+    }
+
+    pub(super) fn signing_deadline(&self) -> Option<Instant> {
+        Some(self.signing.as_ref()?.delayed.front()?.0)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,41 @@
+use super::*;
+use crate::kv::auth::Caller;
+use crate::kv::version::LATEST_VERSION;
+use crate::kv::{SessionId, SessionStamp};
+use kvraft_consensus::types::{LeaseId, LogIndex, Revision};
+
+fn command(has_session: bool, operation: Operation) -> Bytes {
+    let stamp =
+        SessionStamp { id: SessionId(1), sequence: 1, acknowledged: 0, opened_at: LogIndex(0) };
+    Command { session: has_session.then_some(stamp), operation }.encode()
+}
+
+fn put() -> Operation {
+    Operation::Put { key: "k".into(), value: "v".into() }
+}
+
+#[test]
+fn commands_that_a_liar_could_abuse_are_refused_by_name() {
+    let lease = LeaseId(1);
+    for (bytes, reason) in [
+        (command(false, put()), "without a session"),
+        (command(false, Operation::RaiseVersion { to: LATEST_VERSION + 1 }), "upgrades"),
+        (command(false, Operation::Enlist { node: NodeId(5) }), "members"),
+        (command(true, Operation::LeaseGrant { id: lease, ttl: 10 }), "leases"),
+        (command(true, Operation::LeaseRevoke { id: lease }), "leases"),
+        (Caller::System.wrap(&command(true, put())), "users"),
+    ] {
+        let why = check_command(&bytes).unwrap_err();
+        assert!(why.contains(reason), "{why}");
+    }
+    assert!(check_command(&"no command".into()).is_err());
+}
+
+#[test]
+fn writes_with_a_session_and_compactions_pass() {
+    assert_eq!(check_command(&command(true, put())), Ok(()));
+    assert_eq!(
+        check_command(&command(false, Operation::Compact { revision: Revision(3) })),
+        Ok(())
+    );
+}
