@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # make soak: the checks that take too long for every change: simulations, every known bug, every
 # scenario, the full model checking (about twenty minutes) and a minute of each fuzz target. The
-# defaults are SEEDS=20000 FROM=0 SCENARIO_SEEDS=100. A failing seed prints its replay command.
+# defaults are SEEDS=20000 BFT_SEEDS=2000 FROM=0 SCENARIO_SEEDS=100. A failing seed prints its
+# replay command.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -14,6 +15,9 @@ say "${SEEDS:-20000} seeds from ${FROM:-0} on"
 "$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 3..7
 say "every known bug"
 "$kvctl" sim --bugs --from "${FROM:-0}"
+say "${BFT_SEEDS:-2000} seeds with liars, and their known bugs"
+"$kvctl" sim --consensus bft --seeds "${BFT_SEEDS:-2000}" --from "${FROM:-0}"
+"$kvctl" sim --consensus bft --bugs --from "${FROM:-0}"
 say "every scenario, ${SCENARIO_SEEDS:-100} seeds each"
 for scenario in ops/scenarios/*.toml; do
     "$kvctl" sim --scenario "$scenario" --seeds "${SCENARIO_SEEDS:-100}"

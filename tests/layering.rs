@@ -58,12 +58,18 @@ const DETERMINISTIC: &[&str] = &[
     "src/engine/",
     "src/scenario/",
     "src/sim/",
+    "src/simplex/",
     "src/text/units",
 ];
 
 /// Exceptions to [`DETERMINISTIC`].
-const USES_THE_SYSTEM: &[&str] =
-    &["src/engine/storage/file_disk", "src/engine/config/", "src/consensus/build.rs"];
+const USES_THE_SYSTEM: &[&str] = &[
+    "src/engine/storage/file_disk",
+    "src/engine/config/",
+    "src/consensus/build.rs",
+    "src/simplex/build.rs",
+    "src/simplex/tests/",
+];
 
 /// Paths that deterministic code must not name, each with the reason. Importing a whole module that
 /// contains one of them counts too.
@@ -127,8 +133,13 @@ const ENABLES_BUGS: &[&str] =
 const ONLY_WITH_MUSEUM: &str = "src/node/known_bug.rs";
 
 /// Code that may test whether a bug is enabled.
-const HONOUR_BUGS: &[&str] =
-    &["src/consensus/", "src/engine/storage/", "src/engine/replica/", "src/engine/kv/"];
+const HONOUR_BUGS: &[&str] = &[
+    "src/consensus/",
+    "src/engine/storage/",
+    "src/engine/replica/",
+    "src/engine/kv/",
+    "src/simplex/",
+];
 
 #[test]
 fn no_node_can_be_given_a_bug() {
@@ -173,6 +184,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
     let is_wrong = |line: &&str| {
         let code = line.split("//").next().unwrap_or_default();
         let code = code.replace("has_access(AccessBug::", "has(Bug::");
+        let code = code.replace("has_byzantine(", "has(").replace("ByzantineBug::", "Bug::");
         let asked =
             if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();

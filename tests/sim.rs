@@ -7,10 +7,11 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{AccessBug, Bug, EnabledBug};
+use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug};
 use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
-use kvraft::sim::{self, Coverage, CoverageEvent, Report, SimulationOptions};
+use kvraft::sim::swarm::FaultCategory;
+use kvraft::sim::{self, Algorithm, Bias, Coverage, CoverageEvent, Report, SimulationOptions};
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
 fn short() -> SimulationOptions {
@@ -107,7 +108,9 @@ fn saved_regression_runs_pass() {
         let text = std::fs::read_to_string(&file).unwrap();
         let saved_run =
             SavedRun::from_json(&text).unwrap_or_else(|e| panic!("{}: {e}", file.display()));
-        if let Some((broken, at)) = sim::run_schedule(saved_run.schedule, false).broken {
+        if let Some((broken, at)) =
+            saved_run.consensus.run_schedule(saved_run.schedule, false).broken
+        {
             let (file, rule) = (file.display(), broken.rule);
             panic!(
                 "{file}, after {at}: {} ({}): {}\nit once went wrong like this: {}\nreplay: kvctl \
@@ -195,4 +198,43 @@ fn a_failure_is_shrunk() {
     assert_eq!(rule(&report), first, "the same property must be violated");
     assert!(small.faults.len() < schedule.faults.len(), "{} faults", small.faults.len());
     assert!(report.story.last().is_some_and(|line| line.contains('✗')), "the story ends there");
+}
+
+/// Returns options for short runs of Simplex.
+fn with_liars(bugs: EnabledBug) -> SimulationOptions {
+    SimulationOptions { nodes: (4, 5), bugs, ..short() }
+}
+
+#[test]
+fn runs_with_liars_violate_no_property() {
+    let (plan, mut coverage) = (with_liars(EnabledBug::none()), Coverage::default());
+    let bias = Bias {
+        snapshots: true,
+        kinds: &[FaultCategory::Crash, FaultCategory::Partition],
+        ..Bias::default()
+    };
+    let lagging = SimulationOptions { bias, ..plan.clone() };
+    for (seed, plan) in (0..60).zip([&plan, &plan, &lagging].into_iter().cycle()) {
+        let report = Algorithm::Bft.run(seed, plan);
+        assert_eq!(report.broken, None, "seed {seed} of {plan:?}");
+        coverage += &report.coverage;
+    }
+    use CoverageEvent::{Read, Repeated, SnapshotInstalled, Truncation, Write};
+    for event in [Write, Read, Repeated, Truncation, SnapshotInstalled] {
+        assert!(coverage.of(event) > 0, "the runs did not cover {event:?}");
+    }
+}
+
+#[test]
+fn known_bugs_of_simplex_break_their_properties() {
+    for (bug, property) in [
+        (ByzantineBug::FinalizeAfterNullify, "safe votes"),
+        (ByzantineBug::UnverifiedVote, "fair evidence"),
+        (ByzantineBug::CommitOnNotarization, "State Machine Safety"),
+        (ByzantineBug::AnnouncedHeightBelieved, "progress"),
+    ] {
+        let plan = with_liars(EnabledBug::only_byzantine(bug));
+        let mut broken = (0..100).filter_map(|seed| Algorithm::Bft.run(seed, &plan).broken);
+        assert!(broken.any(|(it, _)| it.rule.name == property), "{} is not caught", bug.slug());
+    }
 }

@@ -242,6 +242,11 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Returns the node that leads the newest term, or the first node if no node leads.
     pub fn leader(&self) -> usize {
+        if !C::HAS_LEADER {
+            let cores = self.nodes.iter().filter_map(|node| node.core());
+            let proposer = cores.max_by_key(|core| core.checkpoint().term).and_then(C::leader);
+            return proposer.map_or(0, |id| id.0 as usize - 1);
+        }
         let leading = self.nodes.iter().enumerate().filter(|(_, node)| node.leads);
         let term = |index: usize| {
             let mirror = self.properties.mirror(self.nodes[index].id);

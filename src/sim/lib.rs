@@ -24,7 +24,7 @@
 //! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
 //! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
 //! Some seeds have [`users`] with different rights. Everything that depends on the consensus core
-//! is behind [`SimulatedCore`], which [`raft`] implements.
+//! is behind [`SimulatedCore`], which [`raft`] and [`simplex`] implement.
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
@@ -52,6 +52,7 @@ pub mod scenario_runner;
 pub mod schedule;
 pub mod script;
 pub mod shrink;
+pub mod simplex;
 mod simulated_core;
 pub mod simulation;
 pub mod swarm;
@@ -65,7 +66,7 @@ use std::time::Duration;
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::Finding;
 
-pub use core_choice::run_schedule;
+pub use core_choice::{Algorithm, run_schedule};
 pub use coverage::{Coverage, CoverageEvent};
 pub use properties::{PropertyViolation, Rule};
 pub use schedule::{RunSettings, Schedule};

@@ -91,11 +91,15 @@ impl<C: SimulatedCore> Simulation<C> {
         let cores = self.nodes.iter().filter_map(Node::core);
         let mut known: Vec<Configuration> = cores.map(|core| core.status().configuration).collect();
         known.push(self.members.1.clone());
-        let takes_part = |node: &&Node<C>| node.core().is_some();
+        let liars = &self.properties.liars;
+        let takes_part = |node: &&Node<C>| node.core().is_some() && !liars.contains(&node.id);
         let mut left: BTreeSet<NodeId> =
             self.nodes.iter().filter(takes_part).map(|node| node.id).collect();
         let mut indexes: Vec<usize> = (0..self.nodes.len()).collect();
-        let mut down = Vec::new();
+        // Falling silent is a lie too, and some traps of a liar close only then.
+        let falls_silent = |id: &&NodeId| (self.schedule.seed ^ id.0).is_multiple_of(2);
+        let mut down: Vec<_> =
+            liars.iter().filter(falls_silent).map(|id| id.0 as usize - 1).collect();
         while !indexes.is_empty() {
             let node_index = indexes.swap_remove(random.below(indexes.len() as u64) as usize);
             let id = self.nodes[node_index].id;
@@ -111,6 +115,9 @@ impl<C: SimulatedCore> Simulation<C> {
 
     /// Waits until there is a leader whose configuration is committed.
     fn settle(&mut self, what: &str) -> PropertyResult {
+        if !C::HAS_LEADER {
+            return Ok(());
+        }
         let mut turns = 0;
         self.run_until(what, |simulation| {
             turns += 1;
@@ -124,12 +131,12 @@ impl<C: SimulatedCore> Simulation<C> {
         })
     }
 
-    /// Returns the members that are running.
+    /// Returns the honest members that are running.
     fn live_members(&self) -> Vec<usize> {
         let members = self.members.1.members();
         let is_live = |node_index: &usize| {
             let node = &self.nodes[*node_index];
-            node.is_up() && members.contains(&node.id)
+            node.is_up() && members.contains(&node.id) && !self.properties.liars.contains(&node.id)
         };
         (0..self.nodes.len()).filter(is_live).collect()
     }
@@ -171,7 +178,8 @@ impl<C: SimulatedCore> Simulation<C> {
                 let node = &self.nodes[*node_index];
                 let applied = node.replica.as_ref().map(|r| r.machine().applied_index());
                 let held = self.properties.mirror(node.id).map(|m| m.held.tail().index);
-                applied == Some(committed) && held == Some(committed)
+                // Without a leader, nothing replaces a block that failed while the cluster is idle.
+                applied == Some(committed) && (held == Some(committed) || !C::HAS_LEADER)
             })
     }
 

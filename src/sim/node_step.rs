@@ -57,6 +57,9 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             Err(error) => return Err(unsound(format!("node {id} does not start: {error}"))),
         };
+        if let (Some(replica), Some(signer)) = (&mut node.replica, C::signer(&self.schedule, id)) {
+            replica.set_signer(signer);
+        }
         // Any other damage was outside the log entries and had no effect.
         node.damaged = false;
         let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
@@ -219,7 +222,7 @@ impl<C: SimulatedCore> Simulation<C> {
     fn track_leadership(&mut self, node_index: usize) -> PropertyResult {
         let node = &mut self.nodes[node_index];
         let id = node.id;
-        let Some(core) = node.core() else { return Ok(()) };
+        let Some(core) = node.core().filter(|_| C::HAS_LEADER) else { return Ok(()) };
         let leads = core.leader() == Some(id);
         if leads == node.leads {
             return Ok(());
@@ -274,6 +277,11 @@ impl<C: SimulatedCore> Simulation<C> {
                 Ok(())
             }
             Output::Configuration(_) => Ok(()),
+            Output::PeerRejected { from, why } if self.properties.liars.contains(&from) => {
+                let id = self.nodes[node_index].id;
+                self.story.record(self.now, || format!("{id} rejects a message of {from}: {why}"));
+                Ok(())
+            }
             Output::PeerRejected { from, why } => {
                 let id = self.nodes[node_index].id;
                 Err(unsound(format!("node {id} rejects a message from node {from}: {why}")))
@@ -289,6 +297,7 @@ impl<C: SimulatedCore> Simulation<C> {
     ) -> PropertyResult {
         let (from, size) = (self.nodes[node_index].id, self.nodes.len());
         if let PeerMessage::Consensus(message) = &message {
+            self.trace_broadcast(from, message);
             self.properties.sends(from, to, message)?;
             if let Some(kind) = C::coverage_of(message) {
                 self.coverage.count(kind);

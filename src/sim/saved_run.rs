@@ -21,7 +21,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Schedule;
+use super::{Algorithm, Schedule};
 
 /// Schedule with the reason for keeping it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,8 @@ use super::Schedule;
 pub struct SavedRun {
     /// Description of the failure, for readers.
     pub about: String,
+    #[serde(default)]
+    pub consensus: Algorithm,
     pub schedule: Schedule,
 }
 
@@ -113,7 +115,8 @@ mod tests {
     fn every_schedule_round_trips_through_json() {
         for seed in 0..300 {
             let schedule = draw(seed, &SimulationOptions::default());
-            let saved = SavedRun { about: format!("seed {seed}"), schedule };
+            let saved =
+                SavedRun { about: format!("seed {seed}"), consensus: Algorithm::Bft, schedule };
             let text = saved.to_json().unwrap();
             assert_eq!(SavedRun::from_json(&text).unwrap(), saved, "{text}");
         }
@@ -122,7 +125,8 @@ mod tests {
     #[test]
     fn an_invalid_file_is_refused_with_the_reason() {
         let schedule = draw(1, &SimulationOptions::default());
-        let text = SavedRun { about: String::new(), schedule }.to_json().unwrap();
+        let consensus = Algorithm::default();
+        let text = SavedRun { about: String::new(), consensus, schedule }.to_json().unwrap();
         let refused = |from: &str, to: &str| {
             let changed = text.replacen(from, to, 1);
             assert_ne!(changed, text, "{from}");

@@ -21,13 +21,14 @@
 use std::time::Duration;
 
 use super::schedule::Schedule;
-use super::{Report, run_schedule};
+use super::{Algorithm, Report};
 use kvraft_consensus::types::Instant;
 
 /// Maximum number of runs spent on one failure.
 pub const MAX_RUNS: usize = 600;
 
 struct Shrinker<'a> {
+    algorithm: Algorithm,
     best: Schedule,
     report: Report,
     signature: (&'static str, Option<String>),
@@ -38,9 +39,19 @@ struct Shrinker<'a> {
 /// Returns the smallest schedule found that violates the same property as `schedule`, with its
 /// report. Returns `None` if nothing is violated. `progress` receives the number of runs so far.
 pub fn shrink(schedule: Schedule, progress: &mut dyn FnMut(usize)) -> Option<(Schedule, Report)> {
-    let report = run_schedule(schedule.clone(), false);
+    shrink_with(Algorithm::default(), schedule, progress)
+}
+
+/// Same as [`shrink`], for any algorithm.
+pub fn shrink_with(
+    algorithm: Algorithm,
+    schedule: Schedule,
+    progress: &mut dyn FnMut(usize),
+) -> Option<(Schedule, Report)> {
+    let report = algorithm.run_schedule(schedule.clone(), false);
     let signature = failure_signature(&schedule, &report)?;
-    let mut shrinking = Shrinker { best: schedule, report, signature, runs: 0, progress };
+    let mut shrinking =
+        Shrinker { algorithm, best: schedule, report, signature, runs: 0, progress };
     loop {
         let before = shrinking.best.clone();
         shrinking.shorten();
@@ -49,7 +60,7 @@ pub fn shrink(schedule: Schedule, progress: &mut dyn FnMut(usize)) -> Option<(Sc
         shrinking.drop_nodes();
         shrinking.simplify();
         if shrinking.best == before || shrinking.runs >= MAX_RUNS {
-            let traced = run_schedule(shrinking.best.clone(), true);
+            let traced = algorithm.run_schedule(shrinking.best.clone(), true);
             return Some((shrinking.best, traced));
         }
     }
@@ -73,7 +84,7 @@ impl Shrinker<'_> {
         }
         self.runs += 1;
         (self.progress)(self.runs);
-        let report = run_schedule(candidate.clone(), false);
+        let report = self.algorithm.run_schedule(candidate.clone(), false);
         let same = failure_signature(&candidate, &report).as_ref() == Some(&self.signature);
         if same {
             self.best = candidate;
@@ -137,7 +148,8 @@ impl Shrinker<'_> {
     }
 
     fn drop_nodes(&mut self) {
-        while self.best.nodes > 3 && self.best.scenario.is_none() {
+        let model = self.algorithm.fault_model();
+        while model.tolerated(self.best.nodes as usize - 1) > 0 && self.best.scenario.is_none() {
             let candidate = Schedule { nodes: self.best.nodes - 1, ..self.best.clone() };
             if !self.accept(candidate) {
                 break;

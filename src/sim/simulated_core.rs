@@ -1,12 +1,14 @@
 //! What the simulator must know about a consensus core, besides how to drive it.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use super::Schedule;
 use super::bug_search::BugSearch;
 use super::coverage::CoverageEvent;
 use super::properties::{Properties, PropertyResult};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
-use kvraft_consensus::{Consensus, Entry, Persist};
+use kvraft_consensus::{Consensus, Entry, Persist, Signer};
 
 /// A core's own properties, coverage, message texts and known bugs.
 ///
@@ -17,6 +19,22 @@ pub trait SimulatedCore: Consensus {
     type Checks: Debug + Default;
     /// Bug that can be enabled in a cluster of this core.
     type KnownBug;
+
+    /// False if [`Consensus::leader`] changes with every block, so that no check should follow it.
+    const HAS_LEADER: bool = true;
+
+    /// Returns the nodes that lie in a run, each with a description of its lies.
+    fn liars(_schedule: &Schedule) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
+    }
+
+    /// Returns the holder of a node's keys, if the core signs its messages.
+    fn signer(_schedule: &Schedule, _id: NodeId) -> Option<Box<dyn Signer<Self>>> {
+        None
+    }
+
+    /// Changes the entries of a write into those that the state machine will get.
+    fn as_applied(_entries: &mut [Entry]) {}
 
     /// Checks a write that `id` requests, before the model of its log changes.
     fn check_write(
@@ -64,6 +82,12 @@ pub trait SimulatedCore: Consensus {
 
     /// Returns true if a message belongs in a trace. Routine messages do not.
     fn is_notable(message: &Self::Message) -> bool;
+
+    /// Returns true if an honest node sends the message to all others, so that a trace shows it
+    /// only once.
+    fn is_broadcast(_message: &Self::Message) -> bool {
+        false
+    }
 
     /// Returns the position that a routine message acknowledges. A trace shows the message if the
     /// position is new.

@@ -6,7 +6,7 @@
 //! ignored when its time comes.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use super::SimulatedCore;
 use super::clients::Clients;
@@ -101,6 +101,8 @@ pub struct Simulation<C: SimulatedCore> {
     pub told: BTreeMap<(NodeId, NodeId), (Term, LogIndex)>,
     /// Latest commit index of each leader in the trace.
     pub commits: BTreeMap<NodeId, LogIndex>,
+    /// Lines of the trace about messages to all nodes.
+    pub(crate) broadcasts: BTreeSet<String>,
     pub steps: u64,
     /// Hash of all events so far.
     pub digest: u64,
@@ -154,6 +156,7 @@ impl<C: SimulatedCore> Simulation<C> {
             elected: Vec::new(),
             told: BTreeMap::new(),
             commits: BTreeMap::new(),
+            broadcasts: BTreeSet::new(),
             properties,
             coverage: Coverage::default(),
             story: Trace::new(tracing),
@@ -163,6 +166,10 @@ impl<C: SimulatedCore> Simulation<C> {
             script,
             schedule,
         };
+        for (id, lies) in C::liars(&simulation.schedule) {
+            simulation.properties.liars.insert(id);
+            simulation.story.record(simulation.now, || format!("{id} is a liar: {lies}"));
+        }
         simulation.apply_policies();
         for node in 0..size {
             simulation.start(node)?;

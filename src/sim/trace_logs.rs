@@ -22,7 +22,21 @@ impl<C: SimulatedCore> Simulation<C> {
         let PeerMessage::Consensus(message) = message else { return false };
         match C::acknowledged(message) {
             Some(said) => self.told.insert((from, to), said).is_none_or(|before| said > before),
-            None => C::is_notable(message),
+            None => C::is_notable(message) && !self.is_broadcast(from, message),
+        }
+    }
+
+    fn is_broadcast(&self, from: NodeId, message: &C::Message) -> bool {
+        C::is_broadcast(message) && !self.properties.liars.contains(&from)
+    }
+
+    /// Traces a message to all nodes when it is first sent.
+    pub(crate) fn trace_broadcast(&mut self, from: NodeId, message: &C::Message) {
+        if self.story.is_wanted() && self.is_broadcast(from, message) {
+            let line = format!("{from} → all: {}", C::describe(message));
+            if self.broadcasts.insert(line.clone()) {
+                self.story.record(self.now, || line);
+            }
         }
     }
 

@@ -51,6 +51,12 @@ pub struct Header {
     pub reads: Vec<Digest>,
 }
 
+impl Header {
+    fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, MAGIC.to_vec()).expect("memory has room")
+    }
+}
+
 /// Certificates that entitle a block to its place.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Justification {
@@ -96,8 +102,8 @@ struct EncodedBlock {
 
 impl Block {
     pub fn new(header: Header, commands: Vec<Bytes>) -> Block {
-        let bytes = postcard::to_extend(&header, MAGIC.to_vec()).expect("memory has room");
-        Block::seal(header, EncodedBlock { header: bytes.into(), commands })
+        let encoded = EncodedBlock { header: header.encode().into(), commands };
+        Block::seal(header, encoded)
     }
 
     fn seal(header: Header, encoded: EncodedBlock) -> Block {
@@ -182,10 +188,10 @@ impl TryFrom<EncodedBlock> for Block {
 
     fn try_from(encoded: EncodedBlock) -> Result<Block, &'static str> {
         let bytes = encoded.header.strip_prefix(MAGIC).ok_or("unknown format of a block")?;
-        match postcard::take_from_bytes::<Header>(bytes) {
-            Ok((header, [])) if header.index.0 <= MAX_NUMBER => Ok(Block::seal(header, encoded)),
-            _ => Err("malformed header of a block"),
-        }
+        // Without the comparison, a liar could pad a header to any size by repeating a signature.
+        let is_valid = |it: &Header| it.index.0 <= MAX_NUMBER && it.encode() == encoded.header;
+        let header = postcard::from_bytes(bytes).ok().filter(is_valid);
+        Ok(Block::seal(header.ok_or("malformed header of a block")?, encoded))
     }
 }
 
@@ -214,5 +220,24 @@ impl fmt::Debug for Block {
         let (view, parent) = (self.view(), self.justification().parent_view());
         let (first, last) = (self.first_index(), self.last_index());
         write!(f, "block {} of view {view} on {parent}, entries {first}–{last}", self.0.hash)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_header_has_only_one_encoding() {
+        let justification = Justification::default();
+        let header = Header { view: 2.into(), index: LogIndex(2), justification, reads: vec![] };
+        let decode = |header: Vec<u8>| {
+            Block::try_from(EncodedBlock { header: header.into(), commands: vec![] })
+        };
+        let bytes = header.encode();
+        assert_eq!(decode(bytes.clone()), Ok(Block::new(header, vec![])));
+        assert!(decode([&bytes[..], &[0]].concat()).is_err());
+        // The view in two bytes instead of one.
+        assert!(decode([MAGIC, &[0x82, 0], &bytes[MAGIC.len() + 1..]].concat()).is_err());
     }
 }

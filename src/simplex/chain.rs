@@ -86,8 +86,8 @@ impl Chain {
 }
 
 impl Simplex {
-    /// Returns the blocks from the committed log to the block of `view`, oldest first; `None` if one
-    /// is missing, or if they omit a finalized block that is in the log.
+    /// Returns the blocks from the committed log to the block of `view`, oldest first; `None` if
+    /// one is missing, or if they omit a finalized block that is in the log.
     pub(crate) fn branch(&self, mut view: View) -> Option<Vec<Block>> {
         let mut branch = Vec::new();
         while view != self.chain.committed_view {

@@ -30,6 +30,7 @@
 //! `two_proposals_convict_the_proposer`.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::Vacant;
 use std::fmt;
 
 use kvraft_consensus::types::NodeId;
@@ -78,8 +79,8 @@ impl fmt::Display for Evidence {
 impl Simplex {
     /// Stores the first proof against a node, and passes it on.
     pub(crate) fn convict(&mut self, evidence: Evidence) {
-        if !self.evidence.contains_key(&evidence.culprit()) {
-            self.evidence.insert(evidence.culprit(), evidence);
+        if let Vacant(slot) = self.evidence.entry(evidence.culprit()) {
+            slot.insert(evidence);
             self.draft();
             self.broadcast(&Message::Evidence(Box::new(evidence)));
         }

@@ -33,20 +33,22 @@
 //! 4. [`proposal`]: proposing a block.
 //! 5. [`notarization`]: voting for it.
 //! 6. [`nullification`]: giving up on a view.
-//! 7. [`finalization`]: committing.
+//! 7. [`finalization`]: committing a block.
 //! 8. [`certificates`]: moving from view to view together.
 //! 9. [`restart`]: what survives a crash.
 //! 10. [`requests`]: commands and reads without a leader.
 //! 11. [`catch_up`] and [`snapshot`]: learning from peers that may lie.
 //! 12. [`evidence`]: proving who lied.
 //!
-//! [`keys`] has the signatures, and [`liar`] makes a node lie on purpose.
+//! [`keys`] has the signatures, [`liar`] makes a node lie on purpose, and [`safety`] checks the
+//! votes of a simulated run.
 //!
 //! # Tests
-//! The scripts in this crate's `tests/scripts` drive four nodes by hand, and show the result. A script
-//! whose name begins with *museum* enables a
+//! The scripts in this crate's `tests/scripts` drive four nodes by hand, and show the result. A
+//! script whose name begins with *museum* enables a
 //! [known bug](kvraft_consensus::known_bugs::ByzantineBug). The same suite finds all twelve bugs
 //! in random runs with liars, and explores a small specification exhaustively.
+//! `kvctl sim --consensus bft` runs the core with the real log and state machine.
 //!
 //! # Differences from the paper
 //! - The paper's chain has a *dummy block* for each skipped view. Here a nullification in the next
@@ -75,6 +77,7 @@ pub mod proposal;
 pub mod quorum;
 pub mod requests;
 pub mod restart;
+pub mod safety;
 mod serve;
 mod signer;
 pub mod snapshot;

@@ -35,7 +35,8 @@ use crate::requests::Request;
 use crate::{Block, Kind, Simplex, Statement, View};
 
 /// Maximum size of the requests in a block. Honest proposers stop at
-/// [`max_message_bytes`](kvraft_consensus::Config::max_message_bytes), unless one request is larger.
+/// [`max_message_bytes`](kvraft_consensus::Config::max_message_bytes), unless one request is
+/// larger.
 pub const MAX_BLOCK_BYTES: usize = 4 << 20;
 
 /// Number of views after a finalized one in which a block may carry requests.

@@ -74,6 +74,8 @@ pub(crate) struct Snapshots {
     own_offer: Option<(SnapshotOffer, bool)>,
     /// Snapshot that each peer is downloading, and the time of its last request.
     uploads: BTreeMap<NodeId, (LogIndex, Instant)>,
+    /// Peers for which a chunk is being read. A liar's requests must not queue up at the disk.
+    reading: BTreeSet<NodeId>,
     /// Last offer of each peer.
     offers: BTreeMap<NodeId, SnapshotOffer>,
     download: Option<Download>,
@@ -159,7 +161,8 @@ impl Simplex {
 
     pub(crate) fn serve_chunk(&mut self, now: Instant, peer: NodeId, index: LogIndex, offset: u64) {
         let is_continued = self.snapshots.uploads.get(&peer).is_some_and(|it| it.0 == index);
-        if index == self.snapshots.newest.0 || is_continued {
+        let is_available = index == self.snapshots.newest.0 || is_continued;
+        if is_available && self.snapshots.reading.insert(peer) {
             self.snapshots.uploads.insert(peer, (index, now));
             self.read_chunk(peer, index, offset);
         }
@@ -177,6 +180,7 @@ impl Simplex {
         chunk: Option<SnapshotChunk>,
     ) {
         if to != self.id() {
+            self.snapshots.reading.remove(&to);
             return chunk
                 .map_or((), |chunk| self.send(to, Message::Snapshot { index, offset, chunk }));
         }

@@ -97,3 +97,29 @@ fn shrinking_prints_json_if_requested() {
     let run: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(run["seed"], 1);
 }
+
+#[test]
+fn a_saved_run_with_liars_repeats_with_its_algorithm() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("run.json");
+    let file = file.to_str().unwrap();
+    let drawn =
+        run(&["--consensus", "bft", "--seed", "1", "--duration", "1s", "--trace", "--save", file]);
+    let trace = text(&drawn.stdout);
+    assert!(drawn.status.success(), "{}", text(&drawn.stderr));
+    assert!(trace.contains("is a liar: ") && trace.contains("→ all: Finalize("), "{trace}");
+    assert_eq!(text(&run(&["--life", file, "--trace"]).stdout), trace);
+}
+
+#[test]
+fn runs_with_liars_refuse_what_they_do_not_support() {
+    for (arguments, reason) in [
+        (&["--nodes", "3"][..], "tolerate no liar"),
+        (&["--users"], "does not support users"),
+        (&["--scenario", "any.toml"], "does not support scenarios"),
+    ] {
+        let output = run(&[&["--consensus", "bft"], arguments].concat());
+        assert_eq!(output.status.code(), Some(2), "{arguments:?}");
+        assert!(text(&output.stderr).contains(reason), "{}", text(&output.stderr));
+    }
+}

@@ -7,31 +7,48 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
-use kvraft_consensus::known_bugs::{self, AccessBug, Bug, BugDescription, EnabledBug};
+use kvraft_consensus::known_bugs::{
+    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug,
+};
 use kvraft_consensus::raft::Raft;
 use kvraft_sim::bug_search::{BugSearch, search_for_access};
-use kvraft_sim::{self as sim, SimulatedCore, SimulationOptions};
+use kvraft_sim::{Algorithm, SimulatedCore, SimulationOptions};
+use kvraft_simplex::Simplex;
 
-/// Known bug of consensus and storage, or of access control.
+/// Known bug of Raft and storage, of access control, or of Byzantine consensus.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
     Access(AccessBug),
+    Byzantine(ByzantineBug),
 }
 
 /// Number of the first bug of access control.
 const FIRST_ACCESS_NUMBER: u32 = 101;
 
+/// Number of the first bug of Byzantine consensus.
+const FIRST_BYZANTINE_NUMBER: u32 = 201;
+
 impl KnownBug {
     pub fn all() -> impl Iterator<Item = KnownBug> {
         let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
-        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access)
+        let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
+        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access).chain(byzantine)
+    }
+
+    /// Returns the algorithm with which the bug is searched.
+    fn algorithm(self) -> Algorithm {
+        match self {
+            KnownBug::Raft(_) | KnownBug::Access(_) => Algorithm::Raft,
+            KnownBug::Byzantine(_) => Algorithm::Bft,
+        }
     }
 
     pub fn slug(self) -> &'static str {
         match self {
             KnownBug::Raft(bug) => bug.slug(),
             KnownBug::Access(bug) => bug.slug(),
+            KnownBug::Byzantine(bug) => bug.slug(),
         }
     }
 
@@ -39,6 +56,7 @@ impl KnownBug {
         match self {
             KnownBug::Raft(bug) => bug.number(),
             KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
+            KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
         }
     }
 
@@ -46,6 +64,7 @@ impl KnownBug {
         match self {
             KnownBug::Raft(bug) => known_bugs::describe(bug),
             KnownBug::Access(bug) => bug.describe(),
+            KnownBug::Byzantine(bug) => bug.describe(),
         }
     }
 
@@ -53,13 +72,14 @@ impl KnownBug {
         match self {
             KnownBug::Raft(bug) => Raft::search_for(bug),
             KnownBug::Access(bug) => search_for_access(bug),
+            KnownBug::Byzantine(bug) => Simplex::search_for(bug),
         }
     }
 
     /// Returns the first seed of the search.
     fn first_seed(self, command: &Sim) -> u64 {
         match self {
-            KnownBug::Raft(_) => command.from,
+            KnownBug::Raft(_) | KnownBug::Byzantine(_) => command.from,
             KnownBug::Access(_) => super::with_users(command.from),
         }
     }
@@ -104,7 +124,7 @@ async fn find_bug(
     };
     let from = seeds.start;
     let (plan, jobs, what) = (&search.plan, command.jobs(), bug.slug());
-    let totals = pool::run(interrupt, seeds, plan, jobs, what, true).await?;
+    let totals = pool::run(interrupt, bug.algorithm(), seeds, plan, jobs, what, true).await?;
     let text = bug.describe();
     let first = totals.violations.first();
     let result = SearchResult {
@@ -134,7 +154,8 @@ async fn run_without_bug(
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
     let seeds = from..from.saturating_add(result.tried.max(MIN_CONTROL_SEEDS));
     let what = format!("without {}", result.bug);
-    let totals = pool::run(interrupt, seeds, &plan, command.jobs(), &what, true).await?;
+    let totals =
+        pool::run(interrupt, command.consensus, seeds, &plan, command.jobs(), &what, true).await?;
     result.honest = Some(totals.seeds);
     result.honest_failure = totals.violations.first().map(|report| report.seed);
     Ok(totals.interrupted)
@@ -149,7 +170,8 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
     let mut results = Vec::new();
     let mut interrupt = Interrupt::new()?;
     let interrupt = &mut interrupt;
-    for bug in KnownBug::all() {
+    let bugs = || KnownBug::all().filter(|bug| bug.algorithm() == command.consensus);
+    for bug in bugs() {
         let search = bug.search();
         let (mut result, mut interrupted) = find_bug(interrupt, command, bug, &search).await?;
         if !interrupted {
@@ -171,7 +193,7 @@ pub async fn check_all(global: &Global, command: &Sim) -> CommandResult {
         output::json(&serde_json::json!({ "bugs": results }))?;
     }
     let failed = results.iter().any(SearchResult::failed);
-    Ok(match (failed, results.len() < KnownBug::all().count()) {
+    Ok(match (failed, results.len() < bugs().count()) {
         (true, _) => Exit::Violated as u8,
         (false, true) => Exit::Interrupted as u8,
         (false, false) => 0,
@@ -223,6 +245,7 @@ pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandR
             return Ok(code);
         }
     }
+    let algorithm = bug.algorithm();
     let (text, number, bug) = (bug.describe(), bug.number(), bug.slug());
     output::line(format!("{bug} (bug {number} of the list)\n\n{}\n", text.what))?;
     output::line(format!("The rule that it breaks: {} ({}).", text.rule, text.section))?;
@@ -242,12 +265,12 @@ pub async fn show_one(global: &Global, command: &Sim, bug: KnownBug) -> CommandR
     };
     let (tried, within) = (result.tried, result.within);
     output::line(format!("Caught by seed {seed}, after {tried} of at most {within} seeds.\n"))?;
-    match pool::shrink(interrupt, sim::draw(seed, &search.plan)).await? {
+    match pool::shrink(interrupt, algorithm, algorithm.draw(seed, &search.plan)).await? {
         Some((schedule, report)) => render::print_shrunk(&schedule, &report, command.trace)?,
         None => return Err(Failure::failed("cannot reproduce the failed run")),
     }
     let plan = SimulationOptions { bugs: EnabledBug::none(), ..search.plan.clone() };
-    let control = pool::run_one(interrupt, sim::draw(seed, &plan), false).await?;
+    let control = pool::run_one(interrupt, algorithm, algorithm.draw(seed, &plan), false).await?;
     if control.broken.is_none() {
         output::line(format!("\nWithout the bug, seed {seed} breaks nothing."))?;
     }

@@ -16,9 +16,10 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::units;
+use kvraft_consensus::FaultModel;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
-use kvraft_sim::{Report, Schedule, SimulationOptions};
+use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
 ///
@@ -27,6 +28,8 @@ use kvraft_sim::{Report, Schedule, SimulationOptions};
 /// links drop messages and clocks drift. The simulator checks Raft's safety properties after every
 /// step. Once the faults end, the cluster must make progress. A seed that fails can be repeated,
 /// described step by step and reduced to a small failure.
+///
+/// With `--consensus bft`, the nodes run Simplex instead of Raft, and up to a third of them lie.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -38,6 +41,7 @@ Examples:
   kvctl sim --life life.json --trace   repeat the saved run, even if seed 7 has changed since
   kvctl sim --scenario ops/scenarios/half-dead-leader.toml --seeds 100
   kvctl sim --users                    run seeds whose clients have different rights
+  kvctl sim --consensus bft            run seeds in which nodes lie
   kvctl sim --bug figure-8             enable a known bug and show its effect
   kvctl sim --bugs                     check that each known bug is caught, with no false alarms
 
@@ -56,6 +60,10 @@ pub struct Sim {
     #[arg(long, default_value_t = 1000, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..))]
     pub seeds: u64,
+    /// Consensus algorithm; bft tolerates nodes that lie, and needs at least four nodes
+    #[arg(long, default_value = "raft", value_name = "NAME", value_parser = algorithm_parser(),
+          conflicts_with_all = ["life", "bug"])]
+    pub consensus: Algorithm,
     /// First seed to run
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub from: u64,
@@ -97,7 +105,7 @@ pub struct Sim {
     #[arg(long, value_name = "BUG", value_parser = bug_parser(),
           conflicts_with_all = ["seeds", "nodes", "bugs"])]
     pub bug: Option<KnownBug>,
-    /// Enable each known bug in turn, and check that it is caught
+    /// Enable each known bug of the algorithm in turn, and check that it is caught
     #[arg(long, conflicts_with_all = ["seeds", "nodes"])]
     pub bugs: bool,
 }
@@ -106,6 +114,11 @@ pub struct Sim {
 fn bug_parser() -> impl TypedValueParser<Value = KnownBug> {
     let names = PossibleValuesParser::new(KnownBug::all().map(KnownBug::slug));
     names.try_map(|name| KnownBug::all().find(|bug| bug.slug() == name).ok_or("unknown bug"))
+}
+
+fn algorithm_parser() -> impl TypedValueParser<Value = Algorithm> {
+    let names = PossibleValuesParser::new(Algorithm::ALL.map(Algorithm::slug));
+    names.try_map(|name| Algorithm::ALL.into_iter().find(|it| it.slug() == name).ok_or("unknown"))
 }
 
 /// Parses a number of nodes or a range: `5`, `3..7` or `3-7`.
@@ -120,10 +133,43 @@ fn parse_nodes(text: &str) -> Result<(u64, u64), String> {
     Ok((least, most))
 }
 
+/// Smallest cluster that tolerates a liar.
+const MIN_BYZANTINE_NODES: u64 = 4;
+
 impl Sim {
     fn jobs(&self) -> usize {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         self.jobs.map_or(cores, usize::from)
+    }
+
+    fn is_byzantine(&self) -> bool {
+        self.consensus.fault_model() == FaultModel::Byzantine
+    }
+
+    /// Refuses what a Byzantine cluster cannot do, and raises the default number of nodes.
+    fn prepare_byzantine(&mut self) -> Result<(), Failure> {
+        let users = kvraft_sim::users::SEEDS;
+        let (first, count) = self.seed.map_or((self.from, self.seeds), |seed| (seed, 1));
+        if first < users.end && first.saturating_add(count) > users.start {
+            return Err(Failure::usage(format!(
+                "--consensus bft does not support users, which the seeds from {} to {} have",
+                users.start,
+                users.end - 1
+            )));
+        }
+        if self.scenario.is_some() {
+            return Err(Failure::usage("--consensus bft does not support scenarios"));
+        }
+        if self.nodes == SimulationOptions::default().nodes {
+            self.nodes.0 = MIN_BYZANTINE_NODES;
+        }
+        if self.nodes.0 < MIN_BYZANTINE_NODES {
+            return Err(Failure::usage(format!(
+                "fewer than {MIN_BYZANTINE_NODES} nodes tolerate no liar: use --nodes \
+                 {MIN_BYZANTINE_NODES} or more"
+            )));
+        }
+        Ok(())
     }
 
     fn plan(&self) -> Result<SimulationOptions, Failure> {
@@ -147,6 +193,9 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
     if command.users {
         command.from = with_users(command.from);
     }
+    if command.is_byzantine() {
+        command.prepare_byzantine()?;
+    }
     let is_one = command.seed.is_some() || command.life.is_some();
     if (command.trace || command.shrink) && !is_one && command.bug.is_none() {
         return Err(Failure::usage("--trace and --shrink need one run: add --seed N"));
@@ -164,9 +213,14 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
     let (schedule, replay) = match (command.seed, &command.life) {
         (Some(seed), _) => {
             let plan = command.plan()?;
-            (kvraft_sim::draw(seed, &plan), render::replay_command(seed, &plan))
+            let algorithm = command.consensus;
+            (algorithm.draw(seed, &plan), render::replay_command(algorithm, seed, &plan))
         }
-        (None, Some(file)) => (load(file)?, format!("kvctl sim --life {}", file.display())),
+        (None, Some(file)) => {
+            let saved = load(file)?;
+            command.consensus = saved.consensus;
+            (saved.schedule, format!("kvctl sim --life {}", file.display()))
+        }
         (None, None) => return run_many(global, &command).await,
     };
     run_one(global, &command, schedule, replay).await
@@ -188,7 +242,9 @@ async fn run_one(
     let mut interrupt = Interrupt::new()?;
     if command.shrink {
         let is_json = global.output == Format::Json;
-        if let Some((schedule, report)) = pool::shrink(&mut interrupt, schedule.clone()).await? {
+        if let Some((schedule, report)) =
+            pool::shrink(&mut interrupt, command.consensus, schedule.clone()).await?
+        {
             command.save(&schedule, &report)?;
             match is_json {
                 true => render::print_run(global, format!("{replay} --shrink"), &report)?,
@@ -206,7 +262,7 @@ async fn run_one(
     if trace && global.output == Format::Table {
         render::print_schedule(&schedule)?;
     }
-    let report = pool::run_one(&mut interrupt, schedule.clone(), trace).await?;
+    let report = pool::run_one(&mut interrupt, command.consensus, schedule.clone(), trace).await?;
     command.save(&schedule, &report)?;
     let failed = report.broken.is_some();
     render::print_run(global, replay, &report)?;
@@ -214,7 +270,7 @@ async fn run_one(
 }
 
 /// Reads a simulation that was written by `--save`.
-fn load(file: &Path) -> Result<Schedule, Failure> {
+fn load(file: &Path) -> Result<SavedRun, Failure> {
     let wrong = |why: String| Failure::usage(format!("{}: {why}", file.display()));
     let length = std::fs::metadata(file).map_err(|error| wrong(error.to_string()))?.len();
     if length > MAX_SAVED_RUN_BYTES {
@@ -223,7 +279,7 @@ fn load(file: &Path) -> Result<Schedule, Failure> {
         )));
     }
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    Ok(SavedRun::from_json(&text).map_err(wrong)?.schedule)
+    SavedRun::from_json(&text).map_err(wrong)
 }
 
 /// Maximum size in bytes of a file with a simulation.
@@ -242,7 +298,9 @@ impl Sim {
             None => "nothing breaks".to_owned(),
         };
         let wrong = |why: String| Failure::failed(format!("cannot save {}: {why}", file.display()));
-        let text = SavedRun { about, schedule: schedule.clone() }.to_json().map_err(wrong)?;
+        let text = SavedRun { about, consensus: self.consensus, schedule: schedule.clone() }
+            .to_json()
+            .map_err(wrong)?;
         std::fs::write(file, text).map_err(|error| wrong(error.to_string()))?;
         output::note(format!("saved: kvctl sim --life {}", file.display()));
         Ok(())
@@ -258,7 +316,8 @@ async fn run_many(global: &Global, command: &Sim) -> CommandResult {
     let what = format!("{} seeds", command.seeds);
     let (seeds, jobs) = (command.from..last, command.jobs());
     let mut interrupt = Interrupt::new()?;
-    let totals = pool::run(&mut interrupt, seeds, &plan, jobs, &what, false).await?;
+    let totals =
+        pool::run(&mut interrupt, command.consensus, seeds, &plan, jobs, &what, false).await?;
     render::print_summary(global, command, &plan, &totals)?;
     Ok(match (totals.violations.is_empty(), totals.interrupted) {
         (false, _) => Exit::Violated as u8,

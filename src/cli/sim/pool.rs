@@ -14,7 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::Progress;
 use kvraft_scenario::{ExpectationResult, Finding};
-use kvraft_sim::{self as sim, Coverage, Report, Schedule, SimulationOptions};
+use kvraft_sim::{self as sim, Algorithm, Coverage, Report, Schedule, SimulationOptions};
 
 /// Combined results of many seeds.
 #[derive(Debug, Default)]
@@ -48,6 +48,7 @@ pub const THREAD: &str = "sim";
 /// order, so that the failures found are among the first ones.
 pub async fn run(
     interrupt: &mut Interrupt,
+    algorithm: Algorithm,
     seeds: Range<u64>,
     plan: &SimulationOptions,
     jobs: usize,
@@ -67,7 +68,7 @@ pub async fn run(
         let work = move || {
             while !stop.load(Ordering::Relaxed) {
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end || sender.blocking_send(sim::run(seed, &plan)).is_err() {
+                if seed >= end || sender.blocking_send(algorithm.run(seed, &plan)).is_err() {
                     return;
                 }
             }
@@ -166,21 +167,23 @@ async fn run_on_thread<T: Send + 'static>(
 /// Runs one simulation.
 pub async fn run_one(
     interrupt: &mut Interrupt,
+    algorithm: Algorithm,
     schedule: Schedule,
     tracing: bool,
 ) -> Result<Report, Failure> {
-    run_on_thread(interrupt, move || sim::run_schedule(schedule, tracing)).await
+    run_on_thread(interrupt, move || algorithm.run_schedule(schedule, tracing)).await
 }
 
 /// Reduces a failing simulation to a small one.
 pub async fn shrink(
     interrupt: &mut Interrupt,
+    algorithm: Algorithm,
     schedule: Schedule,
 ) -> Result<Option<(Schedule, Report)>, Failure> {
     let progress = Progress::count("shrinking", sim::shrink::MAX_RUNS as u64);
     let (sender, mut runs) = mpsc::unbounded_channel();
     let work = run_on_thread(interrupt, move || {
-        sim::shrink(schedule, &mut |runs| {
+        sim::shrink::shrink_with(algorithm, schedule, &mut |runs| {
             // The receiver is gone only if the command has ended.
             let _ = sender.send(runs);
         })

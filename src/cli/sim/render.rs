@@ -13,7 +13,7 @@ use crate::output::{self, Format};
 use crate::units::short_duration;
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
-use kvraft_sim::{Report, Schedule, SimulationOptions, format};
+use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, format};
 
 #[derive(Serialize)]
 struct SummaryJson<'a> {
@@ -63,11 +63,14 @@ struct FailedSeed<'a> {
 }
 
 /// Returns the command that repeats a run.
-pub fn replay_command(seed: u64, plan: &SimulationOptions) -> String {
+pub fn replay_command(algorithm: Algorithm, seed: u64, plan: &SimulationOptions) -> String {
     let defaults = SimulationOptions::default();
     let mut command = format!("kvctl sim --seed {seed}");
     if let Some(scenario) = &plan.scenario {
         return format!("kvctl sim --scenario {} --seed {seed}", scenario.file);
+    }
+    if algorithm != Algorithm::default() {
+        command += &format!(" --consensus {}", algorithm.slug());
     }
     if plan.nodes != defaults.nodes {
         command += &format!(" --nodes {}..{}", plan.nodes.0, plan.nodes.1);
@@ -121,7 +124,9 @@ pub fn print_summary(
         violations: totals
             .violations
             .iter()
-            .filter_map(|report| violation(report, replay_command(report.seed, plan)))
+            .filter_map(|report| {
+                violation(report, replay_command(command.consensus, report.seed, plan))
+            })
             .collect(),
         expectations: totals.findings.iter().map(expectation).collect(),
     };
@@ -134,7 +139,7 @@ pub fn print_summary(
     }
     match &plan.scenario {
         Some(_) => print_expectations(&summary.expectations)?,
-        None => print_coverage(totals)?,
+        None => print_coverage(totals, command.is_byzantine())?,
     }
     line(&format!(
         "\n{} seeds in {} ({:.0}/s), {} steps ({:.0} thousand/s), {} simulated, {} writes \
@@ -150,8 +155,8 @@ pub fn print_summary(
     for found in &summary.violations {
         print_violation(found)?;
     }
-    // Scenarios and runs with users leave out some kinds of events on purpose.
-    warn_of_gaps(totals, plan.scenario.is_none() && !command.users);
+    // Scenarios, and runs with users or liars, leave out some kinds of events on purpose.
+    warn_of_gaps(totals, plan.scenario.is_none() && !command.users && !command.is_byzantine());
     if totals.interrupted {
         let next = totals.next;
         output::warn(format!("interrupted: these are the results so far; --from {next} resumes"));
@@ -162,9 +167,10 @@ pub fn print_summary(
     }
 }
 
-fn print_coverage(totals: &Totals) -> Result<(), Failure> {
+/// Prints the counts of events. Many kinds exist only with a leader, so `omits_zeros` hides them.
+fn print_coverage(totals: &Totals, omits_zeros: bool) -> Result<(), Failure> {
     let mut table = output::table(&["event", "count"]);
-    for (kind, count) in totals.coverage.iter() {
+    for (kind, count) in totals.coverage.iter().filter(|(_, count)| *count > 0 || !omits_zeros) {
         table.add_row([kind.words().to_owned(), count.to_string()]);
     }
     output::print_table(&mut table)

@@ -330,9 +330,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         }
         for ticket in self.pending.expired(now) {
             if let Some(pending) = self.pending.remove(ticket) {
-                let response = match pending.stage {
-                    pending::Stage::Proposing if is_byzantine::<C>() => byzantine::not_committed(),
-                    _ => pending.timed_out(),
+                let response = match is_byzantine::<C>() {
+                    true => byzantine::timed_out(&pending),
+                    false => pending.timed_out(),
                 };
                 self.answer(pending.origin, response);
             }

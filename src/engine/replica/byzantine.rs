@@ -22,7 +22,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::{ActiveReplica, Output, PeerMessage, Replica, Request, Response};
+use super::pending::{PendingRequest, Stage};
+use super::{ActiveReplica, Output, PeerMessage, RefusalReason, Replica, Request, Response};
 use crate::kv::auth::Envelope;
 use crate::kv::{Command, Operation};
 use crate::storage::Disk;
@@ -72,9 +73,18 @@ pub(super) fn unsupported(what: &str) -> String {
     format!("a Byzantine-fault-tolerant cluster does not support {what}")
 }
 
-/// Returns the response for a write whose time ran out while the core kept it.
-pub(super) fn not_committed() -> Response {
-    Response::Unknown("no quorum committed the write in time, but one may still do so".into())
+/// Returns the response to a request whose time has run out.
+pub(super) fn timed_out(pending: &PendingRequest) -> Response {
+    match pending.stage {
+        Stage::Proposing => Response::Unknown(
+            "no quorum committed the write in time, but it may still do so".into(),
+        ),
+        Stage::Confirming => Response::Refused {
+            why: RefusalReason::TimedOut,
+            message: "no quorum ordered the read in time".into(),
+        },
+        _ => pending.timed_out(),
+    }
 }
 
 /// The signer of a replica, and the messages that it holds back.

@@ -7,11 +7,12 @@
 //!
 //! # The rule
 //! The log alone decides. A snapshot is due at the end of the first term, which is one block, by
-//! which [`snapshot_log_bytes`](super::Options::snapshot_log_bytes) have been applied since the last
-//! one was due. All members must have the same setting. A replica starts and installs only such
-//! snapshots, so it can count from there.
+//! which [`snapshot_log_bytes`](super::Options::snapshot_log_bytes) have been applied since the
+//! last one was due. All members must have the same setting. A replica starts from and installs
+//! only such snapshots, so it can count from there.
 //!
-//! The replica keeps a clone of that state until it can write it. A newer one replaces it.
+//! The replica keeps a clone of that state until the snapshot is durable or a newer one is due. It
+//! must not give up after a full disk, because a node that lags may need it as a witness.
 
 use super::ActiveReplica;
 use crate::kv::StateMachine;
@@ -53,11 +54,13 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     }
 
     /// Returns the state of the snapshot that is due, once its deletions are finished.
-    pub(super) fn take_common_snapshot(&mut self) -> Option<(StateMachine, Term)> {
-        self.common_snapshots.as_mut()?.due.take_if(|(state, _)| {
-            state.finish_deletions(DELETIONS_PER_TURN);
-            state.is_finished()
-        })
+    pub(super) fn due_common_snapshot(&mut self) -> Option<&(StateMachine, Term)> {
+        let (due, newest) = (&mut self.common_snapshots.as_mut()?.due, self.snapshots.newest());
+        if let Some((saved, _)) = due.take_if(|(state, _)| state.applied_index() <= newest) {
+            (self.discard)(saved);
+        }
+        due.as_mut()?.0.finish_deletions(DELETIONS_PER_TURN);
+        due.as_ref().filter(|(state, _)| state.is_finished())
     }
 
     /// Counts from a received snapshot, which is about to replace the state.

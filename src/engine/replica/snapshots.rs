@@ -183,8 +183,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             }
             Some(_) => {}
             None if self.common_snapshots.is_some() => {
-                if let Some((state, term)) = self.take_common_snapshot() {
-                    self.write_snapshot(state.applied_index(), term, state.snapshot());
+                if self.snapshots.retry_at.is_none_or(|at| at <= now)
+                    && let Some((state, term)) = self.due_common_snapshot()
+                {
+                    let (index, term, parts) = (state.applied_index(), *term, state.snapshot());
+                    self.write_snapshot(index, term, parts);
                 }
             }
             None if self.is_snapshot_due(now) => self.begin_snapshot(),

@@ -32,11 +32,11 @@ pub mod replica_equality;
 pub mod soundness;
 pub mod state_machine_safety;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::SimulatedCore;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_consensus::{Configuration, Consensus, Payload, Persist, Status, TermAndVote};
+use kvraft_consensus::{Configuration, FaultModel, Payload, Persist, Status, TermAndVote};
 use kvraft_engine::replica::Observation;
 
 use log_model::{LogModel, Tail};
@@ -69,14 +69,18 @@ impl Rule {
 }
 
 /// Returns a write of the core `C` in the form that the shared checks and the traces take.
-pub fn with_term_and_vote<C: Consensus>(persist: &Persist<C::HardState>) -> Persist<TermAndVote> {
+pub fn with_term_and_vote<C: SimulatedCore>(
+    persist: &Persist<C::HardState>,
+) -> Persist<TermAndVote> {
+    let mut entries = persist.entries.clone();
+    C::as_applied(&mut entries);
     Persist {
         seq: persist.seq,
         snapshot: persist.snapshot.clone(),
         discard_log: persist.discard_log,
         hard_state: persist.hard_state.as_ref().map(C::term_and_vote),
         truncate_from: persist.truncate_from,
-        entries: persist.entries.clone(),
+        entries,
     }
 }
 
@@ -85,6 +89,7 @@ pub fn with_term_and_vote<C: Consensus>(persist: &Persist<C::HardState>) -> Pers
 pub struct Properties<C: SimulatedCore> {
     pub(crate) strict: bool,
     pub(crate) logs: BTreeMap<NodeId, LogModel>,
+    pub(crate) liars: BTreeSet<NodeId>,
     /// State of the core's own checks.
     pub(crate) own: C::Checks,
     log_matching: log_matching::LogMatching,
@@ -102,6 +107,7 @@ impl<C: SimulatedCore> Properties<C> {
         Properties {
             strict,
             logs: BTreeMap::new(),
+            liars: BTreeSet::new(),
             own: Default::default(),
             log_matching: Default::default(),
             committed: Default::default(),
@@ -115,7 +121,10 @@ impl<C: SimulatedCore> Properties<C> {
     /// Adds a founding member, whose log has one entry.
     pub fn created(&mut self, id: NodeId, initial: &Configuration) {
         let payload = Payload::Configuration(initial.clone());
-        self.logs.insert(id, LogModel::born(&payload));
+        let mut model = LogModel::born(&payload);
+        model.durable.hard = C::term_and_vote(&C::HardState::default());
+        model.held = model.durable.clone();
+        self.logs.insert(id, model);
     }
 
     /// Adds a node that will join, with an empty log.
@@ -207,7 +216,11 @@ impl<C: SimulatedCore> Properties<C> {
                 let chain = snapshot.and_then(|index| self.committed.chain(index));
                 log_matching::follows_snapshot(id, model, persist, chain)?;
                 model.asked(persist, chain);
-                self.log_matching.appended(id, model, persist)
+                match C::FAULT_MODEL {
+                    FaultModel::Crash => self.log_matching.appended(id, model, persist),
+                    // A lying proposer sends different entries for one index and term.
+                    FaultModel::Byzantine => Ok(()),
+                }
             }
             Observation::Durable(seq) => {
                 model.durable(*seq);

@@ -11,6 +11,10 @@ use crate::apply::ApplyProgress;
 use crate::chain::Chain;
 use crate::{Message, Simplex};
 
+/// Size below which a chunk is refused, unless it is the last or the setting is lower. A liar could
+/// otherwise stretch a download by sending single bytes.
+const MIN_CHUNK_BYTES: usize = 64 << 10;
+
 /// Snapshot that this node is receiving.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Download {
@@ -91,7 +95,7 @@ impl Simplex {
         let is_valid = match chunk.done {
             true => *received == offer.content,
             false => {
-                chunk.data.len() == self.config.snapshot_chunk_bytes
+                chunk.data.len() >= self.config.snapshot_chunk_bytes.min(MIN_CHUNK_BYTES)
                     && received.bytes <= offer.content.bytes
             }
         };

@@ -8,7 +8,7 @@ use kvraft_consensus::{
     Config, Consensus, Effect, Entry, Input, Persist, Refusal, Signer, SnapshotMetadata,
 };
 use kvraft_simplex::keys::{Keyring, Scheme};
-use kvraft_simplex::{Digest, Evidence, HardState, Message, Signature, Simplex, View, Vote};
+use kvraft_simplex::{Block, Digest, Evidence, HardState, Message, Signature, Simplex, Vote};
 
 use crate::disk::{Disk, Machine};
 
@@ -46,10 +46,9 @@ pub enum Action {
         to: NodeId,
         message: Message,
     },
-    /// `parent` is the view of the parent of the vote's block.
     Signed {
         vote: Vote,
-        parent: Option<View>,
+        block: Option<Block>,
     },
     /// The state machine has reached a new state, by applying an entry or installing a snapshot.
     Reached {
@@ -256,8 +255,7 @@ impl Node {
         };
         let vote = self.keys.vote(statement).expect("every node has its key");
         let block = statement.block().and_then(|hash| self.disk.block(hash));
-        let parent = block.map(|block| block.justification().parent_view());
-        self.actions.push(Action::Signed { vote, parent });
+        self.actions.push(Action::Signed { vote, block });
         self.step(now, Input::Receive { from: to, message: Message::Vote(vote) });
     }
 

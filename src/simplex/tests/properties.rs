@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kvraft_consensus::Payload;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
-use kvraft_simplex::{Evidence, Kind, Statement, View, Vote, Voters};
+use kvraft_simplex::Voters;
+use kvraft_simplex::safety::SafetyCheck;
 
 use crate::disk::Machine;
 use crate::node::Action;
@@ -27,8 +28,7 @@ pub struct Properties {
     pub judges_votes: bool,
     states: BTreeMap<LogIndex, (Machine, NodeId)>,
     commands: BTreeMap<LogIndex, Bytes>,
-    votes: BTreeMap<View, BTreeSet<Vote>>,
-    finalized: BTreeSet<View>,
+    safety: SafetyCheck,
     open: BTreeMap<RequestId, Open>,
     /// Index that each answered write has, until an honest node applies it.
     promised: BTreeMap<LogIndex, Bytes>,
@@ -38,7 +38,7 @@ pub struct Properties {
 
 impl Properties {
     pub fn new(voters: Voters, liars: BTreeSet<NodeId>) -> Properties {
-        let (states, commands, votes, finalized, open, promised) = Default::default();
+        let (states, commands, safety, open, promised) = Default::default();
         let (judges_votes, acknowledged, tickets) = (true, LogIndex(0), 0);
         Properties {
             voters,
@@ -46,8 +46,7 @@ impl Properties {
             judges_votes,
             states,
             commands,
-            votes,
-            finalized,
+            safety,
             open,
             promised,
             acknowledged,
@@ -72,7 +71,11 @@ impl Properties {
             return Ok(());
         }
         match action {
-            Action::Signed { vote, parent } if self.judges_votes => self.check_vote(*vote, *parent),
+            Action::Signed { vote, block } if self.judges_votes => {
+                block.iter().for_each(|block| self.safety.add_block(block));
+                let verdict = self.safety.add_vote(*vote, &self.voters, self.liars.len());
+                verdict.map_err(|error| format!("safe votes: {error}"))
+            }
             Action::Reached { state, entry } => {
                 let (first, by) = *self.states.entry(state.index).or_insert((*state, id));
                 let index = state.index;
@@ -118,39 +121,6 @@ impl Properties {
         match self.commands.get(&index) == Some(&command) {
             true => Ok(()),
             false => Err(format!("clients: the write acknowledged at index {index} is lost")),
-        }
-    }
-
-    /// Checks the certificates that could exist, since the liars may sign anything at any time.
-    fn check_vote(&mut self, vote: Vote, parent: Option<View>) -> Result<(), Violation> {
-        let view = vote.statement.view();
-        let votes = self.votes.entry(view).or_default();
-        votes.insert(vote);
-        if let Some(evidence) = Evidence::among(votes.iter().copied()).values().next() {
-            return Err(format!("honesty: {evidence}"));
-        }
-        if self.liars.len() > self.voters.tolerated() {
-            return Ok(());
-        }
-        let support = |statement| votes.iter().filter(|it| it.statement == statement).count();
-        let is_possible = |it: &Statement| support(*it) + self.liars.len() >= self.voters.quorum();
-        let possible: BTreeSet<_> =
-            votes.iter().map(|it| it.statement).filter(is_possible).collect();
-        let count = |kind| possible.iter().filter(|it| it.kind() == kind).count();
-        if count(Kind::Notarize) > 1 {
-            return Err(format!("one block per view: view {view} has two notarized blocks"));
-        }
-        if count(Kind::Finalize) > 0 && count(Kind::Nullify) > 0 {
-            return Err(format!("finality: view {view} is both finalized and nullified"));
-        }
-        if count(Kind::Finalize) > 0 {
-            self.finalized.insert(view);
-        }
-        match parent.and_then(|parent| self.finalized.range(parent.next()..view).next()) {
-            Some(skipped) => {
-                Err(format!("finality: view {view} skips the finalized view {skipped}"))
-            }
-            None => Ok(()),
         }
     }
 }

@@ -101,8 +101,8 @@ fn a_fork_convicts_more_than_f_liars_and_no_honest_node() {
 /// Returns the property that a bug must break, and the number of seeds within which it must.
 fn expected(bug: ByzantineBug) -> (&'static str, u64) {
     match bug {
-        ByzantineBug::FinalizeAfterNullify | ByzantineBug::NullifyForgotten => ("honesty", 50),
-        ByzantineBug::SkipUnproven => ("finality", 200),
+        ByzantineBug::FinalizeAfterNullify | ByzantineBug::NullifyForgotten => ("safe votes", 50),
+        ByzantineBug::SkipUnproven => ("safe votes", 200),
         ByzantineBug::CommitOnNotarization => ("one chain", 200),
         ByzantineBug::UnverifiedVote | ByzantineBug::BadProofHidesGood => ("trust", 50),
         _ => ("progress", 200),

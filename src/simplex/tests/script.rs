@@ -15,7 +15,8 @@
 //! | `quietly COMMAND`, `status` | runs a command without output; shows each node |
 //!
 //! A lie goes to all honest nodes, or to `to=IDS`. In the output, `3/2 x=1` is the command `x=1` at
-//! index 3 in the block of view 2. The first view is 2, and node `v mod 4 + 1` proposes in view `v`.
+//! index 3 in the block of view 2. The first view is 2, and view `v` has the proposer
+//! `v mod 4 + 1`.
 
 use std::time::Duration;
 

@@ -120,7 +120,7 @@ impl State {
         }
     }
 
-    /// Lets every node sign each `Finalize` that it may. A later or missing one only finalizes less.
+    /// Lets every node sign each `Finalize` that it may. Signing less would finalize less.
     fn finalize(&mut self, even_after_nullify: bool) {
         for name @ (view, content) in names(0..VIEWS as u8) {
             let is_notarized = self.is_notarized(name);

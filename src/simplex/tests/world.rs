@@ -188,7 +188,7 @@ impl World {
             let next = self.events.keys().next().map_or(end, |(due, _)| end.min(*due));
             if let Some((due, at)) = timer.filter(|(due, _)| *due < next) {
                 self.now = self.now.max(due);
-                let node: &mut Node = &mut self.processes[at as usize].node;
+                let node: &mut Node = &mut self.processes[at].node;
                 node.step(self.now, Input::Elapsed);
                 assert!(node.deadline().is_none_or(|it| it > self.now), "a deadline stays due");
                 self.collect(at)?;

@@ -1,0 +1,49 @@
+//! The liars of a run, and the changes that make a schedule fit a Byzantine cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::Schedule;
+use crate::schedule::{FaultTrigger, OperatorRequest, SimFaultKind};
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_simplex::liar::Lie;
+
+/// Size of a log segment. A node drops a block that does not fit, and certificates make blocks
+/// larger than Raft's messages.
+const SEGMENT_BYTES: u64 = 128 << 10;
+
+/// Returns as many liars as the cluster tolerates, or for one seed in ten, none.
+pub(super) fn liars(schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
+    let random = &mut Random::from_seed(schedule.seed ^ 0x11a2_5000_0000_0000);
+    let tolerated = FaultModel::Byzantine.tolerated(schedule.nodes as usize);
+    let (mut liars, count) = (BTreeMap::new(), if random.chance(0.1) { 0 } else { tolerated });
+    while liars.len() < count {
+        let lies = Lie::draw(random);
+        liars.insert(NodeId(1 + random.below(schedule.nodes)), lies);
+    }
+    liars
+}
+
+/// Removes what a [Byzantine cluster](kvraft_engine::replica::byzantine) does not survive or have.
+/// Requests that it refuses stay, so that the refusals are tested.
+pub(crate) fn adapt(schedule: &mut Schedule) {
+    schedule.spares = 0;
+    (schedule.setting.lease, schedule.setting.old_programs) = (false, false);
+    schedule.setting.segment_bytes = SEGMENT_BYTES;
+    schedule.clients.iter_mut().for_each(|client| client.session = true);
+    schedule.faults.retain(|fault| {
+        let is_supported = match &fault.what {
+            SimFaultKind::Rot { .. } | SimFaultKind::Wipe { .. } | SimFaultKind::Upgrade { .. } => {
+                false
+            }
+            SimFaultKind::Operator(request) => {
+                matches!(
+                    request,
+                    OperatorRequest::Transfer { .. } | OperatorRequest::Snapshot { .. }
+                )
+            }
+            _ => true,
+        };
+        is_supported && matches!(fault.when, FaultTrigger::At(_))
+    });
+}
