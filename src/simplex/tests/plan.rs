@@ -48,7 +48,7 @@ impl Plan {
             liars.insert(NodeId(1 + random.below(nodes)), misconduct);
         }
         let millis = Duration::from_millis;
-        Plan {
+        let plan = Plan {
             seed,
             nodes,
             liars,
@@ -61,7 +61,10 @@ impl Plan {
             snapshot_every: pick(random, &[8, 40, u64::MAX]),
             keep_entries: pick(random, &[0, 3, 30]),
             batch_bytes: pick(random, &[400, 4000, 1 << 20]),
-        }
+        };
+        // Busy clients would queue more requests than the smallest blocks drain in the calm time.
+        let pause = if plan.batch_bytes < 1000 { plan.pause.max(millis(40)) } else { plan.pause };
+        Plan { pause, ..plan }
     }
 
     pub fn config(&self, id: NodeId) -> Config {

@@ -32,8 +32,17 @@ fn run_or_fail(plan: Plan) -> World {
 
 #[test]
 fn every_property_holds_while_at_most_f_nodes_lie() {
-    let runs: Vec<Coverage> =
-        seeds(200).map(|seed| run_or_fail(Plan::draw(seed)).coverage).collect();
+    let (mut runs, mut failed) = (Vec::<Coverage>::new(), Vec::new());
+    for seed in seeds(200) {
+        match run(Plan::draw(seed)) {
+            Ok(world) => runs.push(world.coverage),
+            Err(why) => {
+                println!("{why}\nreplay: FROM={seed} SEEDS=1\n{:?}", Plan::draw(seed));
+                failed.push(seed);
+            }
+        }
+    }
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
     let share = |count: fn(&Coverage) -> u64| runs.iter().filter(|it| count(it) > 0).count();
     let shares = [
         share(|it| it.answers),
