@@ -20,7 +20,7 @@
 //! - The size is not part of the offer. The liar sends chunks until the disk is full.
 //!
 //! # Scripts
-//! `a_snapshot_needs_two_witnesses`.
+//! `a_snapshot_needs_two_witnesses`, `a_snapshot_replaces_an_abandoned_branch`.
 
 mod download;
 

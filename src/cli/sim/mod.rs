@@ -29,7 +29,7 @@ use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions};
 /// step. Once the faults end, the cluster must make progress. A seed that fails can be repeated,
 /// described step by step and reduced to a small failure.
 ///
-/// With `--consensus bft`, the nodes run Simplex instead of Raft, and up to a third of them lie.
+/// With `--consensus bft`, the nodes run Simplex instead of Raft, and some of them lie.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

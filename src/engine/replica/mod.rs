@@ -30,7 +30,7 @@ pub mod apply;
 pub mod attribute_publisher;
 pub mod auto_compaction;
 pub mod byzantine;
-mod common_snapshots;
+pub mod common_snapshots;
 pub mod divergence;
 mod effects;
 mod latency_samples;

@@ -38,8 +38,7 @@ impl Simplex {
         if witnesses.len() <= self.voters.tolerated() || self.is_receiving_snapshot() {
             return;
         }
-        if offer.view < self.chain.tip().0 {
-            // The log's last block is newer, so it descends from the block that the offer names.
+        if self.log_continues(&offer) {
             self.chain.decided = self.chain.decided.max(offer.view);
         } else if self.needs_snapshot(&offer) {
             self.snapshots.downloads += 1;
@@ -50,12 +49,18 @@ impl Simplex {
         }
     }
 
-    /// Returns true if the snapshot is useful, and discards no later block that this node has voted
+    /// Returns true if the log has the snapshot's last block, and a child that proves it notarized.
+    /// A newer block alone proves nothing, because it may be on an abandoned branch.
+    fn log_continues(&self, offer: &SnapshotOffer) -> bool {
+        self.chain.written.iter().rev().skip(1).any(|(block, _)| block.view() == offer.view)
+    }
+
+    /// Returns true if the snapshot is useful, and discards no descendant that this node has voted
     /// for. It must not be ahead of the known finalization, which keeps the current view after it.
     fn needs_snapshot(&self, offer: &SnapshotOffer) -> bool {
         offer.view > self.chain.decided
             && offer.view <= self.certificates.finalized_view()
-            && offer.view >= self.chain.tip().0
+            && !self.log_continues(offer)
     }
 
     fn ask_for_chunk(&mut self, now: Instant) {
