@@ -88,8 +88,12 @@ fn leases_still_expire_and_history_is_still_compacted() {
     let lease = it.ok_as("alice", "lease grant 2 -o name");
     it.ok_as("alice", &format!("put app/k v --lease {lease}"));
     wait_until("the lease does not expire", || it.ok_as("alice", "scan app/ -o name").is_empty());
-    wait_until("nothing is compacted", || {
+    // A compaction needs more than 64 old revisions. Each put logs in, which takes too long on a
+    // busy machine to count towards the wait.
+    for _ in 0..70 {
         it.ok_as("alice", "put app/other v");
+    }
+    wait_until("nothing is compacted", || {
         it.run_as("alice", "get app/k --rev 2").err.contains("compacted")
     });
 }
