@@ -1,4 +1,4 @@
-//! What the layers that carry a core's message may know about it.
+//! Summary of a core's message, for the layers that carry it.
 
 /// Properties of a message that matter to queues and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

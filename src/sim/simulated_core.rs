@@ -1,4 +1,4 @@
-//! What the simulator must know about a consensus core, besides how to drive it.
+//! The simulator's interface to a consensus core's checks, texts and known bugs.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;

@@ -44,7 +44,7 @@ const HEARTBEATS_PER_TURN: u32 = 20;
 /// Limit of the doublings of the time that a peer has for its answer.
 const MAX_DOUBLINGS: usize = 6;
 
-/// What a node claims to know. Peers use it only to choose what they send.
+/// Progress that a node claims. Peers use it only to choose what they send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Progress {
     pub view: View,

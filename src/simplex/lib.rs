@@ -35,7 +35,7 @@
 //! 6. [`nullification`]: giving up on a view.
 //! 7. [`finalization`]: committing a block.
 //! 8. [`certificates`]: moving from view to view together.
-//! 9. [`restart`]: what survives a crash.
+//! 9. [`restart`]: persistent state and recovery.
 //! 10. [`requests`]: commands and reads without a leader.
 //! 11. [`catch_up`] and [`snapshot`]: learning from peers that may lie.
 //! 12. [`evidence`]: proving who lied.

@@ -1,4 +1,4 @@
-//! What a node must remember across a crash.
+//! Persistent state, and recovery after a crash.
 //!
 //! # Problem
 //! A node that forgets a vote may contradict it after a restart. It is then a liar, and uses up the

@@ -1,4 +1,4 @@
-//! What a replica does differently if members may lie.
+//! Extra rules for a replica whose peers may lie.
 //!
 //! # The problem
 //! With Raft, a replica believes its peers, and a leader decides some things alone: when a lease

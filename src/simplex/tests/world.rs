@@ -45,7 +45,7 @@ struct Process {
     is_disk_busy: bool,
 }
 
-/// What happened in a run, so that a test can tell whether its runs reach the rare cases.
+/// Counts of a run's events, so that a test can tell whether its runs reach the rare cases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     pub answers: u64,
