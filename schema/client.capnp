@@ -27,6 +27,7 @@ struct Hello {
   appliedIndex @4 :UInt64;        # needed to open a session
   revision     @5 :UInt64;
   build        @6 :Text;          # version of the program
+  isByzantine  @7 :Bool;          # nodes may lie: sign each write, and compare several answers
 }
 
 struct Request {

@@ -362,6 +362,7 @@ struct NodeFault {
     disk            @12 :DiskFaultPolicy;
     corruptAny      @13 :Void;
     corruptSegment  @14 :UInt64;  # 0: the oldest segment
+    lies            @15 :List(Text);  # such as "equivocate"
   }
 }
 

@@ -1,7 +1,7 @@
 @0xd9543cbd0e63fb18;
 # The protocol between nodes.
 #
-# It has a single method, whose return provides flow control and is never evidence for consensus. A
+# One method carries all messages. Its return provides flow control and is never evidence. A
 # reply is a separate message, sent on the replier's connection, so one fault policy per directed
 # link covers all traffic.
 
@@ -10,6 +10,11 @@ using Client = import "client.capnp";
 
 interface Peer {
   deliver @0 (batch :Batch) -> ();
+
+  challenge @1 () -> (challenge :Data);
+  introduce @2 (from :UInt64, proof :Data) -> ();
+  # If nodes may lie, each connection begins with these two calls. The proof is the sender's
+  # signature of the 32 random bytes of the challenge. The receiver refuses all other senders.
 }
 
 struct Batch {
@@ -40,6 +45,7 @@ struct Message {
     repairReply        @16 :RepairReply;
     snapshotRequest    @17 :SnapshotRequest;
     snapshotReply      @18 :SnapshotReply;
+    simplex            @19 :Data;     # a message of that core, in its own encoding
   }
 }
 

@@ -40,8 +40,8 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connection_limit", "login", "origin_policy", "tls", "unix_time"],
-            &["access"],
+            &["connection_limit", "keys", "login", "origin_policy", "tls", "unix_time"],
+            &["access", "evidence"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],

@@ -11,7 +11,9 @@ use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug};
 use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::swarm::FaultCategory;
-use kvraft::sim::{self, Algorithm, Bias, Coverage, CoverageEvent, Report, SimulationOptions};
+use kvraft::sim::{
+    self, Algorithm, Bias, Coverage, CoverageEvent, Report, Simulate, SimulationOptions,
+};
 
 /// Returns options for short runs. `kvctl sim` and `make soak` use longer ones.
 fn short() -> SimulationOptions {

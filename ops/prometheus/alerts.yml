@@ -55,11 +55,11 @@ groups:
             commit anything until a majority is back.
           runbook: ops/runbooks/quorum-loss.md
 
-      # A bare majority responds, and some voters do not. A healthy cluster of two never has a spare
+      # A bare quorum responds, and some voters do not. A healthy cluster of two never has a spare
       # voter, so it does not trigger this alert.
       - alert: KvraftQuorumAtRisk
         expr: |
-          cluster:kvraft_voters_answering:sum == floor(cluster:kvraft_voters:max / 2) + 1
+          cluster:kvraft_voters_answering:sum == cluster:kvraft_quorum:max
             and cluster:kvraft_voters_answering:sum < cluster:kvraft_voters:max
         for: 5m
         labels:
@@ -233,6 +233,18 @@ groups:
 
   - name: kvraft.data
     rules:
+      # Evidence is permanent, so this fires for as long as the cluster exists.
+      - alert: KvraftLiarConvicted
+        expr: max by (cluster, node) (kvraft_supervisor_node_convicted) == 1
+        labels:
+          severity: page
+        annotations:
+          summary: Node {{ $labels.node }} of {{ $labels.cluster }} has lied.
+          description: >-
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} has signed votes that
+            contradict each other. It uses up one of the faults that the cluster tolerates.
+          runbook: ops/runbooks/liar.md
+
       # The first metric counts damage since the process started, and resets only on a restart. The
       # second counts the entries that are still missing.
       - alert: KvraftCorruption

@@ -9,14 +9,22 @@ groups:
       # Number of nodes that claim to be the leader. Two leaders in different terms are harmless:
       # the old one has not learned of the new term yet. If no node can be scraped, there are no
       # series to sum, so the `or` clause supplies a 0.
+      # A Byzantine cluster has no lasting leader, so it counts as led while any node is ready.
       - record: cluster:kvraft_leaders:sum
         expr: |
-          sum by (cluster) (kvraft_role{role="leader"})
+          max by (cluster) (kvraft_ready and kvraft_byzantine == 1)
+            or sum by (cluster) (kvraft_role{role="leader"})
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # Voters in the newest configuration that any node has.
       - record: cluster:kvraft_voters:max
         expr: max by (cluster) (kvraft_voters)
+
+      # Voters that a quorum needs: more than two thirds if nodes may lie, else more than half.
+      - record: cluster:kvraft_quorum:max
+        expr: |
+          floor(cluster:kvraft_voters:max * 2 / 3) + 1 and on (cluster) kvraft_byzantine == 1
+            or floor(cluster:kvraft_voters:max / 2) + 1
 
       # Voters that respond to scrapes.
       - record: cluster:kvraft_voters_answering:sum
@@ -24,11 +32,11 @@ groups:
           sum by (cluster) (1 - etcd_server_is_learner)
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
-      # 1 if a majority of the voters responds. If no node responds, the number of voters is
+      # 1 if a quorum of the voters responds. If no node responds, the number of voters is
       # unknown, so the `or` clause supplies a 0.
       - record: cluster:kvraft_quorum_present:bool
         expr: |
-          cluster:kvraft_voters_answering:sum > bool cluster:kvraft_voters:max / 2
+          cluster:kvraft_voters_answering:sum >= bool cluster:kvraft_quorum:max
             or 0 * count by (cluster) (up{job="kvraft-node"})
 
       # Elections started, whether won or lost. Pre-votes are not counted.

@@ -50,20 +50,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
+mod algorithm;
 mod config;
 mod deprecated;
 mod fault_model;
 pub mod known_bugs;
+mod lie;
 mod message_summary;
 pub mod raft;
 mod role;
+mod signed_command;
 mod signer;
 pub mod types;
 
+pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
 pub use fault_model::FaultModel;
+pub use lie::Lie;
 pub use message_summary::MessageSummary;
 pub use role::Role;
+pub use signed_command::SignedCommand;
 pub use signer::{CommandCheck, Signer};
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
@@ -114,6 +120,12 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// default, there are none.
     fn term_and_vote(_hard_state: &Self::HardState) -> TermAndVote {
         TermAndVote::default()
+    }
+
+    /// Returns the term and the index of an entry that a hard state shows to be committed. By
+    /// default, it shows none. No block of entries continues past that one.
+    fn committed_in(_hard_state: &Self::HardState) -> (Term, LogIndex) {
+        Default::default()
     }
 
     /// Returns the hard state of a member that has entered `term` and promised nothing in it. Tools
@@ -448,8 +460,10 @@ pub struct GroupCommit {
     /// Highest known commit index. The member may lack the entries up to there.
     pub index: LogIndex,
     /// True if the member has committed an entry of this term, and so knows all earlier commits.
+    /// Without a lasting leader: true if it has committed about as much as its peers report.
     pub is_of_this_term: bool,
-    /// Time of a follower's last message from its leader.
+    /// Time of a follower's last message from its leader. Without a lasting leader: the latest time
+    /// since which it has heard from a quorum.
     pub heard: Option<Instant>,
 }
 

@@ -4,6 +4,7 @@
 //! returns the replica's response. An invalid request also gets a normal response ("refused:
 //! invalid"). A client can act on that, but not on a protocol error.
 
+mod deception;
 pub(crate) mod local_replica;
 mod long_reads;
 
@@ -13,11 +14,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::client_metrics::{ClientMetrics, RequestKind};
+use super::faults::Faults;
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use kvraft_api::access::{Access, AccessControl, AccessError, Action, ConnectionAccess, Remote};
 use kvraft_api::grpc::watch::Source;
 use kvraft_api::observe::trace::within;
 use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
+use kvraft_consensus::Lie;
 use kvraft_engine::kv::Query;
 use kvraft_engine::kv::auth::{AuthError, Requirement};
 use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
@@ -37,6 +40,10 @@ pub struct ClientServices {
     pub access: Rc<AccessControl>,
     pub greeting: HelloSource,
     pub metrics: Rc<ClientMetrics>,
+    /// True if nodes of this cluster may lie.
+    pub is_byzantine: bool,
+    /// Injected faults, which may make this node lie to its clients.
+    pub faults: Option<Rc<Faults>>,
 }
 
 impl ClientServices {
@@ -195,7 +202,9 @@ impl schema::Server for ClientServer {
         _: schema::HelloParams,
         mut results: schema::HelloResults,
     ) -> Result<(), capnp::Error> {
-        (self.services.greeting)().write(results.get().init_hello());
+        let mut hello = results.get().init_hello();
+        hello.set_is_byzantine(self.services.is_byzantine);
+        (self.services.greeting)().write(hello);
         Ok(())
     }
 
@@ -206,7 +215,10 @@ impl schema::Server for ClientServer {
     ) -> Result<(), capnp::Error> {
         let began = Instant::now();
         let (kind, result) = self.answer(params).await?;
-        let (response, denial) = with_denial(result);
+        let (mut response, denial) = with_denial(result);
+        if self.services.faults.as_ref().is_some_and(|faults| faults.tells(Lie::DeceiveClients)) {
+            response = deception::forge(response);
+        }
         results.get().set_denial(denial);
         client_messages::write_response(&response, results.get().init_response());
         self.services.metrics.answered(kind, &response, began.elapsed());

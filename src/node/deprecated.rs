@@ -87,8 +87,16 @@ impl ClientServer {
         metrics: Rc<ClientMetrics>,
     ) -> capnp::capability::Client {
         let (state, access) = (Rc::new(FixedState(Default::default())), Rc::default());
-        let services =
-            ClientServices { in_flight, long_reads: None, state, access, greeting, metrics };
+        let services = ClientServices {
+            in_flight,
+            long_reads: None,
+            state,
+            access,
+            greeting,
+            metrics,
+            is_byzantine: false,
+            faults: None,
+        };
         Self::for_connection(Rc::new(services), Default::default())
     }
 }
@@ -123,9 +131,18 @@ impl Sender {
     #[deprecated(note = "use `PeerSender`")]
     pub async fn run(self) {
         let Sender { link, cluster, from, to, address } = self;
-        PeerSender { link, cluster, from, to, urls: address.into(), local_only: false, tls: None }
-            .run()
-            .await;
+        PeerSender {
+            link,
+            cluster,
+            from,
+            to,
+            urls: address.into(),
+            local_only: false,
+            tls: None,
+            keys: None,
+        }
+        .run()
+        .await;
     }
 }
 

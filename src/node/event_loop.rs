@@ -51,7 +51,8 @@ use kvraft_api::grpc::watch::Hub;
 use kvraft_api::rpc::LogThrottle;
 use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::{Event, Fatal, Output, PeerMessage, Replica};
+use kvraft_consensus::{FaultModel, Role};
+use kvraft_engine::replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica};
 use kvraft_engine::storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
@@ -195,7 +196,12 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             self.hub.moved(machine.watchable_revision());
             self.hub.report_rights(machine.auth().generation());
         }
-        let (leader, position) = (replica.leader(), replica.position());
+        let (mut leader, mut position) = (replica.leader(), replica.position());
+        if C::FAULT_MODEL == FaultModel::Byzantine {
+            // The proposer changes with every block, which is worth no log line and no alert.
+            leader = None;
+            position = position.map(|it| CorePosition { role: Role::Follower, leader, ..it });
+        }
         #[cfg(feature = "otel")]
         self.paths.borrow_mut().turn(began, &replica);
         drop(replica);

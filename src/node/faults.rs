@@ -8,8 +8,8 @@
 //! The times of faults are calendar times (Unix time), because faults outlive processes. Consensus
 //! uses a different clock.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -23,6 +23,7 @@ use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_api::control::unix_millis;
 use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_consensus::Lie;
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_engine::chaos::{FaultId, FaultTable};
 use kvraft_engine::link::Policy;
@@ -39,6 +40,8 @@ const MAX_SLEEP: Duration = Duration::from_millis(500);
 /// Replaces the faults on the links, whichever core's messages they carry.
 type SetPolicies = Box<dyn Fn(Instant, BTreeMap<NodeId, Policy>)>;
 
+type SetLies = Box<dyn Fn(&BTreeSet<Lie>)>;
+
 /// Injected faults of one node.
 pub struct Faults {
     table: RefCell<FaultTable>,
@@ -50,6 +53,9 @@ pub struct Faults {
     /// Number of clock jumps that each fault has caused.
     jumps: RefCell<BTreeMap<FaultId, u64>>,
     disk: DiskFaultInjector,
+    /// Lies that the node tells now, and the function that is told about each change.
+    lies: RefCell<BTreeSet<Lie>>,
+    set_lies: OnceCell<SetLies>,
     /// Wakes the event loop.
     bell: Arc<Notify>,
 }
@@ -92,6 +98,8 @@ impl Faults {
         let faults = Faults {
             jumps: RefCell::new(jumps),
             disk,
+            lies: RefCell::default(),
+            set_lies: OnceCell::new(),
             version: Cell::new(table.version),
             table: RefCell::new(table),
             changed: Notify::new(),
@@ -122,6 +130,16 @@ impl Faults {
         }
         self.apply();
         self.changed.notify_one();
+    }
+
+    /// Calls `set_lies` now, and whenever the node's lies change. Only the first call counts.
+    pub(crate) fn on_lies(&self, set_lies: impl Fn(&BTreeSet<Lie>) + 'static) {
+        self.set_lies.get_or_init(|| Box::new(set_lies))(&self.lies.borrow());
+    }
+
+    /// Returns true if the node tells this lie now.
+    pub(crate) fn tells(&self, lie: Lie) -> bool {
+        self.lies.borrow().contains(&lie)
     }
 
     /// Version of the current table.
@@ -158,6 +176,12 @@ impl Faults {
         self.disk.set(table.disk_faults(now));
         let jumps = table.clock_jumps(now, &mut self.jumps.borrow_mut());
         self.clock.disturb(table.clock_rate(now), &jumps, table.sets_clock_back(now));
+        let lies = table.lies(now);
+        if self.lies.replace(lies.clone()) != lies
+            && let Some(set_lies) = self.set_lies.get()
+        {
+            set_lies(&lies);
+        }
         let to = table.affected_peers();
         let policies = to.into_iter().map(|to| (to, table.policy(to, now)));
         let policies = policies.filter(|(_, policy)| !policy.is_empty()).collect();

@@ -28,6 +28,7 @@ use kvraft_api::grpc::{Backend, Identity, SnapshotBytes};
 use kvraft_api::observe::trace;
 use kvraft_api::rpc::LogThrottle;
 use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
 use kvraft_engine::kv::{Answer, Query, StateMachine};
 use kvraft_engine::quota::Quota;
@@ -53,16 +54,26 @@ pub struct GrpcBackend<C: WireFormat, D: Disk> {
 }
 
 impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
-    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
-        let began = Instant::now();
+    fn ask(&self, mut request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        let (began, mut session) = (Instant::now(), None);
+        if C::FAULT_MODEL == FaultModel::Byzantine
+            && let Request::Write { command } = &mut request
+            && let Some(machine) = self.window.replica.borrow().state()
+            && let Some((own, signed)) = self.desk.own_sessions.sign(command, machine)
+        {
+            (session, *command) = (Some((own, Rc::clone(&self.desk))), signed);
+        }
         let kind = RequestKind::of(&request);
         let asked = self.desk.submit(&self.share, request, timeout);
         let (metrics, throttle) = (Rc::clone(&self.metrics), Rc::clone(&self.complaint));
         let answered = async move {
-            let response = match asked {
+            let mut response = match asked {
                 Ok(answer) => answer.await,
                 Err(response) => response,
             };
+            if let Some((session, in_flight)) = session {
+                response = in_flight.own_sessions.finish(session, response);
+            }
             metrics.answered(kind, &response, began.elapsed());
             log_timeout(&response, &throttle);
             response

@@ -30,8 +30,10 @@ use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::{RequestId, TraceContext};
 use kvraft_engine::replica::{RefusalReason, Request, Response};
 
+mod own_sessions;
 mod write_gate;
 
+use own_sessions::OwnSessions;
 use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
 
 /// Limits for the requests in flight, including writes that wait.
@@ -73,6 +75,7 @@ pub struct InFlightRequests {
     bytes: Cell<usize>,
     write_gate: Rc<WriteGate>,
     closed: Cell<bool>,
+    pub(crate) own_sessions: OwnSessions,
 }
 
 /// Number of requests in flight on one connection.
@@ -93,6 +96,7 @@ impl InFlightRequests {
             bytes: Cell::new(0),
             write_gate: Rc::default(),
             closed: Cell::new(false),
+            own_sessions: OwnSessions::default(),
         }
     }
 

@@ -20,6 +20,7 @@ use kvraft_api::grpc::CallMetrics;
 use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_api::rpc::ServerCounters;
 use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_consensus::{MessageSummary, Role};
 use kvraft_engine::replica::{ReplicaStatus, Samples};
@@ -51,6 +52,8 @@ metrics! {
         leader: IntGauge = gauge("kvraft_leader", "ID of the leader; 0 if it is unknown.");
         ready: IntGauge = gauge("kvraft_ready",
             "1 if there is a leader and this node is caught up.");
+        byzantine: IntGauge = gauge("kvraft_byzantine",
+            "1 if the cluster tolerates nodes that lie: its quorum is more than two thirds.");
         first_index: IntGauge = gauge("kvraft_log_first_index", "First entry in the log.");
         last_index: IntGauge = gauge("kvraft_log_last_index", "Last entry in the log.");
         durable_index: IntGauge = gauge("kvraft_log_durable_index",
@@ -280,6 +283,7 @@ impl NodeMetrics {
     /// Copies the values that are maintained elsewhere.
     pub fn refresh<C: WireFormat>(&self, sources: &MetricSources<'_, C>) {
         self.refresh_node(sources.status, sources.ready);
+        self.node.byzantine.set(i64::from(C::FAULT_MODEL == FaultModel::Byzantine));
         self.refresh_snapshots(sources.status);
         self.refresh_leases(sources.status);
         self.link.refresh(sources);

@@ -7,6 +7,9 @@
 //! With TLS, the connection's certificate must name the address that the member list has for the
 //! sender. Without it, the node trusts any program that can connect to be the node that it claims
 //! to be. A Unix socket is accessible only to its owner.
+//!
+//! If nodes may lie, the sender must also sign a random challenge at the start of each connection.
+//! Otherwise a liar could report progress, offer snapshots and fill queues in another node's name.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +20,7 @@ use super::inbox::Inbox;
 use super::peers::Peers;
 use kvraft_api::rpc::peer_messages::{self, Batch, WireFormat};
 use kvraft_api::tls::RemoteCertificate;
+use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_schema::peer_capnp::peer as schema;
 
@@ -27,6 +31,9 @@ const MAX_TRACKED_SENDERS: usize = 64;
 
 /// Sender that is assumed for an unreadable batch.
 const UNKNOWN_SENDER: NodeId = NodeId(0);
+
+/// Certificate of a connection, and the node that has introduced itself on it.
+type Proofs<'a> = (Option<&'a RemoteCertificate>, Option<NodeId>);
 
 /// Traffic received from one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,8 +75,7 @@ impl<C: WireFormat> PeerServer<C> {
 
     /// Returns the capability for one connection.
     pub fn capability(self: &Rc<PeerServer<C>>) -> capnp::capability::Client {
-        let client: schema::Client = capnp_rpc::new_client_from_rc(self.clone());
-        client.client
+        self.capability_for(None)
     }
 
     /// Returns the capability for a connection whose client may have presented a certificate.
@@ -77,8 +83,8 @@ impl<C: WireFormat> PeerServer<C> {
         self: &Rc<PeerServer<C>>,
         certificate: Option<Arc<RemoteCertificate>>,
     ) -> capnp::capability::Client {
-        let Some(certificate) = certificate else { return self.capability() };
-        let peer = AuthenticatedPeer { server: self.clone(), certificate };
+        let (challenge, introduced) = (rand::random(), Cell::new(None));
+        let peer = PeerConnection { server: self.clone(), certificate, challenge, introduced };
         capnp_rpc::new_client::<schema::Client, _>(peer).client
     }
 
@@ -92,11 +98,7 @@ impl<C: WireFormat> PeerServer<C> {
         self.received.borrow().clone()
     }
 
-    fn check(
-        &self,
-        batch: &Batch<C>,
-        certificate: Option<&RemoteCertificate>,
-    ) -> Result<(), String> {
+    fn check(&self, batch: &Batch<C>, (certificate, introduced): Proofs<'_>) -> Result<(), String> {
         let Batch { cluster, from, to, .. } = batch;
         if *cluster != self.cluster {
             return Err(format!(
@@ -109,6 +111,9 @@ impl<C: WireFormat> PeerServer<C> {
         }
         if *from == self.own {
             return Err(format!("another process claims to be node {}", self.own));
+        }
+        if C::FAULT_MODEL == FaultModel::Byzantine && introduced != Some(*from) {
+            return Err(format!("the sender has not proven with its key that it is node {from}"));
         }
         certificate.map_or(Ok(()), |it| self.peers.borrow().authenticate(*from, &it.info))
     }
@@ -132,12 +137,12 @@ impl<C: WireFormat> PeerServer<C> {
     async fn receive(
         &self,
         params: schema::DeliverParams,
-        certificate: Option<&RemoteCertificate>,
+        proofs: Proofs<'_>,
     ) -> Result<(), capnp::Error> {
         let batch = peer_messages::read_batch(params.get()?.get_batch()?)
             .map_err(|error| self.refuse(UNKNOWN_SENDER, format!("a malformed batch: {error}")))?;
         drop(params);
-        self.check(&batch, certificate).map_err(|why| self.refuse(batch.from, why))?;
+        self.check(&batch, proofs).map_err(|why| self.refuse(batch.from, why))?;
         self.peers.borrow().heard_of(batch.from);
         self.inbox.room().await;
         let (from, messages) = (batch.from, batch.messages.len() as u64);
@@ -156,22 +161,53 @@ impl<C: WireFormat> schema::Server for PeerServer<C> {
         params: schema::DeliverParams,
         _: schema::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        self.receive(params, None).await
+        self.receive(params, (None, None)).await
     }
 }
 
-/// Server of one connection with TLS.
-struct AuthenticatedPeer<C: WireFormat> {
+/// Server of one connection.
+struct PeerConnection<C: WireFormat> {
     server: Rc<PeerServer<C>>,
-    certificate: Arc<RemoteCertificate>,
+    certificate: Option<Arc<RemoteCertificate>>,
+    challenge: [u8; 32],
+    /// Node that has signed the challenge.
+    introduced: Cell<Option<NodeId>>,
 }
 
-impl<C: WireFormat> schema::Server for AuthenticatedPeer<C> {
+impl<C: WireFormat> schema::Server for PeerConnection<C> {
     async fn deliver(
         self: Rc<Self>,
         params: schema::DeliverParams,
         _: schema::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        self.server.receive(params, Some(&self.certificate)).await
+        self.server.receive(params, (self.certificate.as_deref(), self.introduced.get())).await
+    }
+
+    async fn challenge(
+        self: Rc<Self>,
+        _: schema::ChallengeParams,
+        mut results: schema::ChallengeResults,
+    ) -> Result<(), capnp::Error> {
+        results.get().set_challenge(&self.challenge);
+        Ok(())
+    }
+
+    async fn introduce(
+        self: Rc<Self>,
+        params: schema::IntroduceParams,
+        _: schema::IntroduceResults,
+    ) -> Result<(), capnp::Error> {
+        let (server, params) = (&self.server, params.get()?);
+        let (from, proof) = (NodeId(params.get_from()), <[u8; 64]>::try_from(params.get_proof()?));
+        let is_proven =
+            server.peers.borrow().keys().zip(proof.ok()).is_some_and(|(keys, proof)| {
+                keys.is_introduced((from, server.own), &self.challenge, &proof.into())
+            });
+        if !is_proven {
+            let why = format!("the sender lacks the key of node {from}, or has other public keys");
+            return Err(server.refuse(from, why));
+        }
+        self.introduced.set(Some(from));
+        Ok(())
     }
 }

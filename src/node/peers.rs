@@ -31,6 +31,7 @@ use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
 use kvraft_engine::config::{Address, PeerUrls};
 use kvraft_engine::link::{Counters, Link, Policy};
 use kvraft_engine::replica::PeerMessage;
+use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::peers";
 
@@ -95,6 +96,7 @@ pub struct Peers<C: WireFormat> {
     delay: Duration,
     local_only: bool,
     tls: Option<Credentials>,
+    keys: Option<Rc<Ed25519>>,
 }
 
 impl<C: WireFormat> Peers<C> {
@@ -121,6 +123,7 @@ impl<C: WireFormat> Peers<C> {
             delay,
             local_only: false,
             tls: None,
+            keys: None,
         }
     }
 
@@ -137,6 +140,15 @@ impl<C: WireFormat> Peers<C> {
     /// Connects to TCP addresses with TLS if there are credentials.
     pub fn with_tls(self, tls: Option<Credentials>) -> Peers<C> {
         Peers { tls, ..self }
+    }
+
+    /// Begins each connection with a signed introduction if there are keys.
+    pub fn with_keys(self, keys: Option<Rc<Ed25519>>) -> Peers<C> {
+        Peers { keys, ..self }
+    }
+
+    pub(crate) fn keys(&self) -> Option<Rc<Ed25519>> {
+        self.keys.clone()
     }
 
     /// Checks that the holder of a verified certificate may speak as node `from`.
@@ -202,6 +214,7 @@ impl<C: WireFormat> Peers<C> {
             urls: urls.clone(),
             local_only: self.local_only,
             tls: self.tls.clone(),
+            keys: self.keys.clone(),
         };
         let task = tokio::task::spawn_local(sender.run()).abort_handle();
         let mut faults = Link::new(Random::from_seed(self.random.bits()));

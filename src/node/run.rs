@@ -1,6 +1,7 @@
 //! Lifetime of a node, from its configuration to its exit.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -36,11 +37,12 @@ use kvraft_api::observe::trace;
 use kvraft_api::observe::{MetricsToken, Registry, VERSION};
 use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::Random;
-use kvraft_consensus::{Config, Lease};
+use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_engine::config::NodeConfig;
 use kvraft_engine::kv::Announcement;
 use kvraft_engine::replica::{Options, Replica};
 use kvraft_engine::storage::{FileDisk, LogOptions};
+use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::run";
 
@@ -49,6 +51,9 @@ const MAX_REQUESTS: usize = 32_768;
 
 /// Minimum number of messages of maximum size whose entries fit in one segment of the log.
 const MESSAGES_PER_SEGMENT: usize = 4;
+
+/// Interval between two calls of [`CoreParts::inspect`].
+const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
 #[cfg(feature = "otel")]
@@ -115,17 +120,43 @@ fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
     Ok(context)
 }
 
+/// Creates the signer of a node that tells the given lies, which are usually none.
+type SignerFactory<C> = Box<dyn Fn(&Config, &BTreeSet<Lie>) -> Option<Box<dyn Signer<C>>>>;
+
+/// Function that looks at the core at regular intervals.
+type Inspector<C> = Box<dyn FnMut(&C)>;
+
+/// Parts of a node that depend on its core.
+pub(super) struct CoreParts<C> {
+    /// Keys with which peers prove who they are, if they may lie.
+    pub keys: Option<Rc<Ed25519>>,
+    pub signer: SignerFactory<C>,
+    pub inspect: Option<Inspector<C>>,
+}
+
+async fn inspect_core<C: WireFormat>(view: Rc<NodeView<C, FileDisk>>, mut inspect: Inspector<C>) {
+    loop {
+        if view.replica.borrow().position().is_some() {
+            inspect(view.replica.borrow().core());
+        }
+        tokio::time::sleep(INSPECTION_INTERVAL).await;
+    }
+}
+
 /// Runs a node with the core `C` until it stops.
 pub(super) async fn run_node<C: WireFormat>(
     config: NodeConfig,
     context: LogContext,
+    mut parts: CoreParts<C>,
 ) -> Result<(), NodeError> {
+    let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
     let disk_waker = DiskWaker::new(inbox.bell().clone());
-    let (node, throttle) = (open(config, inbox, &disk_waker)?, log_throttle());
+    let (node, throttle) = (open(config, parts, inbox, &disk_waker)?, log_throttle());
     let (_servers, http) = serve(&node).await?;
     let _faults = spawn(node.faults.clone().run());
     let _monitor = node.security.credentials.clone().map(|it| spawn(it.monitor()));
+    let _inspection = inspect.map(|it| spawn(inspect_core(node.view.clone(), it)));
     let _hub = spawn(node.hub.clone().run());
     let _audit = spawn(node.audit.clone().run());
     let _signals = spawn(handle_signals(node.stop.clone())?);
@@ -159,6 +190,7 @@ pub(super) async fn run_node<C: WireFormat>(
 /// Recovers the replica from the disk and creates the other components.
 fn open<C: WireFormat>(
     config: NodeConfig,
+    CoreParts { keys, signer, .. }: CoreParts<C>,
     inbox: Rc<Inbox<C>>,
     disk_waker: &DiskWaker,
 ) -> Result<NodeParts<C, FileDisk>, NodeError> {
@@ -179,6 +211,7 @@ fn open<C: WireFormat>(
     #[cfg(feature = "museum")]
     let options =
         options.with_bugs(super::known_bug::from_environment().map_err(NodeError::Museum)?);
+    let consensus = options.consensus.clone();
     let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
     if let Some(tear) = &report.tear {
@@ -218,11 +251,14 @@ fn open<C: WireFormat>(
     let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
         .with_delay(delay)
         .with_own_address(&config.peer)
-        .with_tls(security.outgoing());
+        .with_tls(security.outgoing())
+        .with_keys(keys);
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
+    let signing = replica.clone();
+    faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
     Ok(NodeParts {

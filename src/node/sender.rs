@@ -41,6 +41,7 @@ use kvraft_api::tls::{Credentials, until_rejected};
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::PeerUrls;
 use kvraft_schema::peer_capnp::peer as schema;
+use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::sender";
 
@@ -143,6 +144,8 @@ pub struct PeerSender<C: WireFormat> {
     pub local_only: bool,
     /// Credentials for TLS on TCP connections.
     pub tls: Option<Credentials>,
+    /// Keys with which this node introduces itself, if nodes may lie.
+    pub keys: Option<Rc<Ed25519>>,
 }
 
 impl<C: WireFormat> PeerSender<C> {
@@ -205,6 +208,14 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Sends messages until the connection ends. Returns the reason for the end.
     async fn run(mut self, connection: &mut Connection) -> String {
+        tokio::select! {
+            introduced = tokio::time::timeout(DELIVER_TIMEOUT, self.introduce()) => match introduced {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => return error.to_string(),
+                Err(_) => return format!("no answer to the introduction in {DELIVER_TIMEOUT:?}"),
+            },
+            why = connection.closed() => return why,
+        }
         let link = &self.sender.link;
         let mut in_flight = FuturesUnordered::from_iter([self.deliver(OutgoingBatch::default())]);
         loop {
@@ -230,6 +241,19 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
                 why = connection.closed() => return why,
             }
         }
+    }
+
+    /// Proves to the peer who this node is, if it has keys.
+    async fn introduce(&self) -> Result<(), capnp::Error> {
+        let PeerSender { from, to, keys: Some(keys), .. } = self.sender else { return Ok(()) };
+        let answer = self.client.challenge_request().send().promise.await?;
+        let challenge = answer.get()?.get_challenge()?.try_into().ok();
+        let proof = challenge.and_then(|challenge| keys.introduce(*to, challenge));
+        let proof = proof.ok_or(capnp::Error::failed("the challenge is malformed".to_owned()))?;
+        let mut request = self.client.introduce_request();
+        request.get().set_from(from.0);
+        request.get().set_proof(proof.0.as_flattened());
+        request.send().promise.await.map(drop)
     }
 
     /// Returns the next batch if messages wait and the window allows it.

@@ -126,6 +126,8 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),
         metrics: metrics.clone(),
+        is_byzantine: node.config.consensus.is_byzantine(),
+        faults: Some(node.faults.clone()),
     });
     let operators =
         bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;

@@ -10,8 +10,8 @@ use kvraft_api::control::{LinkTraffic, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_api::observe::VERSION;
 use kvraft_api::rpc::client_messages::Hello;
 use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_consensus::GroupCommit;
 use kvraft_consensus::types::Instant;
+use kvraft_consensus::{FaultModel, GroupCommit};
 use kvraft_engine::config::NodeConfig;
 use kvraft_engine::kv::{Answer, Query};
 use kvraft_engine::replica::{Replica, ReplicaStatus};
@@ -68,6 +68,24 @@ pub(crate) fn check_readiness(
     Ok(())
 }
 
+/// Same as [`check_readiness`] for a cluster without a leader, where a quorum takes its place.
+fn check_readiness_among_peers(
+    status: &ReplicaStatus,
+    commit: Option<GroupCommit>,
+    now: Instant,
+    heartbeat: Duration,
+) -> Result<(), String> {
+    let is_heard = |heard| now.since(heard) <= heartbeat * MAX_SILENT_HEARTBEATS;
+    match commit {
+        _ if status.repair.is_some() => check_readiness(status, commit, now, heartbeat),
+        Some(known) if known.heard.is_some_and(is_heard) => match known.is_of_this_term {
+            true => check_readiness(status, commit, now, heartbeat),
+            false => Err("other nodes have committed blocks that this node lacks".to_owned()),
+        },
+        _ => Err("this node does not hear from a quorum".to_owned()),
+    }
+}
+
 impl<C: WireFormat, D: Disk> NodeView<C, D> {
     /// Returns the status of the replica.
     pub fn status(&self) -> ReplicaStatus {
@@ -78,7 +96,11 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
     pub fn readiness(&self, status: &ReplicaStatus) -> Result<(), String> {
         let heartbeat = Duration::from_millis(self.config.heartbeat_millis);
         let commit = self.replica.borrow().group_commit();
-        check_readiness(status, commit, self.clock.now(), heartbeat)
+        let check = match C::FAULT_MODEL {
+            FaultModel::Crash => check_readiness,
+            FaultModel::Byzantine => check_readiness_among_peers,
+        };
+        check(status, commit, self.clock.now(), heartbeat)
     }
 
     /// Answers a valid query from the local state. Returns `None` if there is no state, and

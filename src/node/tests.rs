@@ -109,6 +109,7 @@ fn a_peer_that_never_reads_costs_no_more_than_the_bound() {
             urls: fixture.address.clone().into(),
             local_only: true,
             tls: None,
+            keys: None,
         };
         tokio::task::spawn_local(sender.run());
         let deaf = fixture.listener.accept().await.unwrap();
@@ -149,6 +150,7 @@ fn queued_messages_are_delivered_in_order() {
             urls: fixture.address.clone().into(),
             local_only: true,
             tls: None,
+            keys: None,
         };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());
@@ -172,6 +174,7 @@ fn a_connection_begins_with_an_empty_batch() {
             urls,
             local_only: true,
             tls: None,
+            keys: None,
         };
         tokio::task::spawn_local(sender.run());
         let peer = Rc::new(Peer::default());

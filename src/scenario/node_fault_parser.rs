@@ -3,6 +3,7 @@
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
+use kvraft_consensus::Lie;
 use kvraft_engine::chaos::{ClockFault, FaultSpec, NodeFault};
 use kvraft_engine::storage::DiskFaultPolicy;
 use kvraft_text::units::{
@@ -10,8 +11,18 @@ use kvraft_text::units::{
 };
 
 /// First words of these faults.
-pub const VERBS: &[&str] =
-    &["pause", "kill", "terminate", "crash-loop", "slow-cpu", "memory", "clock", "disk", "corrupt"];
+pub const VERBS: &[&str] = &[
+    "pause",
+    "kill",
+    "terminate",
+    "crash-loop",
+    "slow-cpu",
+    "memory",
+    "clock",
+    "disk",
+    "corrupt",
+    "liar",
+];
 
 /// Parses the rest of a fault after its first word.
 pub fn parse(
@@ -51,6 +62,7 @@ pub fn parse(
             let segment = segment.map(|word| word.parse(parse_whole)).transpose()?;
             NodeFault::Corrupt { segment }
         }
+        "liar" => NodeFault::liar(Lie::ALL.into_iter().filter(|it| line.flag(it.flag())).collect()),
         "clock" => NodeFault::Clock(clock(kind, &mut line)?),
         _ => NodeFault::Disk(disk(kind, &mut line)?),
     };

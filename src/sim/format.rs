@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::SimulatedCore;
 use super::properties::with_term_and_vote;
+use kvraft_consensus::SignedCommand;
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Configuration, Entry, MessageSummary, Payload, Persist, TermAndVote};
 use kvraft_engine::kv::auth::{Caller, Envelope, Receipt};
@@ -45,6 +46,7 @@ fn text(bytes: &[u8]) -> String {
 
 /// Describes the operation of a command.
 pub fn command(bytes: &[u8]) -> String {
+    let bytes = SignedCommand::strip(bytes);
     match Envelope::open(bytes) {
         Envelope { caller: Caller::Anonymous, .. } => {}
         Envelope { caller, operation, command: bytes } => {

@@ -66,8 +66,9 @@ use std::time::Duration;
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::Finding;
 
-pub use core_choice::{Algorithm, run_schedule};
+pub use core_choice::{Simulate, run_schedule};
 pub use coverage::{Coverage, CoverageEvent};
+pub use kvraft_consensus::Algorithm;
 pub use properties::{PropertyViolation, Rule};
 pub use schedule::{RunSettings, Schedule};
 pub use shrink::shrink;

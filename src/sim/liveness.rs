@@ -56,6 +56,11 @@ impl<C: SimulatedCore> Simulation<C> {
         self.run_until("every damaged log is repaired", |simulation| {
             simulation.nodes.iter().all(|node| !node.repairing)
         })?;
+        // A node that has lost its votes counts towards `f`, which the liars have used up.
+        let is_lost = |node: &Node<C>| node.retired && !self.properties.liars.contains(&node.id);
+        if !self.properties.liars.is_empty() && self.nodes.iter().any(is_lost) {
+            return Ok(());
+        }
         let down = self.minority();
         let ids: Vec<_> =
             down.iter().map(|node_index| self.nodes[*node_index].id.to_string()).collect();

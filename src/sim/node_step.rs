@@ -24,7 +24,11 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         }
         let id = node.id;
-        let report = match node.open_with(now, setting, self.script.as_ref()) {
+        let opened = node.open_with(now, setting, self.script.as_ref());
+        if let Some(replica) = &mut node.replica {
+            replica.set_signer(C::signer(&self.schedule, id));
+        }
+        let report = match opened {
             Ok(report) if node.repairing && node.damaged => {
                 let count = report.damaged.len();
                 self.story.record(now, || {
@@ -57,9 +61,6 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             Err(error) => return Err(unsound(format!("node {id} does not start: {error}"))),
         };
-        if let (Some(replica), Some(signer)) = (&mut node.replica, C::signer(&self.schedule, id)) {
-            replica.set_signer(signer);
-        }
         // Any other damage was outside the log entries and had no effect.
         node.damaged = false;
         let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
@@ -135,6 +136,10 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(false);
         }
         node.asked.insert(ticket);
+        let request = match request {
+            Request::Write { command } => Request::Write { command: C::sign_as_client(command) },
+            other => other,
+        };
         let event = Event::Client { ticket, request, timeout, trace: None };
         if node.paused > 0 {
             node.keep(event);

@@ -21,7 +21,7 @@
 use std::time::Duration;
 
 use super::schedule::Schedule;
-use super::{Algorithm, Report};
+use super::{Algorithm, Report, Simulate};
 use kvraft_consensus::types::Instant;
 
 /// Maximum number of runs spent on one failure.

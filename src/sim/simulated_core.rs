@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use bytes::Bytes;
+
 use super::Schedule;
 use super::bug_search::BugSearch;
 use super::coverage::CoverageEvent;
@@ -31,6 +33,11 @@ pub trait SimulatedCore: Consensus {
     /// Returns the holder of a node's keys, if the core signs its messages.
     fn signer(_schedule: &Schedule, _id: NodeId) -> Option<Box<dyn Signer<Self>>> {
         None
+    }
+
+    /// Returns a command as a client of this core sends it.
+    fn sign_as_client(command: Bytes) -> Bytes {
+        command
     }
 
     /// Changes the entries of a write into those that the state machine will get.

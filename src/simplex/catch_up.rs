@@ -28,6 +28,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvraft_consensus::GroupCommit;
 use kvraft_consensus::known_bugs::ByzantineBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
@@ -44,7 +45,10 @@ const HEARTBEATS_PER_TURN: u32 = 20;
 /// Limit of the doublings of the time that a peer has for its answer.
 const MAX_DOUBLINGS: usize = 6;
 
-/// Progress that a node claims. Peers use it only to choose what they send.
+/// Number of views by which a node may lag and still count as caught up.
+const MAX_READY_LAG: u64 = 16;
+
+/// Progress that a node claims. No vote depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Progress {
     pub view: View,
@@ -69,6 +73,8 @@ pub(crate) struct CatchUp {
     timeouts: usize,
     /// Index after the last block that each peer has sent.
     next: BTreeMap<NodeId, LogIndex>,
+    /// Time of each peer's last report, and the finalized view in it.
+    reports: BTreeMap<NodeId, (Instant, View)>,
     /// Newest finalized view that a peer has claimed. Only a known bug sets it.
     announced: View,
 }
@@ -89,8 +95,25 @@ impl Simplex {
         }));
     }
 
+    /// Compares this node with the reports of its peers, for a health check. Returns `None` until
+    /// it has heard from a quorum. The claims of `f` peers are ignored, because they may be lies.
+    pub(crate) fn standing(&self) -> Option<GroupCommit> {
+        let (mut times, mut views): (Vec<_>, Vec<_>) =
+            self.catch_up.reports.values().copied().unzip();
+        times.sort_unstable();
+        views.sort_unstable();
+        let heard = *times.iter().nth_back(self.voters.quorum().checked_sub(2)?)?;
+        let finalized = views.iter().nth_back(self.voters.count() - self.voters.quorum())?;
+        Some(GroupCommit {
+            index: self.chain.committed_index,
+            is_of_this_term: finalized.0 <= self.chain.committed_view.0 + MAX_READY_LAG,
+            heard: Some(heard),
+        })
+    }
+
     /// Sends a peer the certificates that it lacks.
-    pub(crate) fn receive_progress(&mut self, from: NodeId, progress: Progress) {
+    pub(crate) fn receive_progress(&mut self, now: Instant, from: NodeId, progress: Progress) {
+        self.catch_up.reports.insert(from, (now, progress.finalized));
         if self.has_bug(ByzantineBug::AnnouncedHeightBelieved) {
             self.catch_up.announced = self.catch_up.announced.max(progress.finalized);
         }

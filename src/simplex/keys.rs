@@ -21,14 +21,18 @@
 //! - The cache remembers a failure too (`bad-proof-hides-good`). The liar sends a forged
 //!   certificate first, and the node then refuses the real one.
 
+mod client_key;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use ed25519_zebra::{SigningKey, VerificationKey};
+use kvraft_consensus::SignedCommand;
 use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_consensus::types::{ClusterId, NodeId};
 
 use crate::{Digest, Evidence, Message, Signature, Statement, Vote};
+pub use client_key::ClientKey;
 
 /// Number of valid votes that a keyring remembers.
 const REMEMBERED: usize = 1024;
@@ -41,6 +45,8 @@ pub trait Scheme {
     fn verify(&self, signer: NodeId, bytes: &[u8], signature: &Signature) -> bool;
     /// Returns the digest that separates the signatures of this cluster from all others.
     fn domain(&self) -> Digest;
+    /// Returns true if the signatures of all these commands are valid.
+    fn verify_commands(&self, commands: &[SignedCommand<'_>]) -> bool;
 }
 
 /// Reason why keys cannot be used.
@@ -99,6 +105,32 @@ impl Ed25519 {
         }
         Ok(Ed25519 { secret: Some(SigningKey::from(secret)), ..self })
     }
+
+    /// Returns the nodes that have a key.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.public.keys().copied()
+    }
+
+    /// Proves to node `to`, which has sent `challenge`, that a connection comes from this node.
+    pub fn introduce(&self, to: NodeId, challenge: &[u8; 32]) -> Option<Signature> {
+        self.sign(&self.introduction(to, challenge))
+    }
+
+    /// Returns true if `proof` is the answer of node `from` to the `challenge` of node `to`.
+    pub fn is_introduced(
+        &self,
+        (from, to): (NodeId, NodeId),
+        challenge: &[u8; 32],
+        proof: &Signature,
+    ) -> bool {
+        self.verify(from, &self.introduction(to, challenge), proof)
+    }
+
+    /// The bytes name the receiver. Otherwise a liar could pass another node's challenge to a peer
+    /// that connects to it, and pose as that peer.
+    fn introduction(&self, to: NodeId, challenge: &[u8; 32]) -> Vec<u8> {
+        [&b"kvraft peer"[..], &self.domain.0, &to.0.to_le_bytes(), challenge].concat()
+    }
 }
 
 impl Scheme for Ed25519 {
@@ -114,6 +146,10 @@ impl Scheme for Ed25519 {
 
     fn domain(&self) -> Digest {
         self.domain
+    }
+
+    fn verify_commands(&self, commands: &[SignedCommand<'_>]) -> bool {
+        client_key::verify_all(commands)
     }
 }
 
@@ -159,6 +195,10 @@ impl<S: Scheme> Keyring<S> {
     pub fn new(id: NodeId, scheme: S, bugs: EnabledBug) -> Keyring<S> {
         let (valid, order, invalid) = Default::default();
         Keyring { id, scheme, valid, order, bugs, invalid }
+    }
+
+    pub(crate) fn scheme(&self) -> &S {
+        &self.scheme
     }
 
     /// Signs a statement; returns `None` if this node has no secret key.

@@ -10,8 +10,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_consensus::{CommandCheck, Config, Signer};
+use kvraft_consensus::{CommandCheck, Config, Entry, Lie, Payload, Signer};
 
 use crate::block::Header;
 use crate::keys::{Keyring, Scheme};
@@ -21,57 +22,6 @@ use crate::{
 
 /// Number of views by which a liar overstates its progress.
 const FEIGNED_LEAD: u64 = 1_000_000;
-
-/// Way of lying.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Lie {
-    /// Proposes different blocks to different nodes, and votes for each.
-    Equivocate,
-    /// Sends its votes and certificates to only some nodes, chosen anew in each view.
-    VoteSelectively,
-    /// Votes like an honest node, but never proposes.
-    ProposeNothing,
-    /// Sends everything just before the timeout.
-    AnswerLate,
-    /// Signs both `Finalize` and `Nullify` in a view, as a node does that forgets its votes.
-    ForgetVotes,
-    /// Sends certificates and evidence with forged signatures, and blocks that skip a view
-    /// without its nullification.
-    ForgeProofs,
-    /// Overstates its progress, and answers nodes that catch up with altered blocks and snapshots.
-    ForgeHistory,
-}
-
-impl Lie {
-    pub const ALL: [Lie; 7] = [
-        Lie::Equivocate,
-        Lie::VoteSelectively,
-        Lie::ProposeNothing,
-        Lie::AnswerLate,
-        Lie::ForgetVotes,
-        Lie::ForgeProofs,
-        Lie::ForgeHistory,
-    ];
-
-    /// Returns its short name.
-    pub fn slug(self) -> &'static str {
-        match self {
-            Lie::Equivocate => "equivocate",
-            Lie::VoteSelectively => "vote-selectively",
-            Lie::ProposeNothing => "propose-nothing",
-            Lie::AnswerLate => "answer-late",
-            Lie::ForgetVotes => "forget-votes",
-            Lie::ForgeProofs => "forge-proofs",
-            Lie::ForgeHistory => "forge-history",
-        }
-    }
-
-    /// Draws one lie, and each of the others with a probability of 30 %.
-    pub fn draw(random: &mut Random) -> BTreeSet<Lie> {
-        let first = Lie::ALL[random.below(Lie::ALL.len() as u64) as usize];
-        Lie::ALL.into_iter().filter(|_| random.chance(0.3)).chain([first]).collect()
-    }
-}
 
 /// Filter for the messages of one node. See the [module](self).
 #[derive(Clone, Debug)]
@@ -215,6 +165,15 @@ impl<S: Scheme> Signer<Simplex> for Liar<S> {
     ) -> Result<bool, String> {
         self.observe(message);
         self.keys.verify(core, message, check)
+    }
+
+    fn find_forged(&self, core: &Simplex, commands: &[&Bytes]) -> Vec<usize> {
+        self.keys.find_forged(core, commands)
+    }
+
+    fn repair_entry(&self, entry: Entry) -> Entry {
+        let forged = Entry { payload: Payload::Command("forged".into()), ..entry };
+        if self.lies.contains(&Lie::ForgeHistory) { forged } else { entry }
     }
 
     fn delay(&self) -> Duration {

@@ -68,6 +68,10 @@ impl Request {
         Digest::of("read", [&nonce.0[..]])
     }
 
+    pub(crate) fn command(&self) -> Option<&Bytes> {
+        if let Request::Command(command) = self { Some(command) } else { None }
+    }
+
     fn id(&self) -> Digest {
         match self {
             Request::Command(command) => Request::command_id(command),
@@ -77,7 +81,7 @@ impl Request {
 
     /// Returns the size that counts towards limits.
     pub fn size(&self) -> usize {
-        Entry::OVERHEAD + if let Request::Command(command) = self { command.len() } else { 0 }
+        Entry::OVERHEAD + self.command().map_or(0, Bytes::len)
     }
 }
 
@@ -119,6 +123,12 @@ struct Waiting {
 impl Pool {
     pub fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// Returns true if the command waits here or was committed recently. It has then been checked.
+    pub fn knows(&self, command: &[u8]) -> bool {
+        let id = Request::command_id(command);
+        self.waiting.contains_key(&id) || self.committed.contains_key(&id)
     }
 
     pub fn bytes_from(&self, source: NodeId) -> usize {

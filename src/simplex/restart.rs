@@ -142,7 +142,10 @@ impl Simplex {
         let configuration = saved.configurations.last().map_or(&snapshot.configuration, |it| &it.1);
         let first_block = term_runs.iter().find(|(_, view)| *view > GENESIS);
         let genesis = (GENESIS, first_block.map_or(*last_index, |(index, _)| index.previous()));
-        let (view, index) = genesis.max((snapshot.term, snapshot.index)).max(hard_state.committed);
+        // The repair of a damaged log may have removed committed blocks. They are fetched again.
+        let committed = Some(hard_state.committed).filter(|(_, index)| index <= last_index);
+        let (view, index) =
+            genesis.max((snapshot.term, snapshot.index)).max(committed.unwrap_or_default());
         let last = (term_runs.last().map_or(view, |(_, view)| *view).max(view), *last_index);
         let mut certificates = Certificates::default();
         hard_state.certificates.iter().for_each(|it| certificates.insert(it.clone()));

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvraft_consensus::known_bugs::ByzantineBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, WriteId};
 use kvraft_consensus::{
-    Checkpoint, Config, Configuration, Consensus, Effect, FaultModel, Input, MessageSummary,
-    Persist, PersistedState, Refusal, Role, Status, TermAndVote,
+    Checkpoint, Config, Configuration, Consensus, Effect, FaultModel, GroupCommit, Input,
+    MessageSummary, Persist, PersistedState, Refusal, Role, Status, TermAndVote,
 };
 use serde::{Deserialize, Serialize};
 
@@ -136,6 +136,10 @@ impl Consensus for Simplex {
         TermAndVote { term: hard_state.view.max(GENESIS.next()), voted_for: None }
     }
 
+    fn committed_in(hard_state: &HardState) -> (View, LogIndex) {
+        hard_state.committed
+    }
+
     fn next_deadline(&self) -> Option<Instant> {
         let deadlines =
             [self.proposal_deadline(), self.nullify_deadline(), self.catch_up.deadline()];
@@ -181,6 +185,10 @@ impl Consensus for Simplex {
             elections_started: 0,
             elections_won: 0,
         }
+    }
+
+    fn group_commit(&self) -> Option<GroupCommit> {
+        self.standing()
     }
 
     fn checkpoint(&self) -> Checkpoint {
@@ -244,7 +252,7 @@ impl Simplex {
             Message::Vote(vote) if from == self.id() => self.publish(vote),
             Message::Vote(vote) => self.count(vote),
             Message::Certificate(certificate) => self.learn(&certificate),
-            Message::Progress(progress) => self.receive_progress(from, progress),
+            Message::Progress(progress) => self.receive_progress(now, from, progress),
             Message::Fetch { from: index, view } => self.serve(from, index, view),
             Message::Blocks { blocks, notarization } => {
                 self.receive_blocks(from, &blocks, &notarization);

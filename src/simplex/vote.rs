@@ -101,6 +101,12 @@ impl fmt::Display for Statement {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Signature(pub [[u8; 32]; 2]);
 
+impl From<[u8; 64]> for Signature {
+    fn from(bytes: [u8; 64]) -> Signature {
+        Signature([0, 32].map(|half| std::array::from_fn(|at| bytes[half + at])))
+    }
+}
+
 impl fmt::Debug for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Digest(self.0[0]).fmt(f)

@@ -165,6 +165,7 @@ impl Supervisor {
         let id = FaultId(chaos.last.0 + 1);
         let model = self.config.fault_model();
         let fault = injection.start(id, &view, model, unix_millis())?;
+        let danger = self.check_lies(&fault, &chaos.faults, yes)?;
         let before = cut(&chaos.faults);
         let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([&fault])).collect();
         let remaining: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
@@ -173,7 +174,7 @@ impl Supervisor {
         if loses && self.config.protected && !yes {
             return Err(protected());
         }
-        let warning = if loses { NO_QUORUM.to_owned() } else { String::new() };
+        let warning = if loses { NO_QUORUM.to_owned() } else { danger.unwrap_or_default() };
         chaos.last = id;
         chaos.version += 1;
         chaos.faults.push(fault.clone());

@@ -24,7 +24,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant as TokioInstant;
 
 use super::chaos::EndedFault;
-use super::events::{EventLog, KINDS};
+use super::events::{EventLog, KINDS, LIAR_CONVICTED};
 use super::lifecycle::{Lifecycle, LifecycleAction};
 use super::metrics::Metrics;
 use super::monitoring::{Sidecar, SidecarRuntime};
@@ -218,7 +218,7 @@ impl Supervisor {
     }
 
     fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(KINDS.contains(&kind), "{kind} is not a known event kind");
+        debug_assert!(KINDS.contains(&kind) || kind == LIAR_CONVICTED, "unknown event kind {kind}");
         tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
         self.inner.borrow_mut().events.record(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);
@@ -319,6 +319,9 @@ impl Supervisor {
     /// latest term. Reports of other nodes do not count: followers name a killed leader until they
     /// elect the next one, and by then it may be running again as a follower.
     pub(super) fn update_leader(&self) {
+        if self.config.consensus.is_byzantine() {
+            return self.update_proposer();
+        }
         let (before, after, term) = {
             let mut inner = self.inner.borrow_mut();
             let answers = |node: &&SupervisedNode| {

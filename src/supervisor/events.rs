@@ -30,7 +30,10 @@ const FILE_BYTES: u64 = 1 << 20;
 /// Maximum size of an event's detail, which may contain a node's output.
 const DETAIL_BYTES: usize = 2048;
 
-/// All kinds of events.
+/// Kind of the event that names a node which has provably lied.
+pub const LIAR_CONVICTED: &str = "liar-convicted";
+
+/// All kinds of events that a cluster with Raft can have.
 pub const KINDS: [&str; 37] = [
     "alert-fires",
     "alert-over",

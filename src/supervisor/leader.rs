@@ -231,6 +231,7 @@ impl Supervisor {
         to: Option<NodeId>,
         timeout: Duration,
     ) -> Result<LeaderTransfer, GoalError> {
+        self.refuse_if_byzantine("leadership transfers: its nodes propose in turn")?;
         let deadline = TokioInstant::now() + timeout;
         let first = self.wait_for_leader(deadline).await?;
         self.check_transfer_target(to, &first)?;

@@ -25,6 +25,7 @@
 
 pub mod backup;
 mod bit_flip;
+mod byzantine;
 pub mod certificates;
 mod chaos;
 pub mod console;

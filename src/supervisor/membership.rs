@@ -81,6 +81,7 @@ impl Supervisor {
         &self,
         deadline: TokioInstant,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
+        self.refuse_if_byzantine("changes of the members")?;
         let turn = tokio::time::timeout_at(deadline, self.membership.lock()).await;
         turn.map_err(|_| GoalError::Refused("another membership change is in progress".into()))
     }

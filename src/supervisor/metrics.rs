@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::events::KINDS;
+use super::events::{KINDS, LIAR_CONVICTED};
 use super::lifecycle::StartReason;
 use kvraft_api::control::{ClusterStatus, State, VerdictReport};
 use kvraft_api::observe::{MetricError, Registry};
 use kvraft_checker::judge::Property;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, HIDDEN, LINK_KINDS, NODE_KINDS};
+use kvraft_engine::chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 
 /// Possible verdicts of a trial.
 pub(super) const VERDICTS: [&str; 3] = ["valid", "violation", "unknown"];
@@ -27,6 +27,7 @@ pub struct Metrics {
     events: IntCounterVec,
     leader_changes: IntCounter,
     node_state: IntGaugeVec,
+    convicted: IntGaugeVec,
     nodes: IntGauge,
     ready: IntGauge,
     injections: IntCounterVec,
@@ -58,6 +59,11 @@ impl Metrics {
                 "kvraft_supervisor_node_state",
                 "1 for the state that the node is in, 0 for the others.",
                 &["node", "state"],
+            )?,
+            convicted: registry.gauges(
+                "kvraft_supervisor_node_convicted",
+                "1 if the supervisor holds evidence that the node has lied.",
+                &["node"],
             )?,
             nodes: registry.gauge("kvraft_supervisor_nodes", "Nodes of the cluster.")?,
             ready: registry.gauge(
@@ -95,13 +101,15 @@ impl Metrics {
     }
 
     fn initialise_series(&self) {
-        KINDS.iter().for_each(|kind| drop(self.events.with_label_values(&[kind])));
+        for kind in KINDS.iter().chain(&[LIAR_CONVICTED]) {
+            self.events.with_label_values(&[kind]);
+        }
         VERDICTS.iter().for_each(|verdict| drop(self.trials.with_label_values(&[verdict])));
         let properties = Property::ALL.iter().map(|property| property.name());
         for property in properties.chain([EXPECTATION]) {
             self.violations.with_label_values(&[property]);
         }
-        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[HIDDEN]) {
+        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[LIAR, HIDDEN]) {
             self.injections.with_label_values(&[kind]);
         }
     }
@@ -144,8 +152,11 @@ impl Metrics {
         self.node_state.reset();
         self.nodes.set(status.nodes.len() as i64);
         self.ready.set(i64::from(status.ready));
+        self.convicted.reset();
+        let convicted = status.convicted();
         for node in &status.nodes {
             let id = node.node.to_string();
+            self.convicted.with_label_values(&[&id]).set(convicted.contains(&node.node).into());
             for state in State::ALL {
                 let gauge = self.node_state.with_label_values(&[id.as_str(), state.as_str()]);
                 gauge.set(i64::from(node.state == *state));
@@ -168,14 +179,15 @@ impl Metrics {
             .collect();
         let (ids, links): (Vec<&str>, Vec<&str>) =
             (ids.iter().map(String::as_str).collect(), links.iter().map(String::as_str).collect());
-        for (kinds, targets) in [(&NODE_KINDS[..], ids), (&LINK_KINDS[..], links)] {
+        let node_kinds = [&NODE_KINDS[..], &[LIAR]].concat();
+        for (kinds, targets) in [(&node_kinds[..], ids), (&LINK_KINDS[..], links)] {
             for (kind, target) in
                 kinds.iter().flat_map(|kind| targets.iter().map(move |target| (kind, target)))
             {
                 self.fault_active.with_label_values(&[kind, target]).set(0);
             }
         }
-        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[HIDDEN]) {
+        for kind in LINK_KINDS.iter().chain(&NODE_KINDS).chain(&[LIAR, HIDDEN]) {
             let of_kind = faults.iter().filter(|fault| fault.kinds().contains(kind)).count();
             self.faults.with_label_values(&[kind]).set(of_kind as i64);
         }

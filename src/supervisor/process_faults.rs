@@ -133,7 +133,10 @@ impl Supervisor {
                 None => Err(self.no_process_message(id)),
                 Some(process) => self.apply_memory_limit(id, &process),
             },
-            NodeFault::CrashLoop { .. } | NodeFault::Clock(_) | NodeFault::Disk(_) => Ok(()),
+            NodeFault::CrashLoop { .. }
+            | NodeFault::Liar { .. }
+            | NodeFault::Clock(_)
+            | NodeFault::Disk(_) => Ok(()),
         }
     }
 

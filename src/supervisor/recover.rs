@@ -138,6 +138,10 @@ pub fn plan(
 ) -> Result<Recovery, RecoverError> {
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
+    if config.consensus.is_byzantine() {
+        let why = "recovery from some nodes: export the keys, and import them into a new cluster";
+        return refused(kvraft_engine::replica::byzantine::unsupported(why));
+    }
     let lock = lock(directory).map_err(|error| match error {
         SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
         other => RecoverError::Daemon(other),

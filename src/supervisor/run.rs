@@ -31,6 +31,7 @@ use std::time::Duration;
 use fs2::FileExt;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::byzantine;
 use super::certificates;
 use super::console::{Console, Token, TokenError};
 use super::daemon::{Phase, Supervisor};
@@ -190,6 +191,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     tasks.spawn_local(supervisor.clone().run_timers());
     tasks.spawn_local(supervisor.clone().persist_state());
     tasks.spawn_local(supervisor.clone().expire_faults());
+    tasks.spawn_local(supervisor.clone().collect_evidence());
     tasks.spawn_local(supervisor.clone().maintain_targets());
     tasks.spawn_local(supervisor.clone().poll_alerts());
     tasks.spawn_local(supervisor.clone().sample_throughput());
@@ -358,6 +360,7 @@ fn prepare(
         }
         state.write_node_config(config, directory, id)?;
     }
+    byzantine::provide_keys(directory, config, state).map_err(failed("provide the nodes' keys"))?;
     startup_events.push(("supervisor-started", format!("pid {}", std::process::id())));
     Ok(startup_events)
 }

@@ -420,6 +420,7 @@ impl StateFile {
             cluster_name: config.name.to_string(),
             cluster: config.id,
             node,
+            consensus: config.consensus,
             directory: node_directory.path().to_owned(),
             peer: record.peer.clone(),
             client: record.client.clone(),

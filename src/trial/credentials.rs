@@ -10,7 +10,7 @@ use kvraft_api::client::{ClientError, Consistency, Range};
 use kvraft_api::control::ClusterStatus;
 use kvraft_api::etcd_client::{Client, Options};
 use kvraft_api::tls::{Credentials, cluster_credentials};
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_engine::config::{Address, ClusterDirectory};
 
 /// Time limit for testing the credentials.
 const TEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -19,6 +19,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct ClientCredentials {
     pub tls: Option<Credentials>,
     pub login: Option<Login>,
+    /// Addresses of all nodes if they may lie. A client then asks them all.
+    pub witnesses: Vec<Address>,
 }
 
 impl ClientCredentials {
@@ -32,6 +34,10 @@ impl ClientCredentials {
         Ok(ClientCredentials {
             tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
             login,
+            witnesses: match status.consensus().is_byzantine() {
+                true => status.nodes.iter().map(|node| node.client.clone()).collect(),
+                false => Vec::new(),
+            },
         })
     }
 

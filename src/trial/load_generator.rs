@@ -147,7 +147,7 @@ impl Drop for Tasks {
     }
 }
 
-/// Connects to one node and to no other. Returns `None` if that fails.
+/// Connects to one node and to no other, unless nodes may lie. Returns `None` if that fails.
 pub(super) async fn connect(
     address: &Address,
     credentials: &ClientCredentials,
@@ -161,9 +161,14 @@ pub(super) async fn connect(
         connect_timeout,
         max_in_flight: 1,
     };
-    let client =
-        Client::connect_with_tls(std::slice::from_ref(address), options, credentials.tls.clone());
-    client.await.ok().inspect(|client| client.set_login(credentials.login.clone()))
+    let ClientCredentials { tls, login, witnesses } = credentials;
+    let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
+    let client = Client::connect_with_tls(addresses, options, tls.clone()).await.ok()?;
+    client.set_login(login.clone());
+    if !witnesses.is_empty() {
+        client.expect_liars();
+    }
+    Some(client)
 }
 
 /// Connections of one client to one node.

@@ -56,6 +56,11 @@ impl WorkloadKind {
         !WorkloadKind::NATIVE.contains(&self)
     }
 
+    /// Returns true if the kind uses leases, which a Byzantine cluster refuses.
+    pub fn needs_leases(self) -> bool {
+        matches!(self, WorkloadKind::Lease | WorkloadKind::Lock | WorkloadKind::LockService)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             WorkloadKind::Register => "register",

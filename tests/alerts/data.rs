@@ -32,3 +32,10 @@ fn a_violation_in_a_trial_fires_an_alert() {
     it.wait_for_alerts(&["TrialViolation"]);
     it.wait_until_clear();
 }
+
+#[test]
+fn a_convicted_liar_fires_an_alert() {
+    let it = MonitoredCluster::cluster(crate::kvctl_home::Home::byzantine(), 4);
+    it.home.convict(3);
+    it.wait_for_alerts(&["LiarConvicted"]);
+}

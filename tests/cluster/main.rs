@@ -1,5 +1,6 @@
 //! Drives real clusters through the library.
 
+mod byzantine;
 mod durability;
 mod library;
 mod lifecycle;

@@ -8,6 +8,7 @@ mod prometheus_api;
 mod terminal;
 
 mod basics;
+mod byzantine;
 mod chaos;
 mod check;
 mod dashboards;

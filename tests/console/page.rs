@@ -196,3 +196,17 @@ fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
     assert!(!requests.is_empty() && !requests.contains(&console.token), "{requests}");
     assert_eq!(page.evaluate("sessionStorage.length"), 0);
 }
+
+#[test]
+fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
+    let home = Home::byzantine();
+    let mut page = Browser::open(&url(&home), (1400, 900));
+    page.until("document.querySelectorAll('[data-role=voter]').length === 4");
+    assert_eq!(page.evaluate("document.querySelector('#term-label').textContent"), "view");
+    page.click("#node-3");
+    page.click("[data-fault=equivocate]");
+    page.until("document.querySelector('#node-3').textContent.includes('lying')");
+    home.convict(3);
+    page.until("document.querySelector('#node-3').textContent.includes('convicted')");
+    page.until("document.querySelector('#teach').textContent.includes('Node 3 has signed two')");
+}

@@ -40,6 +40,22 @@ impl Home {
         home
     }
 
+    /// Creates a home with a running Byzantine cluster of four nodes.
+    pub fn byzantine() -> Home {
+        let home = Home::new();
+        home.ok(&["cluster", "up", "--consensus", "bft"]);
+        home
+    }
+
+    /// Makes `node` contradict its votes, and writes until the cluster has the evidence.
+    pub fn convict(&self, node: u64) {
+        self.ok(&["chaos", "liar", &node.to_string(), "--equivocate", "--forget-votes"]);
+        wait_until("the liar is not convicted", || {
+            self.ok(&["put", "convict", "it"]);
+            self.json(&["cluster", "status"])["convicted"] == serde_json::json!([node])
+        });
+    }
+
     /// Starts a cluster of `nodes` nodes. Each of `lines` replaces the setting of the same name in
     /// its `cluster.toml`.
     pub fn up_with(&self, nodes: u32, lines: &[&str]) {

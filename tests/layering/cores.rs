@@ -10,6 +10,7 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/cli/sim/known_bugs.rs", "lists its known bugs"),
     ("src/cli/replay/core_choice.rs", "chooses the core"),
     ("src/node/core_choice.rs", "chooses the core"),
+    ("src/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/sim/core_choice.rs", "chooses the core"),
     ("src/supervisor/core_choice.rs", "chooses the core"),
     ("src/compat.rs", "keeps released paths"),

@@ -108,3 +108,22 @@ tests:
     alert_rule_test:
       - eval_time: 5m
         alertname: KvraftCorruption
+
+  - name: a node is convicted
+    interval: 1m
+    input_series:
+      - series: 'kvraft_supervisor_node_convicted{job="kvraft-supervisor", instance="s", cluster="demo", node="3"}'
+        values: '0x4 1x5'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KvraftLiarConvicted
+      - eval_time: 6m
+        alertname: KvraftLiarConvicted
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo, node: "3"}
+            exp_annotations:
+              summary: Node 3 of demo has lied.
+              description: >-
+                Node 3 of cluster demo has signed votes that contradict each other. It uses up one
+                of the faults that the cluster tolerates.
+              runbook: ops/runbooks/liar.md

@@ -278,3 +278,63 @@ tests:
                 Cluster demo recently started 10 elections. Each one leaves clients without a leader
                 for a few hundred milliseconds.
               runbook: ops/runbooks/elections.md
+
+  - name: a Byzantine cluster needs four of five voters, and no leader
+    interval: 1m
+    input_series:
+      - series: 'kvraft_byzantine{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x20'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '5x20'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '0x20'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '1x20'
+      - series: 'kvraft_byzantine{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '1x20'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '5x20'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '0x20'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '1x20'
+      - series: 'kvraft_byzantine{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
+        values: '1x20'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
+        values: '5x20'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
+        values: '0x20'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n3", cluster="demo", node="3"}'
+        values: '1x20'
+      - series: 'kvraft_byzantine{job="kvraft-node", instance="n4", cluster="demo", node="4"}'
+        values: '1x8 stale'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n4", cluster="demo", node="4"}'
+        values: '5x8 stale'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n4", cluster="demo", node="4"}'
+        values: '0x8 stale'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n4", cluster="demo", node="4"}'
+        values: '1x8 stale'
+      - series: 'kvraft_byzantine{job="kvraft-node", instance="n5", cluster="demo", node="5"}'
+        values: '1x2 stale'
+      - series: 'kvraft_voters{job="kvraft-node", instance="n5", cluster="demo", node="5"}'
+        values: '5x2 stale'
+      - series: 'etcd_server_is_learner{job="kvraft-node", instance="n5", cluster="demo", node="5"}'
+        values: '0x2 stale'
+      - series: 'kvraft_ready{job="kvraft-node", instance="n5", cluster="demo", node="5"}'
+        values: '1x2 stale'
+    promql_expr_test:
+      - expr: cluster:kvraft_leaders:sum
+        eval_time: 5m
+        exp_samples:
+          - labels: 'cluster:kvraft_leaders:sum{cluster="demo"}'
+            value: 1
+      - expr: cluster:kvraft_quorum_present:bool
+        eval_time: 5m
+        exp_samples:
+          - labels: 'cluster:kvraft_quorum_present:bool{cluster="demo"}'
+            value: 1
+      - expr: cluster:kvraft_quorum_present:bool
+        eval_time: 15m
+        exp_samples:
+          - labels: 'cluster:kvraft_quorum_present:bool{cluster="demo"}'
+            value: 0

@@ -33,7 +33,7 @@ use kvraft_engine::replica::{RefusalReason, Response};
 /// First pause before a retry. It doubles with each attempt.
 const MIN_BACKOFF: Duration = Duration::from_millis(5);
 /// Longest pause before a retry: about the time in which a new leader may be elected.
-const MAX_BACKOFF: Duration = Duration::from_millis(40);
+pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(40);
 /// Share of an attempt's time that the node gets. The node's own report on the outcome is more
 /// precise than a timeout, so it must still arrive in time.
 const SERVER_TIMEOUT_FRACTION: f64 = 0.9;
@@ -75,7 +75,7 @@ pub(super) struct Attempts {
     pub(super) ambiguous: bool,
     /// True if the last attempt found no leader, or no node that answers.
     leaderless: bool,
-    last_error: String,
+    pub(super) last_error: String,
 }
 
 impl Attempts {
@@ -282,7 +282,7 @@ async fn try_at(
 }
 
 /// Makes one attempt at one endpoint, until the answer or the time limit.
-async fn try_once(
+pub(super) async fn try_once(
     endpoint: &Endpoint,
     message: Message<'_>,
     limit: Duration,

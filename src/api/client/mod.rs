@@ -16,6 +16,12 @@
 //!   [`ClientError`], which states whether the request may have taken effect (`call`).
 //! - [`Options::max_in_flight`] limits the calls in flight. Further calls wait.
 //!
+//! # Nodes that lie
+//!
+//! In a Byzantine-fault-tolerant cluster, the client signs its writes, asks all endpoints, and
+//! accepts only an answer that an honest node has given (`witnessed`). It tolerates a liar only if
+//! it has at least four endpoints. A [stale](Consistency::Stale) read is one node's word.
+//!
 //! # Caveats
 //!
 //! "Exactly once" applies to the attempts of *one call*. A program that calls `put` again after
@@ -31,13 +37,14 @@ mod error;
 mod pool;
 mod session;
 mod wire;
+mod witnessed;
 
 pub mod load_generator;
 
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -99,6 +106,8 @@ struct ClientState {
     pool: Rc<Pool>,
     in_flight: Semaphore,
     session: RefCell<Option<Session>>,
+    /// Start of the last signed write.
+    last_signed: Cell<Instant>,
     /// Notifies waiting writes when the session's window may have room again.
     window_available: Notify,
     login: RefCell<Option<Login>>,
@@ -146,7 +155,8 @@ pub enum CasResponse {
 pub struct GetResponse {
     /// Revision of the store at the time of the read.
     pub revision: Revision,
-    /// Node that got the request (for a linearizable read, it may have asked the leader).
+    /// Node that got the request (for a linearizable read, it may have asked the leader); `None`
+    /// if several nodes have answered.
     pub node: Option<NodeId>,
     pub item: Option<KeyValue>,
 }
@@ -205,6 +215,7 @@ impl Client {
             in_flight: Semaphore::new(options.max_in_flight.max(1)),
             pool: pool.clone(),
             session: RefCell::new(None),
+            last_signed: Cell::new(Instant::now()),
             window_available: Notify::new(),
             login: RefCell::new(None),
             random: Jitter::default(),
@@ -311,6 +322,9 @@ impl Client {
         consistency: Consistency,
     ) -> Result<(Answer, Option<NodeId>), ClientError> {
         query.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
+        if self.inner.pool.is_byzantine() && consistency == Consistency::Linearizable {
+            return Ok((Box::pin(self.read_witnessed(query)).await?, None));
+        }
         let mut attempts = Attempts::new(false);
         let _permit = self.acquire_permit(&attempts).await?;
         let choice = match consistency {
@@ -336,6 +350,9 @@ impl Client {
         command.validate().map_err(|invalid| ClientError::Invalid(invalid.to_string()))?;
         let mut attempts = Attempts::new(true);
         let _permit = self.acquire_permit(&attempts).await?;
+        if self.inner.pool.is_byzantine() {
+            return Box::pin(self.write_witnessed(command, attempts)).await;
+        }
         loop {
             let stamp = self.stamp(&attempts).await?;
             command.session = Some(stamp.stamp.clone());

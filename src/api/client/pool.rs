@@ -51,6 +51,8 @@ pub(super) struct Endpoint {
     state: RefCell<ConnectionState>,
     /// Last answer to `hello`, which is kept when the connection is lost.
     hello: RefCell<Option<Hello>>,
+    /// Time of that answer.
+    heard: Cell<Instant>,
     /// True if a call timed out here and nothing has arrived since.
     suspect: Cell<bool>,
     /// True if a call was made since the last `hello`.
@@ -70,6 +72,7 @@ impl Endpoint {
             address,
             state: RefCell::new(ConnectionState::Down { why: String::new(), tried: false }),
             hello: RefCell::new(None),
+            heard: Cell::new(Instant::now()),
             suspect: Cell::new(false),
             used: Cell::new(false),
             probe: Notify::new(),
@@ -103,7 +106,7 @@ impl Endpoint {
         matches!(*self.state.borrow(), ConnectionState::Ready(_))
     }
 
-    fn is_healthy(&self) -> bool {
+    pub(super) fn is_healthy(&self) -> bool {
         self.is_ready() && !self.suspect.get()
     }
 
@@ -135,6 +138,7 @@ pub(super) struct Pool {
     pub(super) endpoints: Vec<Rc<Endpoint>>,
     tls: Option<Credentials>,
     cluster: Cell<Option<ClusterId>>,
+    fault_model: Cell<FaultModel>,
     leader: Cell<Option<NodeId>>,
     term: Cell<Term>,
     /// Number of calls to the leader that have been unanswered for [`LEADER_SEARCH_DELAY`].
@@ -166,6 +170,7 @@ impl Pool {
             endpoints: addresses.into_iter().map(|a| Rc::new(Endpoint::new(a))).collect(),
             tls,
             cluster: Cell::new(None),
+            fault_model: Cell::new(FaultModel::Crash),
             leader: Cell::new(None),
             term: Cell::new(Term(0)),
             silent_calls: Cell::new(0),
@@ -177,7 +182,44 @@ impl Pool {
 
     /// Returns the faults that the cluster behind these endpoints tolerates.
     pub(super) fn fault_model(&self) -> FaultModel {
-        FaultModel::Crash
+        self.fault_model.get()
+    }
+
+    pub(super) fn is_byzantine(&self) -> bool {
+        self.fault_model() == FaultModel::Byzantine
+    }
+
+    /// Assumes from now on that nodes may lie.
+    pub(super) fn expect_liars(&self) {
+        self.fault_model.set(FaultModel::Byzantine);
+    }
+
+    /// Returns the number of endpoints of which at least one is truthful.
+    pub(super) fn witnesses(&self) -> usize {
+        self.fault_model().witnesses(self.endpoints.len())
+    }
+
+    /// Returns an index that a truthful node has applied recently. Asks the endpoints if too few
+    /// have reported one.
+    pub(super) async fn witnessed_applied_index(&self) -> LogIndex {
+        let (mut changes, began, mut has_asked) = (self.watch(), Instant::now(), false);
+        loop {
+            let is_recent = |e: &&Rc<Endpoint>| e.heard.get() + REFRESH_INTERVAL >= began;
+            let recent = self.endpoints.iter().filter(is_recent).filter_map(|e| e.hello());
+            let mut indexes: Vec<_> = recent.map(|hello| hello.applied_index).collect();
+            indexes.sort_unstable();
+            // With fewer reports, a liar could choose an index that is too old for a session.
+            let is_enough = indexes.len() + 1 >= 2 * self.witnesses();
+            if let Some(index) = indexes.iter().nth_back(self.witnesses() - 1).filter(|_| is_enough)
+            {
+                return *index;
+            }
+            if !std::mem::replace(&mut has_asked, true) {
+                self.probe();
+            }
+            // Cannot fail: the sender lives as long as `self`.
+            let _ = changes.changed().await;
+        }
     }
 
     /// Wakes the calls that wait for an endpoint to become ready, or for a leader.
@@ -299,7 +341,8 @@ impl Pool {
     /// Records a node's answer to `hello`. Fails if the node belongs to another cluster.
     pub(super) fn record_hello(&self, endpoint: &Endpoint, hello: Hello) -> Result<(), String> {
         match self.cluster.get() {
-            Some(cluster) if cluster != hello.cluster => {
+            // A liar that answers first must not exclude the honest nodes.
+            Some(cluster) if cluster != hello.cluster && !self.is_byzantine() => {
                 return Err(format!("node {} belongs to another cluster", hello.node));
             }
             _ => self.cluster.set(Some(hello.cluster)),
@@ -312,6 +355,7 @@ impl Pool {
             self.leader.set(hello.leader);
         }
         *endpoint.hello.borrow_mut() = Some(hello);
+        endpoint.heard.set(Instant::now());
         Ok(())
     }
 
@@ -362,11 +406,15 @@ impl Pool {
         let mut first = true;
         let mut search = LEADER_SEARCH_INTERVAL;
         loop {
-            let hello = match timeout(HELLO_TIMEOUT, wire::hello(&connection)).await {
+            let (hello, is_byzantine) = match timeout(HELLO_TIMEOUT, wire::hello(&connection)).await
+            {
                 Ok(Ok(hello)) => hello,
                 Ok(Err(error)) => return error.0,
                 Err(_) => return "accepts connections but does not answer (paused?)".to_owned(),
             };
+            if is_byzantine {
+                self.expect_liars();
+            }
             if let Err(why) = self.record_hello(endpoint, hello) {
                 return why;
             }

@@ -20,8 +20,11 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+
 use kvraft_consensus::types::LogIndex;
-use kvraft_engine::kv::{SessionId, SessionStamp};
+use kvraft_engine::kv::{Command, SessionId, SessionStamp};
+use kvraft_simplex::keys::ClientKey;
 
 /// Maximum distance between a sequence and the mark. The replicas keep 1,024 results.
 pub(super) const WINDOW: u64 = 1_000;
@@ -30,6 +33,8 @@ pub(super) const WINDOW: u64 = 1_000;
 #[derive(Debug)]
 pub(super) struct Session {
     id: SessionId,
+    /// Key that signs the writes, if nodes may lie.
+    key: Option<ClientKey>,
     opened_at: LogIndex,
     /// Sequence of the next write.
     next: u64,
@@ -44,7 +49,28 @@ impl Session {
     /// replica has just reported.
     pub(super) fn open(opened_at: LogIndex) -> Session {
         let id = SessionId(rand::random::<u128>().max(1));
-        Session { id, opened_at, next: 1, acknowledged: 0, finished: BTreeSet::new() }
+        Session { id, key: None, opened_at, next: 1, acknowledged: 0, finished: BTreeSet::new() }
+    }
+
+    /// Same as [`Session::open`], with a new key that determines the session's id.
+    pub(super) fn open_signed(opened_at: LogIndex) -> Session {
+        let key = ClientKey::new(rand::random());
+        Session { id: SessionId(key.session()), key: Some(key), ..Session::open(opened_at) }
+    }
+
+    /// Encodes a command of this session, and signs it if the session has a key.
+    pub(super) fn encode(&self, command: &Command) -> Bytes {
+        let bytes = command.encode();
+        self.key.as_ref().map(|key| key.sign(&bytes)).unwrap_or(bytes)
+    }
+
+    pub(super) fn is_signed(&self) -> bool {
+        self.key.is_some()
+    }
+
+    /// True if a write is in flight.
+    pub(super) fn is_busy(&self) -> bool {
+        self.acknowledged + 1 < self.next
     }
 
     pub(super) fn id(&self) -> SessionId {

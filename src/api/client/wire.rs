@@ -41,10 +41,12 @@ pub(super) async fn dial(
     Ok(rpc::Connection::open(socket, Limits::default()))
 }
 
-/// Requests a node's description of itself.
-pub(super) async fn hello(connection: &Connection) -> Result<Hello, CallError> {
+/// Requests a node's description of itself. The flag is true if it says that nodes may lie.
+pub(super) async fn hello(connection: &Connection) -> Result<(Hello, bool), CallError> {
     let answer = connection.hello_request().send().promise.await?;
-    Hello::read(answer.get()?.get_hello()?).map_err(|error| CallError(error.to_string()))
+    let hello = answer.get()?.get_hello()?;
+    let read = Hello::read(hello).map_err(|error| CallError(error.to_string()))?;
+    Ok((read, hello.get_is_byzantine()))
 }
 
 /// Content of a call.

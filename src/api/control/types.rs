@@ -9,8 +9,10 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::traffic::{LinkTraffic, ServedRequests};
-use kvraft_consensus::FaultModel;
+use crate::evidence::evidence_file;
+use crate::keys::public_keys_file;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_engine::chaos::{ClusterView, Fault};
 use kvraft_engine::config::{Address, Durability, SlowMotion, Transport};
 
@@ -237,7 +239,8 @@ pub struct ClusterStatus {
     pub supervisor_pid: u32,
     /// Address of the supervisor's metrics.
     pub http_address: SocketAddr,
-    /// Leader of the latest term among the nodes that report to be leaders.
+    /// Leader of the latest term among the nodes that report to be leaders. In a Byzantine
+    /// cluster: the running node that proposes next.
     pub leader: Option<NodeId>,
     pub term: Term,
     /// True if there is a leader and every node that should run is ready.
@@ -304,7 +307,22 @@ impl ClusterStatus {
     /// Returns the faults that the cluster's core tolerates. The supervisor's clients take every
     /// quorum size from here.
     pub fn fault_model(&self) -> FaultModel {
-        FaultModel::Crash
+        self.consensus().fault_model()
+    }
+
+    /// Returns the cluster's algorithm. It looks into the cluster's directory, where only a
+    /// Byzantine cluster has public keys.
+    pub fn consensus(&self) -> Algorithm {
+        match public_keys_file(&self.directory).exists() {
+            true => Algorithm::Bft,
+            false => Algorithm::default(),
+        }
+    }
+
+    /// Returns the nodes against which the cluster's directory holds evidence.
+    pub fn convicted(&self) -> Vec<NodeId> {
+        let nodes = self.nodes.iter().map(|state| state.node);
+        nodes.filter(|node| evidence_file(&self.directory, *node).exists()).collect()
     }
 
     /// True if a quorum follows a leader, so that reads and writes are served.

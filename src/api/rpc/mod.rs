@@ -38,6 +38,7 @@ pub mod peer_messages;
 mod raft_messages;
 mod repair_messages;
 mod server;
+mod simplex_messages;
 mod socket;
 mod transport;
 mod unix;

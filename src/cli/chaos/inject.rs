@@ -131,6 +131,7 @@ impl FaultArgParser {
                 self.on_nodes(on, fault)
             }
             Chaos::Corrupt(it) => self.on_nodes(it.on, NodeFault::Corrupt { segment: it.segment }),
+            Chaos::Liar(it) => self.on_nodes(it.on.clone(), it.fault()),
             Chaos::Status(_)
             | Chaos::Heal(_)
             | Chaos::Drill(_)

@@ -3,6 +3,7 @@
 mod drill;
 mod heal;
 mod inject;
+mod liar;
 mod lint;
 mod nodes;
 mod run;
@@ -31,6 +32,7 @@ Examples:
   kvctl chaos kill all --for 1s               all nodes at once
   kvctl chaos clock drift 2 1.5               the clock of node 2 runs 50% faster
   kvctl chaos disk full leader --for 10s      no space left
+  kvctl chaos liar 3 --equivocate             node 3 tells different nodes different things
   kvctl chaos status                          active faults, their start and their origin
   kvctl chaos heal                            end all faults
   kvctl chaos drill                           practise finding and repairing a failure
@@ -62,6 +64,7 @@ pub enum Chaos {
     #[command(subcommand)]
     Disk(nodes::Disk),
     Corrupt(nodes::Corrupt),
+    Liar(liar::Liar),
     Drill(drill::DrillCommand),
     Status(Status),
     Heal(Heal),

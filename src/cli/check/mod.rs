@@ -4,6 +4,7 @@
 //! and prints the verdict. The search runs in its own thread, so that it does not block the
 //! progress bar.
 
+mod evidence;
 pub mod render;
 
 use std::io::{self, BufRead, BufReader, Read};
@@ -23,7 +24,7 @@ use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
 use kvraft_text::TextReader;
 
-/// Check whether a recorded history is linearizable
+/// Check whether a recorded history is linearizable, or check the evidence against a liar
 ///
 /// Reads the requests of clients and their responses as JSON Lines. Searches for an order of the
 /// operations, each at one moment between its call and its response, that explains every response.
@@ -37,6 +38,7 @@ Examples:
   kvctl check - < history.jsonl
   kvctl check history.jsonl --timeout 10m --junit report.xml
   kvctl check history.jsonl -o json
+  kvctl check --evidence node-3.json --keys public-keys.toml
 
 A request and its response in a history:
   {\"process\":3,\"type\":\"invoke\",\"f\":\"write\",\"key\":\"k\",\"value\":\"a\",\"time\":12}
@@ -68,11 +70,22 @@ JSON fields: schema_version, verdict (valid, violation, unknown), operations: f,
 info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);
 violations: key (or keys that were checked together), property (linearizability, durability,
 revisions, transactions, leases, locks, watches), story, why, part: process, f, line (of its call),
-ended_line")]
+ended_line
+
+With --evidence, the exit code is 0 if the evidence convicts a node, 4 if it does not hold, and 2 if
+a file is malformed. JSON fields: schema_version, verdict (convicted, invalid), cluster, node,
+public_key, keys_from (a file, or null for the evidence itself), why")]
 pub struct Check {
     /// History to check; `-` reads standard input
     #[arg(value_name = "HISTORY")]
     pub file: PathBuf,
+    /// The file is not a history, but evidence that a node has lied: check its signatures
+    #[arg(long, conflicts_with = "junit")]
+    pub evidence: bool,
+    /// Public keys for --evidence [default: those of the cluster on this machine that the evidence
+    /// names, else those in the evidence]
+    #[arg(long, value_name = "FILE", requires = "evidence")]
+    pub keys: Option<PathBuf>,
     /// Time limit; keys that are not checked by then are unknown
     #[arg(long, default_value = "60s", value_name = "TIME",
           value_parser = units::parse_positive_duration)]
@@ -95,6 +108,9 @@ pub struct CheckResult<'a> {
 }
 
 pub async fn run(global: &Global, command: Check) -> CommandResult {
+    if command.evidence {
+        return evidence::run(global, &command.file, command.keys);
+    }
     let began = Instant::now();
     let file = command.file.clone();
     let history = run_blocking(move || read_history(&file)).await??;

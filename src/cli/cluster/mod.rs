@@ -16,7 +16,7 @@ mod wait;
 
 pub use run::TemporaryCluster;
 pub use status::endpoint as short_address;
-pub use up::warn_about_size;
+pub use up::{initial_nodes, warn_about_size};
 
 use super::failure::{CommandResult, Failure};
 use super::{Global, connection, output};

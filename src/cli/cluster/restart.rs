@@ -98,7 +98,8 @@ async fn restart(
     // A transfer is abandoned after an election timeout. On a busy machine, it may need a second
     // attempt.
     for is_last in [false, true] {
-        if supervisor.status().await?.leader != Some(node) {
+        let status = supervisor.status().await?;
+        if status.leader != Some(node) || status.consensus().is_byzantine() {
             break;
         }
         match supervisor.transfer(None, timeout.min(TRANSFER_TIMEOUT)).await {

@@ -24,6 +24,7 @@ use crate::subprocess;
 use crate::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
 use crate::units::parse_positive_duration;
 use kvraft_api::control::ClusterStatus;
+use kvraft_consensus::Algorithm;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, TlsMode, Transport};
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
@@ -39,10 +40,13 @@ Examples:
   kvctl cluster run -n 5 -- sh -c 'kvctl import data.jsonl && kvctl bench'
   kvctl cluster run -- cargo test")]
 pub struct Run {
-    /// Number of nodes
-    #[arg(short, long, default_value_t = 3, value_name = "N",
+    /// Number of nodes; --consensus bft needs at least 4
+    #[arg(short, long, default_value_t = 3, default_value_if("consensus", "bft", "4"), value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: u32,
+    /// Consensus algorithm; bft tolerates nodes that lie
+    #[arg(long, default_value = "raft", value_name = "raft|bft")]
+    pub consensus: Algorithm,
     /// Transport between nodes, and from clients to nodes
     #[arg(long, default_value = "unix", value_name = "unix|tcp")]
     pub transport: Transport,
@@ -59,7 +63,9 @@ pub struct Run {
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
+    let nodes = super::initial_nodes(Some(command.nodes), command.consensus, command.nodes)?;
+    let mut config = ClusterConfig::new(global.name.clone(), nodes);
+    config.consensus = command.consensus;
     warn_about_size(config.nodes as usize, config.fault_model());
     config.transport = command.transport;
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
@@ -109,7 +115,7 @@ impl TemporaryCluster {
 
     /// Stops and removes the cluster. Returns `outcome`, the outcome of its use, unless the removal
     /// fails.
-    pub async fn tear_down(self, outcome: CommandResult) -> CommandResult {
+    pub async fn tear_down<T>(self, outcome: Result<T, Failure>) -> Result<T, Failure> {
         let down = take_down(&self.directory).await;
         let removed = self.temp_dir.close();
         let code = outcome?;

@@ -10,7 +10,10 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::{self, short_duration};
 use kvraft_api::control::{ClusterStatus, NodeState, Role, State};
+use kvraft_api::evidence::evidence_file;
 use kvraft_api::tls::cluster_mode;
+use kvraft_consensus::Algorithm;
+use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{Address, ClusterDirectory, Durability, SlowMotion, TlsMode};
 
 /// Show the nodes: state, role, progress, endpoints
@@ -26,7 +29,9 @@ Examples:
 JSON fields: schema_version, name, cluster, directory, transport, durability, supervisor_pid,
 http_address, leader, term, ready (every node that should run is ready), health (ready, degraded:
 served by a majority, not-ready), foreground, since_millis, build, faults (active injected faults),
-slow, tls, retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
+slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
+convicted (nodes that have provably lied),
+retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
 last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
 (member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,
 leader, first_index, last_index, durable_index, commit_index, applied_index, revision, keys,
@@ -48,7 +53,9 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     let tls = cluster_mode(&ClusterDirectory::at(&status.directory)?);
     match global.output {
         Format::Json => {
-            output::json(&ClusterStatusOutput { status, health: status.health().as_str(), tls })
+            let (health, consensus) = (status.health().as_str(), status.consensus());
+            let convicted = status.convicted();
+            output::json(&ClusterStatusOutput { status, health, tls, consensus, convicted })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
         Format::Table => print_table(global, status, tls),
@@ -61,11 +68,15 @@ struct ClusterStatusOutput<'a> {
     status: &'a ClusterStatus,
     health: &'static str,
     tls: TlsMode,
+    consensus: Algorithm,
+    convicted: Vec<NodeId>,
 }
 
 fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<(), Failure> {
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
+    let is_byzantine = status.consensus().is_byzantine();
     let leader = match status.leader {
+        _ if is_byzantine => format!("Byzantine fault tolerant, view {}", status.term),
         Some(leader) => format!("node {leader} leads in term {}", status.term),
         None => "no leader".to_owned(),
     };
@@ -79,13 +90,14 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         durability(status.durability),
         slow(status.slow),
     ))?;
+    let term = if is_byzantine { "view" } else { "term" };
     let head = [
-        "node", "state", "role", "term", "commit", "applied", "keys", "pid", "up", "restarts",
+        "node", "state", "role", term, "commit", "applied", "keys", "pid", "up", "restarts",
         "endpoint",
     ];
     let mut table = output::table(&head);
     for node in &status.nodes {
-        table.add_row(row(status, node));
+        table.add_row(row(status, node, is_byzantine));
     }
     output::print_table(&mut table)?;
     output::line(format!(
@@ -104,6 +116,11 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
     };
     if let Some(faults) = faults {
         output::warn(format!("{faults} active: kvctl{} chaos status", global.flag()));
+    }
+    for node in status.convicted() {
+        let file = evidence_file(&status.directory, node).display().to_string();
+        let file = shlex::try_quote(&file).unwrap_or_default();
+        output::warn(format!("node {node} has lied: kvctl check --evidence {file}"));
     }
     for node in &status.nodes {
         if let Some(problem) = &node.problem {
@@ -128,7 +145,7 @@ fn slow(slow: SlowMotion) -> String {
     }
 }
 
-fn row(status: &ClusterStatus, node: &NodeState) -> Vec<String> {
+fn row(status: &ClusterStatus, node: &NodeState, is_byzantine: bool) -> Vec<String> {
     let none = || "-".to_owned();
     let report = node.report.as_ref().filter(|_| node.state == State::Running);
     let cell = |pick: fn(&kvraft_api::control::NodeStatus) -> u64| {
@@ -139,6 +156,7 @@ fn row(status: &ClusterStatus, node: &NodeState) -> Vec<String> {
         node.node.to_string(),
         paint(state_colour(node.state), node.state.as_str()),
         match node.role() {
+            Some(_) if is_byzantine => "voter".to_owned(),
             Some(Role::Leader) => paint(Some(AnsiColor::Green), "leader"),
             Some(role) => role.to_string(),
             None => none(),

@@ -9,7 +9,7 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
 use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
-use kvraft_consensus::FaultModel;
+use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
     Transport,
@@ -31,6 +31,7 @@ Examples:
   kvctl cluster up                      five nodes
   kvctl cluster up -n 3 --name small
   kvctl cluster up -n 5 --transport tcp
+  kvctl cluster up --consensus bft      four nodes, of which one may lie
   kvctl cluster up --tls                with its own certificate authority
   kvctl cluster up --record             record for later: kvctl replay 3
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
@@ -43,6 +44,10 @@ pub struct Up {
     #[arg(short, long, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: Option<u32>,
+    /// Consensus algorithm (for a new cluster; default: raft); bft tolerates nodes that lie, and
+    /// has four nodes by default
+    #[arg(long, value_name = "raft|bft")]
+    pub consensus: Option<Algorithm>,
     /// Transport between nodes, and from clients to nodes (for a new cluster; default: unix)
     #[arg(long, value_name = "unix|tcp")]
     pub transport: Option<Transport>,
@@ -97,6 +102,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     };
     let wanted = RequestedSettings {
         nodes: command.nodes,
+        consensus: command.consensus,
         transport: command.transport,
         durability: command.durability,
         record: command.record.then_some(true),
@@ -111,8 +117,9 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             console: command.console_port,
         },
     };
-    let config =
-        ClusterConfig::new(global.name.clone(), command.nodes.unwrap_or(launch::DEFAULT_NODES));
+    let algorithm = command.consensus.unwrap_or_default();
+    let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
+    let config = ClusterConfig::new(global.name.clone(), nodes);
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {
@@ -153,6 +160,22 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             interrupt.wait().await;
             take_down(global, &directory).await
         }
+    }
+}
+
+/// Returns the number of nodes of a new cluster. `default` applies if nodes do not lie.
+pub fn initial_nodes(
+    requested: Option<u32>,
+    algorithm: Algorithm,
+    default: u32,
+) -> Result<u32, Failure> {
+    let least = algorithm.min_nodes();
+    match requested {
+        None => Ok(if algorithm.is_byzantine() { least } else { default }),
+        Some(nodes) if nodes >= least => Ok(nodes),
+        Some(_) => Err(Failure::usage(format!(
+            "fewer than {least} nodes tolerate no liar, so --consensus {algorithm} needs {least}"
+        ))),
     }
 }
 

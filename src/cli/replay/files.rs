@@ -13,7 +13,7 @@ use kvraft_node::recorder::{self, ring};
 /// Files that existed when the directory was read, oldest first.
 pub struct RecordingFiles {
     directory: PathBuf,
-    paths: Vec<PathBuf>,
+    pub paths: Vec<PathBuf>,
 }
 
 impl RecordingFiles {

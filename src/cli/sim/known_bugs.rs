@@ -12,7 +12,7 @@ use kvraft_consensus::known_bugs::{
 };
 use kvraft_consensus::raft::Raft;
 use kvraft_sim::bug_search::{BugSearch, search_for_access};
-use kvraft_sim::{Algorithm, SimulatedCore, SimulationOptions};
+use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions};
 use kvraft_simplex::Simplex;
 
 /// Known bug of Raft and storage, of access control, or of Byzantine consensus.

@@ -19,7 +19,7 @@ use super::units;
 use kvraft_consensus::FaultModel;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
-use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions};
+use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
 
 /// Run whole clusters in a simulator, and check Raft's guarantees
 ///

@@ -14,7 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::Progress;
 use kvraft_scenario::{ExpectationResult, Finding};
-use kvraft_sim::{self as sim, Algorithm, Coverage, Report, Schedule, SimulationOptions};
+use kvraft_sim::{self as sim, Algorithm, Coverage, Report, Schedule, Simulate, SimulationOptions};
 
 /// Combined results of many seeds.
 #[derive(Debug, Default)]

@@ -87,6 +87,10 @@ pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     }
 }
 
+fn is_byzantine(view: &ViewState) -> bool {
+    view.status.as_ref().is_some_and(|status| status.consensus().is_byzantine())
+}
+
 fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
     let Some(status) = &view.status else {
         frame.render_widget(Paragraph::new("waiting for the supervisor …"), area);
@@ -96,7 +100,10 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
     let total = view.total();
     let mut first = vec![
         Span::styled(status.name.to_string(), BOLD),
-        Span::raw(format!(" {leader} leads, term {}  ", status.term)),
+        Span::raw(match is_byzantine(view) {
+            true => format!(" BFT, view {}  ", status.term),
+            false => format!(" {leader} leads, term {}  ", status.term),
+        }),
     ];
     match (view.unreachable_for(), status.health()) {
         (Some(since), _) => first.push(Span::styled(
@@ -144,9 +151,10 @@ fn history_line(view: &ViewState) -> Line<'static> {
 }
 
 fn node_lines(view: &ViewState) -> Vec<Line<'static>> {
+    let (term, last) = if is_byzantine(view) { ("VIEW", "EVIDENCE") } else { ("TERM", "BELIEVES") };
     let head = format!(
         "  {:<4} {:<13} {:<9} {:>5} {:>8} {:>6}  {:<BAR$}  {}",
-        "NODE", "STATE", "ROLE", "TERM", "COMMIT", "LAG", "LOG", "BELIEVES",
+        "NODE", "STATE", "ROLE", term, "COMMIT", "LAG", "LOG", last,
     );
     let mut lines = vec![Line::styled(head, BOLD)];
     let extents: Vec<_> = view.nodes().iter().map(|node| view.extent(node)).collect();
@@ -171,8 +179,9 @@ fn node_line(
         (Some(since), state) => format!("{} {}", state.as_str(), seconds(since)),
         (None, state) => state.as_str().to_owned(),
     };
-    let report = node.report.as_ref();
+    let (report, is_byzantine) = (node.report.as_ref(), is_byzantine(view));
     let role = match report.map(|it| it.role) {
+        Some(_) if is_byzantine => "voter".to_owned(),
         Some(Role::PreCandidate) => "pre-cand.".to_owned(),
         Some(role) => role.to_string(),
         None => "-".to_owned(),
@@ -181,6 +190,9 @@ fn node_line(
     let commit = report.map(|it| it.commit_index.0);
     let lag = extent.as_ref().map(LogExtent::behind);
     let believes = match (report.and_then(|it| it.leader), &view.status) {
+        (_, Some(status)) if is_byzantine => {
+            if status.convicted().contains(&node.node) { "has lied" } else { "none" }.to_owned()
+        }
         (Some(leader), Some(status)) if Some(leader) == status.leader => format!("{leader}"),
         (Some(leader), _) => format!("{leader} (stale)"),
         (None, _) => "nobody".to_owned(),
@@ -196,7 +208,7 @@ fn node_line(
         _ => style(Color::Red),
     };
     let of_role = match report.map(|it| it.role) {
-        Some(Role::Leader) if unknown.is_none() => style(Color::Yellow).add_modifier(BOLD),
+        Some(Role::Leader) if unknown.is_none() && !is_byzantine => style(Color::Yellow).add_modifier(BOLD),
         _ => Style::new(),
     };
     let term = number(report.map(|it| it.term.0));
@@ -286,7 +298,7 @@ fn event_lines(view: &ViewState, height: u16) -> Vec<Line<'static>> {
         let time = time.split_once('T').or(time.split_once(' ')).map_or(&*time, |it| it.1);
         let of = match event.kind.as_str() {
             "leader-changed" => style(Color::Yellow),
-            "leader-lost" | "node-crash-looping" | "trial-violation" | "alert-fires" => {
+            "leader-lost" | "liar-convicted" | "node-crash-looping" | "trial-violation" | "alert-fires" => {
                 style(Color::Red)
             }
             "fault-began" | "fault-ended" => style(Color::Magenta),

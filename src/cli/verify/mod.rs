@@ -26,7 +26,10 @@ use super::units;
 use super::{Global, cluster, connection};
 use kvraft_api::control::{ClusterStatus, VerdictReport};
 use kvraft_checker::judge::{self, Limits};
+use kvraft_consensus::Algorithm;
+use kvraft_engine::chaos::LIAR;
 use kvraft_engine::config::ClusterDirectory;
+use kvraft_engine::replica::byzantine::unsupported;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::nemesis::fault_kinds::{self, NemesisFaultKind};
@@ -55,6 +58,7 @@ Examples:
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
   kvctl verify --faults none --rate 5000 -o json
   kvctl verify --users                          also check the rights of users while roles change
+  kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
   kvctl verify --duration 10s --reads stale     stale reads are not linearizable: see the violation
 
 Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appends, deletes) use the
@@ -66,7 +70,10 @@ workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
-power-cut (all nodes are killed and lose unsynced writes); all, none.
+power-cut (all nodes are killed and lose unsynced writes); liar; all, none.
+
+With Raft, all excludes liar, which damages the data for good. In a cluster with --consensus bft,
+all includes liar unless a node lies already, and excludes the workloads with leases.
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), where
 the files of the last five runs are kept. `kvctl check HISTORY` checks a history again.
@@ -146,10 +153,10 @@ const READY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
 
 impl Verify {
-    fn workload(&self) -> Result<Workload, Failure> {
+    fn workload(&self, algorithm: Algorithm) -> Result<Workload, Failure> {
         let workload = Workload {
             clients: self.clients,
-            kinds: self.kinds()?,
+            kinds: self.kinds(algorithm)?,
             rate: self.rate,
             reads: match self.reads {
                 ReadConsistencyArg::Linearizable => WorkloadReads::Linearizable,
@@ -161,22 +168,35 @@ impl Verify {
         Ok(workload)
     }
 
-    fn kinds(&self) -> Result<Vec<WorkloadKind>, Failure> {
+    fn kinds(&self, algorithm: Algorithm) -> Result<Vec<WorkloadKind>, Failure> {
+        let is_possible = |kind: &WorkloadKind| !(algorithm.is_byzantine() && kind.needs_leases());
+        let parse = |name: &&str| match name.parse()? {
+            kind if is_possible(&kind) => Ok(kind),
+            kind => Err(unsupported(&format!("leases, which the workload {kind} needs"))),
+        };
         match self.workloads.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => Ok(WorkloadKind::ALL.to_vec()),
-            ref names => names
-                .iter()
-                .map(|name| name.parse())
-                .collect::<Result<_, _>>()
-                .map_err(Failure::usage),
+            ["all"] => Ok(WorkloadKind::ALL.into_iter().filter(is_possible).collect()),
+            ref names => names.iter().map(parse).collect::<Result<_, _>>().map_err(Failure::usage),
         }
     }
 
-    fn fault_kinds(&self) -> Result<Vec<&'static NemesisFaultKind>, Failure> {
+    /// Returns the kinds of fault. `has_liar` is true if a node lies already: a second one could be
+    /// more than the cluster tolerates.
+    fn fault_kinds(
+        &self,
+        algorithm: Algorithm,
+        has_liar: bool,
+    ) -> Result<Vec<&'static NemesisFaultKind>, Failure> {
+        let liar = fault_kinds::liar(algorithm);
+        let parse =
+            |name: &&str| if *name == liar.name { Ok(liar) } else { parse_fault_kind(name) };
         match self.faults.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => Ok(fault_kinds::FAULT_KINDS.iter().collect()),
+            ["all"] => {
+                let liar = (algorithm.is_byzantine() && !has_liar).then_some(liar);
+                Ok(fault_kinds::FAULT_KINDS.iter().chain(liar).collect())
+            }
             ["none"] => Ok(Vec::new()),
-            ref names => names.iter().map(|name| parse_fault_kind(name)).collect(),
+            ref names => names.iter().map(parse).collect(),
         }
     }
 }
@@ -185,14 +205,25 @@ fn parse_fault_kind(name: &str) -> Result<&'static NemesisFaultKind, Failure> {
     fault_kinds::by_name(name).ok_or_else(|| {
         let known: Vec<_> = fault_kinds::FAULT_KINDS.iter().map(|row| row.name).collect();
         let known = known.join(", ");
-        Failure::usage(format!("`{name}` is not a kind of fault; choose from {known}; all, none"))
+        Failure::usage(format!(
+            "`{name}` is not a kind of fault; choose from {known}, liar; all, none"
+        ))
     })
 }
 
 pub async fn run(global: &Global, command: Verify) -> CommandResult {
-    let (rows, workload) = (command.fault_kinds()?, command.workload()?);
+    // A misspelt name is reported even if there is no cluster.
+    let algorithm = Algorithm::default();
+    command.fault_kinds(algorithm, false).and(command.workload(algorithm))?;
     let directory = connection::directory(global)?;
     let supervisor = cluster::supervisor(global).await?;
+    let algorithm = supervisor.status().await?.consensus();
+    let has_liar = supervisor.faults().await?.iter().any(|fault| fault.kinds().contains(&LIAR));
+    let (rows, workload) =
+        (command.fault_kinds(algorithm, has_liar)?, command.workload(algorithm)?);
+    if command.users && algorithm.is_byzantine() {
+        return Err(Failure::usage(unsupported("users")));
+    }
     launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await.map_err(Failure::from)?;
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let output_files =

@@ -358,7 +358,7 @@ impl Injection {
         }
         if let FaultSpec::Node { fault, .. } = &wish
             && flap.is_some()
-            && !matches!(fault, NodeFault::Disk(_))
+            && !matches!(fault, NodeFault::Disk(_) | NodeFault::Liar { .. })
         {
             return Err(format!("a {fault} fault cannot flap"));
         }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{ClockFault, FaultId, Flap, NodeFault};
 use crate::link::Policy;
 use crate::storage::DiskFaultPolicy;
+use kvraft_consensus::Lie;
 use kvraft_consensus::types::NodeId;
 
 /// Faults that one node must enforce. They are stored in `faults.json` in the node's directory.
@@ -104,6 +105,16 @@ impl FaultTable {
             Some(NodeFault::Disk(disk)) => sum.and(disk),
             _ => sum,
         })
+    }
+
+    /// Returns the lies that the node currently tells.
+    pub fn lies(&self, now_millis: u64) -> BTreeSet<Lie> {
+        let active = self.faults.iter().filter(|fault| fault.is_active(now_millis));
+        let lies = active.filter_map(|fault| match &fault.own {
+            Some(NodeFault::Liar { lies }) => Some(lies),
+            _ => None,
+        });
+        lies.flatten().copied().collect()
     }
 
     /// Returns the current rate of the clock.

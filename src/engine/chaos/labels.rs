@@ -42,6 +42,9 @@ pub const NODE_KINDS: [&str; 15] = [
     "corrupt",
 ];
 
+/// Kind of a node fault that makes the node lie.
+pub const LIAR: &str = "liar";
+
 /// Kind of a hidden fault, as in a drill.
 pub const HIDDEN: &str = "hidden";
 
@@ -94,6 +97,7 @@ fn node_labels(fault: &NodeFault) -> Vec<&'static str> {
         NodeFault::Clock(_) => vec!["clock"],
         NodeFault::Disk(disk) => disk_labels(disk),
         NodeFault::Corrupt { .. } => vec!["corrupt"],
+        NodeFault::Liar { .. } => vec![LIAR],
     }
 }
 

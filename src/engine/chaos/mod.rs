@@ -52,7 +52,7 @@ pub use fault::{
 };
 pub use fault_table::{FaultTable, FaultTableEntry};
 pub use grammar::{ParseError, SpannedSelector, groups, links, nodes};
-pub use labels::{HIDDEN, LINK_KINDS, NODE_KINDS};
+pub use labels::{HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 pub use node_fault::NodeFault;
 pub use node_selector::NodeSelector;
 pub use skewed_clock::SkewedClock;

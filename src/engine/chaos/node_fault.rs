@@ -1,5 +1,6 @@
 //! Faults of a node itself, not of its links.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::ClockFault;
 use crate::link::MAX_DELAY;
 use crate::storage::DiskFaultPolicy;
+use kvraft_consensus::Lie;
 
 /// Fault of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,9 +33,16 @@ pub enum NodeFault {
     /// Kills the process and flips a bit of its log while it is down: in this segment (counted from
     /// the oldest, 0), or in any.
     Corrupt { segment: Option<u64> },
+    /// Makes the node lie to its peers or to its clients.
+    Liar { lies: BTreeSet<Lie> },
 }
 
 impl NodeFault {
+    /// Returns the fault of a node that tells `lies`, or that equivocates if there are none.
+    pub fn liar(lies: BTreeSet<Lie>) -> NodeFault {
+        NodeFault::Liar { lies: if lies.is_empty() { [Lie::Equivocate].into() } else { lies } }
+    }
+
     /// Checks the parameters.
     pub fn validate(&self) -> Result<(), String> {
         match self {
@@ -50,6 +59,7 @@ impl NodeFault {
             NodeFault::Memory { bytes: 0 } => {
                 Err("the memory limit must be above zero: kill the node instead".to_owned())
             }
+            NodeFault::Liar { lies } if lies.is_empty() => Err("a liar needs a lie".to_owned()),
             NodeFault::Clock(clock) => clock.validate(),
             NodeFault::Disk(disk) => disk.validate().map_err(|error| error.to_string()),
             _ => Ok(()),
@@ -69,7 +79,7 @@ impl NodeFault {
 
     /// Returns true if the node itself enforces the fault, and ends it when its time is over.
     pub(super) fn is_enforced_by_node(&self) -> bool {
-        matches!(self, NodeFault::Clock(_) | NodeFault::Disk(_))
+        matches!(self, NodeFault::Clock(_) | NodeFault::Disk(_) | NodeFault::Liar { .. })
     }
 }
 
@@ -86,6 +96,7 @@ impl fmt::Display for NodeFault {
             NodeFault::Clock(_) => "clock",
             NodeFault::Disk(_) => "disk",
             NodeFault::Corrupt { .. } => "corrupt",
+            NodeFault::Liar { .. } => "liar",
         })
     }
 }
@@ -100,6 +111,9 @@ impl NodeFault {
             NodeFault::Memory { bytes } => format!("limited to {bytes} bytes"),
             NodeFault::Clock(clock) => clock.to_string(),
             NodeFault::Disk(disk) => disk.to_string(),
+            NodeFault::Liar { lies } => {
+                lies.iter().map(|lie| lie.slug()).collect::<Vec<_>>().join(", ")
+            }
             NodeFault::Corrupt { segment: None } => "a bit of its log".to_owned(),
             NodeFault::Corrupt { segment: Some(segment) } => {
                 format!("a bit of segment {segment} of its log")

@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 use super::file::{ConfigError, read_toml};
 use super::{ClusterName, Durability, LogFormat, NodeSettings, SlowMotion, Storage};
 use super::{TlsSettings, Transport};
-use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_consensus::{Algorithm, FaultModel};
 
+mod byzantine;
 pub(super) mod version;
 
 /// Maximum number of nodes of a cluster. More on one machine are a mistake.
@@ -32,6 +33,9 @@ pub struct ClusterConfig {
     pub id: ClusterId,
     /// Initial number of nodes. They are numbered from 1.
     pub nodes: u32,
+    /// Consensus algorithm. It never changes.
+    #[serde(default, skip_serializing_if = "Algorithm::is_default")]
+    pub consensus: Algorithm,
     #[serde(default)]
     pub transport: Transport,
     #[serde(default)]
@@ -159,6 +163,7 @@ impl ClusterConfig {
             name,
             id,
             nodes,
+            consensus: Algorithm::default(),
             transport: Transport::default(),
             durability: Durability::default(),
             protected: false,
@@ -176,7 +181,7 @@ impl ClusterConfig {
     /// Returns the faults that the cluster's core tolerates. The supervisor, and the commands that
     /// need no running cluster, take every quorum size from here.
     pub fn fault_model(&self) -> FaultModel {
-        FaultModel::Crash
+        self.consensus.fault_model()
     }
 
     /// Reads and checks the file at `path`.
@@ -211,6 +216,7 @@ impl ClusterConfig {
                 ));
             }
         }
+        self.validate_byzantine()?;
         self.timings.slow.validate()?;
         self.clients.validate()?;
         let supervisor = &self.supervisor;
@@ -283,6 +289,11 @@ impl ClusterConfig {
         let clients = self.clients.to_commented_toml();
         let tls = self.tls.to_commented_toml();
         let comment = version::comment();
+        // Released versions refuse this key, so a file for Raft omits it.
+        let consensus = match self.consensus.is_default() {
+            true => String::new(),
+            false => format!("# Never change the algorithm.\nconsensus = \"{}\"\n", self.consensus),
+        };
         let it = &self.supervisor;
         let mut text = format!(
             "# Settings of a kvraft cluster. Edit this file while the cluster is down.\n\
@@ -292,6 +303,7 @@ impl ClusterConfig {
              id = {}\n\
              # Initial number of nodes. The log holds the current membership.\n\
              nodes = {}\n\
+             {consensus}\
              # unix: sockets in this directory; tcp: ports on 127.0.0.1.\n\
              transport = \"{}\"\n\
              # fsync: a write is acknowledged once it is on a majority's disks.\n\

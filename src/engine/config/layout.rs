@@ -5,6 +5,8 @@
 //! └── <name>/                    locked by the supervisor
 //!     ├── cluster.toml           settings of the cluster
 //!     ├── members.toml           initial members
+//!     ├── public-keys.toml       with `bft`: the nodes' public keys
+//!     ├── evidence/              with `bft`: proof against each node that has lied
 //!     ├── ports.toml             ports that the user chose, if any
 //!     ├── former-places          former paths of this directory, if it was moved
 //!     ├── supervisor.json        state of the supervisor: what runs
@@ -15,6 +17,7 @@
 //!     ├── tls/                   certificates, if TLS is used
 //!     └── nodes/<id>/
 //!         ├── node.toml          settings of the node
+//!         ├── node.key           with `bft`: its secret key, beside a copy of the public keys
 //!         ├── log/ snapshots/    its data
 //!         ├── record/            recorded inputs of its core, if recording is on
 //!         ├── peer.sock client.sock control.sock

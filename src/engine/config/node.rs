@@ -17,6 +17,7 @@ use super::storage::KEEP_BYTES;
 use super::{Address, LogFormat, NodeSettings, NodeTls};
 use crate::quota::Quota;
 use crate::retention::Retention;
+use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::{ClusterId, NodeId};
 
 /// The contents of `node.toml`.
@@ -27,6 +28,9 @@ pub struct NodeConfig {
     pub cluster_name: String,
     pub cluster: ClusterId,
     pub node: NodeId,
+    /// Consensus algorithm. With `bft`, the node's directory must contain its keys.
+    #[serde(default, skip_serializing_if = "Algorithm::is_default")]
+    pub consensus: Algorithm,
     /// The node's own directory, which contains `log/`, `record/` and `node.log`.
     pub directory: PathBuf,
     /// Address for other nodes.

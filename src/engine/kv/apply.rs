@@ -6,7 +6,8 @@ use super::limits::BOUNDED_WORK_VERSION;
 use super::store::Store;
 use super::version::{AUTH_VERSION, CLUSTER_INFO_VERSION, HISTORY_VERSION};
 use super::{
-    AlarmKind, Command, DecodeError, Operation, OperationResult, Outcome, Refusal, StateMachine,
+    AlarmKind, Command, DecodeError, Operation, OperationResult, Outcome, Refusal, SessionId,
+    SessionStamp, StateMachine,
 };
 use kvraft_consensus::known_bugs::{AccessBug, Bug};
 use kvraft_consensus::types::LogIndex;
@@ -55,6 +56,16 @@ impl StateMachine {
             EntryResult::Command(outcome) => outcome,
             _ => self.refused(Refusal::UnknownVersion),
         }
+    }
+
+    /// Returns the outcome of a command that its session has seen before. It ignores users.
+    pub(crate) fn repeated_outcome(&self, stamp: &SessionStamp) -> Option<Outcome> {
+        Some(self.sessions.repeated(stamp)?.unwrap_or_else(|refusal| self.refused(refusal)))
+    }
+
+    /// Returns true if the session has written, and is not forgotten yet.
+    pub fn has_session(&self, id: SessionId) -> bool {
+        self.sessions.contains(id)
     }
 
     /// Decodes an entry as a machine of this version does.

@@ -245,6 +245,20 @@ impl Sessions {
         result
     }
 
+    pub(super) fn contains(&self, id: SessionId) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    /// Returns what [`Sessions::once`] would return for a command that is not new.
+    pub(super) fn repeated(&self, stamp: &SessionStamp) -> Option<Result<Outcome, Refusal>> {
+        let session = self.by_id.get(&stamp.id)?;
+        if stamp.sequence <= session.acknowledged {
+            return Some(Err(Refusal::StaleSequence));
+        }
+        let at = session.results.binary_search_by_key(&stamp.sequence, |it| it.0).ok()?;
+        Some(Ok(session.results[at].1.clone()))
+    }
+
     /// Adds an unknown session if it is certainly new.
     fn open(&mut self, index: LogIndex, stamp: &SessionStamp) -> Result<(), Refusal> {
         // No client can have seen this entry, or a later one, applied before it sent the command.

@@ -206,6 +206,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.maintain_quota_alarm(now);
         self.publish_attributes(now);
         self.maintain_membership(now);
+        self.refuse_forged_proposals();
         if !self.proposals.is_empty() {
             let batch = std::mem::take(&mut self.proposals);
             self.step(now, Input::Propose(batch));

@@ -89,7 +89,8 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         entry: &Bytes,
         from: Option<NodeId>,
     ) -> Result<Option<Operation>, String> {
-        let Envelope { caller, operation, command } = self.machine.open(entry);
+        let Envelope { caller, operation, command } =
+            self.machine.open(byzantine::unsigned::<C>(entry));
         if operation.is_some() {
             return Ok(None);
         }

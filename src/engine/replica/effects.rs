@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::byzantine::is_byzantine;
+use super::byzantine::{is_byzantine, unsigned};
 use super::repair_responder::ReadRecipient;
 use super::{ActiveReplica, Observation, Output, pending};
 use crate::kv::auth::EntryResult;
@@ -194,7 +194,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         let Entry { index, term, payload } = entry;
         self.applied_term = term;
         let result = match &payload {
-            Payload::Command(command) => Some(self.machine.apply_entry(index, command)),
+            Payload::Command(command) => {
+                Some(self.machine.apply_entry(index, unsigned::<C>(command)))
+            }
             Payload::Noop | Payload::Configuration(_) => {
                 self.machine.skip(index);
                 None

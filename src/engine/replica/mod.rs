@@ -56,6 +56,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 pub mod upgrade;
+pub mod witnessed_repair;
 
 pub use latency_samples::{Samples, Stopwatch};
 pub use member_requests::{MemberRefusal, MemberRequest, MemberResult};
@@ -71,7 +72,7 @@ use crate::quota::Quota;
 use crate::retention::Retention;
 use crate::storage::{DamagedEntry, Disk, Identity, LogError, LogOptions, SegmentLog, TornTail};
 use active::ActiveReplica;
-use byzantine::is_byzantine;
+use byzantine::Signing;
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{ClusterId, Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Config, Consensus, GroupCommit};
@@ -189,8 +190,9 @@ pub struct Replica<C: Consensus, D: Disk> {
     has_failed: bool,
     /// A checker observes the replica's changes.
     is_observed: bool,
-    /// Recorder that waits for the core to exist.
+    /// Recorder and signer that wait for the core to exist.
     recorder: Option<Box<dyn Recorder<C>>>,
+    signing: Option<Signing<C>>,
 }
 
 /// Lifecycle phase of a replica.
@@ -210,12 +212,8 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// another node, or has damage that peers cannot repair.
     pub fn open(now: Instant, options: Options, disk: D) -> Result<(Self, OpenReport), LogError> {
         let identity = Identity { cluster: options.cluster, node: options.consensus.id };
-        let (mut log, mut recovered, is_damaged) = match is_byzantine::<C>() {
-            // A repair believes a single peer's entry.
-            true => SegmentLog::open(disk, identity, options.log.clone())
-                .map(|(log, recovered)| (log, recovered, false))?,
-            false => SegmentLog::open_damaged(disk, identity, options.log.clone())?,
-        };
+        let (mut log, mut recovered, is_damaged) =
+            SegmentLog::open_damaged(disk, identity, options.log.clone())?;
         let damaged = log.damaged();
         // All entries are intact, so the log heals without its peers.
         if is_damaged && damaged.is_empty() {
@@ -230,7 +228,8 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
                 now, options, log, recovered,
             )?)),
         };
-        let replica = Replica { phase, has_failed: false, is_observed: false, recorder: None };
+        let replica =
+            Replica { phase, has_failed: false, is_observed: false, recorder: None, signing: None };
         Ok((replica, OpenReport { last_index, tear, damaged }))
     }
 
@@ -264,6 +263,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
                     running.observe();
                 }
                 running.recorder = self.recorder.take();
+                running.signing = self.signing.take();
                 outputs.extend(running.finish_turn(now)?);
                 ReplicaPhase::Running(Box::new(running))
             }

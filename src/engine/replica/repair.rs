@@ -30,7 +30,8 @@
 //!   the snapshot, which replaces the entry.
 //!
 //! `repair_decision.rs` has the further conditions for removing an entry,
-//! and for restoring one whose term is unknown.
+//! and for restoring one whose term is unknown. If peers may lie,
+//! [other rules](super::witnessed_repair) apply.
 //!
 //! # Caveats
 //! If too many members are damaged at the same place, no decision is possible. The node reports
@@ -41,18 +42,20 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use super::active::ActiveReplica;
+use super::byzantine::is_byzantine;
 use super::repair_decision::{RepairAction, Replies};
 use super::repair_responder::{
     EntryRequest, MAX_READS, SnapshotReads, verdict_from_entry, verdict_from_range,
 };
 use super::snapshot_fetch::SnapshotFetch;
+use super::witnessed_repair::FOUNDING;
 use super::{
     AdminResult, Event, Fatal, Options, Output, PeerMessage, RefusalReason, RepairStatus,
     RepairVerdict, ReplicaStatus, Response,
 };
 use crate::storage::{Disk, LogError, LogEvent, Recovered, SegmentLog};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
-use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata};
+use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata, ToBytes};
 
 /// Interval between two rounds of requests to all members.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
@@ -74,7 +77,10 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) repaired: BTreeMap<LogIndex, Term>,
     pub(super) replies: Replies,
     /// Peers that gave all their `replies` after applying an entry of a later term than any here.
+    /// If peers may lie: those that have applied `known_commit`.
     pub(super) ahead: BTreeSet<NodeId>,
+    /// Entry that the hard state shows to be committed.
+    pub(super) known_commit: (Term, LogIndex),
     /// Terms of the entries in `replies` that a peer has reported as committed.
     pub(super) committed: BTreeMap<LogIndex, Term>,
     next_request: Instant,
@@ -97,7 +103,10 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         log: SegmentLog<D>,
         recovered: Recovered,
     ) -> Result<Self, LogError> {
-        let Recovered { snapshot, configurations, log_start, term_runs, .. } = recovered;
+        let Recovered { snapshot, configurations, log_start, term_runs, hard_state, .. } =
+            recovered;
+        let (term, index) =
+            C::committed_in(&C::HardState::from_bytes(&hard_state).unwrap_or_default());
         let snapshot_reads = SnapshotReads::new(options.consensus.snapshot_chunk_bytes);
         let mut repairing = RepairingReplica {
             id: options.consensus.id,
@@ -110,6 +119,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             repaired: BTreeMap::new(),
             replies: BTreeMap::new(),
             ahead: BTreeSet::new(),
+            known_commit: (term, index.max(FOUNDING)),
             committed: BTreeMap::new(),
             next_request: now,
             reads: VecDeque::new(),
@@ -272,7 +282,9 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn send_requests(&mut self, now: Instant) {
         self.next_request = now + REQUEST_INTERVAL;
         let requests = self.requests();
-        self.fetch_snapshot_if_compacted();
+        if !is_byzantine::<C>() {
+            self.fetch_snapshot_if_compacted();
+        }
         for to in self.peers() {
             for (index, term) in &requests {
                 let message = PeerMessage::RepairRequest { index: *index, term: *term };
@@ -288,6 +300,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
                 self.note_applied_term(from, applied_term);
                 self.on_repair_reply(from, index, verdict, is_committed)
             }
+            PeerMessage::SnapshotRequest { .. } | PeerMessage::SnapshotReply { .. }
+                if is_byzantine::<C>() => {}
             PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
                 let asked = (covers, snapshot, offset);
                 self.snapshot_reads.asked(&mut self.log, from, asked);
@@ -375,8 +389,8 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn send_verdict(&mut self, request: EntryRequest, verdict: RepairVerdict) {
         let EntryRequest { by, index, .. } = request;
         let applied_term = self.snapshot.term;
-        let message =
-            PeerMessage::RepairReply { index, verdict, applied_term, is_committed: false };
+        let is_committed = is_byzantine::<C>() && index <= self.known_commit.1;
+        let message = PeerMessage::RepairReply { index, verdict, applied_term, is_committed };
         self.outputs.push(Output::Send { to: by, message });
     }
 
@@ -406,8 +420,13 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         {
             self.committed.insert(index, entry.term);
         }
-        self.replies.entry(index).or_default().insert(from, verdict);
-        self.repair_known_terms(from, index);
+        let is_doubtful = matches!(verdict, RepairVerdict::Entry(_)) && !is_committed;
+        if !(is_byzantine::<C>() && is_doubtful) {
+            self.replies.entry(index).or_default().insert(from, verdict);
+        }
+        if !is_byzantine::<C>() {
+            self.repair_known_terms(from, index);
+        }
         self.decide();
     }
 
@@ -456,7 +475,11 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     fn decide(&mut self) {
         while let Some(first) = self.log.damaged().first() {
             let index = first.index;
-            match self.decision(index) {
+            let (action, index) = match is_byzantine::<C>() {
+                true => (self.witnessed_decision(index), self.witnessed_cut(index)),
+                false => (self.decision(index), index),
+            };
+            match action {
                 RepairAction::Repair(entry) => self.repair_entry(entry),
                 RepairAction::Truncate => {
                     if let Err(why) = self.log.cut_from(index) {

@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::RepairVerdict;
+use super::byzantine::is_byzantine;
 use super::repair::RepairingReplica;
 use crate::storage::Disk;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
@@ -48,7 +49,11 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Records whether `peer` is ahead of this log. A change discards its earlier answers.
     pub(super) fn note_applied_term(&mut self, peer: NodeId, applied_term: Term) {
         let last_term = *self.log.possible_terms(self.log.status().last_index).end();
-        let has_changed = match applied_term > last_term && self.peers().contains(&peer) {
+        let is_ahead = match is_byzantine::<C>() {
+            true => applied_term >= self.known_commit.0,
+            false => applied_term > last_term,
+        };
+        let has_changed = match is_ahead && self.peers().contains(&peer) {
             true => self.ahead.insert(peer),
             false => self.ahead.remove(&peer),
         };

@@ -138,6 +138,12 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     ) {
         let is_committed = matches!(&verdict, RepairVerdict::Entry(it) if self.is_committed(it));
         let applied_term = self.applied_term;
+        let verdict = match (verdict, &self.signing) {
+            (RepairVerdict::Entry(entry), Some(signing)) => {
+                RepairVerdict::Entry(signing.signer.repair_entry(entry))
+            }
+            (verdict, _) => verdict,
+        };
         let message = PeerMessage::RepairReply { index, verdict, applied_term, is_committed };
         self.outputs.push(Output::Send { to: by, message });
     }

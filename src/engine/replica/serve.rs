@@ -32,6 +32,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         trace: Option<TraceContext>,
     ) {
         let origin = Origin::Client { ticket };
+        if is_byzantine::<C>()
+            && let Some(response) = self.answer_from_session(&request)
+        {
+            return self.answer(origin, response);
+        }
         let revokes = match self.admit(&request, None) {
             Ok(revokes) => revokes,
             Err(response) => {

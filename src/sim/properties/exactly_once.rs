@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::{PropertyResult, Rule};
+use kvraft_consensus::SignedCommand;
 use kvraft_consensus::types::LogIndex;
 use kvraft_engine::kv::auth::Envelope;
 use kvraft_engine::kv::{Command, OperationResult, Outcome, SessionId};
@@ -37,7 +38,7 @@ impl ExactlyOnce {
         outcome: &Outcome,
     ) -> PropertyResult {
         let Ok(Command { session: Some(stamp), .. }) =
-            Command::decode(Envelope::open(command).command)
+            Command::decode(Envelope::open(SignedCommand::strip(command)).command)
         else {
             return Ok(());
         };

@@ -156,7 +156,10 @@ impl<C: SimulatedCore> Properties<C> {
             self.durability.forget(status.id);
         } else if repaired {
             // The disk may have held a longer log than the node did, if a truncation was pending.
-            self.committed.is_not_cut(status.id, model, tail)?;
+            // A Byzantine replica may remove committed entries, because it fetches them again.
+            if C::FAULT_MODEL == FaultModel::Crash {
+                self.committed.is_not_cut(status.id, model, tail)?;
+            }
             self.durability.repaired(status.id, model, tail);
         }
         let lost = durability::recovered(status.id, model, tail, &hard)?;

@@ -43,6 +43,7 @@ pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
 fn unsupported_reason(fault: &NodeFault) -> Option<&'static str> {
     match fault {
         NodeFault::Memory { .. } => Some("its nodes have no memory that could be limited"),
+        NodeFault::Liar { .. } => Some("the seed decides which nodes lie"),
         NodeFault::Corrupt { segment: Some(_) } => Some("the seed decides where the bit flips"),
         NodeFault::Disk(trouble) if trouble.read_errors > 0.0 || trouble.write_errors > 0.0 => {
             Some("its disks can fail syncs, but not reads or writes")

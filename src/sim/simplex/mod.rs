@@ -13,6 +13,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(crate) use schedule::adapt;
@@ -23,7 +24,8 @@ use crate::properties::{Properties, PropertyResult};
 use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_consensus::types::NodeId;
-use kvraft_consensus::{Config, Consensus, Entry, Payload, Persist, Signer};
+use kvraft_consensus::{Config, Consensus, Entry, Payload, Persist, SignedCommand, Signer};
+use kvraft_engine::kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::safety::SafetyCheck;
@@ -62,6 +64,15 @@ impl Scheme for Checksums {
     fn domain(&self) -> Digest {
         Digest::default()
     }
+
+    fn verify_commands(&self, commands: &[SignedCommand<'_>]) -> bool {
+        commands.iter().all(|it| it.signature == client_checksum(it.command))
+    }
+}
+
+fn client_checksum(command: &[u8]) -> [u8; 64] {
+    let checksum = xxh3_64_with_seed(command, 0).to_le_bytes();
+    std::array::from_fn(|at| checksum[at % checksum.len()])
 }
 
 impl SimulatedCore for Simplex {
@@ -83,6 +94,13 @@ impl SimulatedCore for Simplex {
             Some(lies) => Box::new(Liar::new(keys, lies, voters, &Config::new(id, schedule.seed))),
             None => Box::new(keys),
         })
+    }
+
+    fn sign_as_client(command: Bytes) -> Bytes {
+        let Some(stamp) = Command::stamp(&command) else { return command };
+        let session = stamp.id.0.to_le_bytes();
+        let key = std::array::from_fn(|at| session[at % session.len()]);
+        SignedCommand { key, signature: client_checksum(&command), command: &command }.encode()
     }
 
     fn as_applied(entries: &mut [Entry]) {

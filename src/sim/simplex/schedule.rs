@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::Schedule;
 use crate::schedule::{FaultTrigger, OperatorRequest, SimFaultKind};
 use kvraft_consensus::FaultModel;
+use kvraft_consensus::Lie;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_simplex::liar::Lie;
 
 /// Size of a log segment. A node drops a block that does not fit, and certificates make blocks
 /// larger than Raft's messages.
@@ -33,9 +33,7 @@ pub(crate) fn adapt(schedule: &mut Schedule) {
     schedule.clients.iter_mut().for_each(|client| client.session = true);
     schedule.faults.retain(|fault| {
         let is_supported = match &fault.what {
-            SimFaultKind::Rot { .. } | SimFaultKind::Wipe { .. } | SimFaultKind::Upgrade { .. } => {
-                false
-            }
+            SimFaultKind::Wipe { .. } | SimFaultKind::Upgrade { .. } => false,
             SimFaultKind::Operator(request) => {
                 matches!(
                     request,

@@ -1,19 +1,17 @@
 //! One replica of Simplex, and what it refuses.
 
-use bytes::Bytes;
-
 use super::*;
 use crate::node::Node;
 use crate::schedule::CrashLoss;
-use crate::{Algorithm, SimulationOptions};
+use crate::{Algorithm, Simulate, SimulationOptions};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{Instant, LeaseId, LogIndex, RequestId, Term};
 use kvraft_engine::kv::version::LATEST_VERSION;
-use kvraft_engine::kv::{Command, Operation};
+use kvraft_engine::kv::{Operation, SessionId, SessionStamp};
 use kvraft_engine::replica::{
-    AdminRequest, AdminResult, Event, LeaseRequest, Output, PeerMessage, Request, Response,
+    AdminRequest, AdminResult, Event, LeaseRequest, Output, PeerMessage, RepairVerdict, Request,
+    Response,
 };
-use kvraft_engine::storage::LogError;
 use kvraft_simplex::Statement;
 use kvraft_simplex::block::Header;
 
@@ -37,7 +35,7 @@ fn node(has_keys: bool) -> Node<Simplex> {
     node.create_log(Some(&Configuration { voters, ..Default::default() })).unwrap();
     node.open(Instant::default(), &setting).unwrap();
     if has_keys {
-        node.replica.as_mut().unwrap().set_signer(Box::new(keys(node.id)));
+        node.replica.as_mut().unwrap().set_signer(Some(Box::new(keys(node.id))));
     }
     handle(&mut node, Event::Elapsed);
     node
@@ -60,9 +58,13 @@ fn command(operation: Operation) -> Bytes {
 }
 
 fn proposal(operation: Operation) -> Event<Message> {
+    proposal_of(command(operation))
+}
+
+fn proposal_of(command: Bytes) -> Event<Message> {
     let (view, justification) = (Term(2), Default::default());
     let header = Header { view, index: LogIndex(2), justification, reads: Vec::new() };
-    let block = Block::new(header, vec![command(operation)]);
+    let block = Block::new(header, vec![command]);
     let vote = keys(PEER).vote(Statement::Propose { view, block: block.hash() }).unwrap();
     Event::Peer { from: PEER, message: PeerMessage::Consensus(Message::Propose { vote, block }) }
 }
@@ -121,16 +123,80 @@ fn unsupported_requests_are_refused_by_name() {
     }
 }
 
-#[test]
-fn a_damaged_log_is_refused_and_not_repaired() {
+/// Returns a node whose only block is committed, with a flipped bit in that block's command.
+fn damaged_node() -> (Node<Simplex>, Entry) {
     let mut node = node(true);
-    handle(&mut node, proposal(harmless()));
+    let proposal = proposal(harmless());
+    let Event::Peer { message: PeerMessage::Consensus(message), .. } = &proposal else { panic!() };
+    let block = message.blocks()[0].clone();
+    handle(&mut node, proposal);
+    let (view, hash) = (block.view(), block.hash());
+    for statement in
+        [Statement::Notarize { view, block: hash }, Statement::Finalize { view, block: hash }]
+    {
+        for from in [2, 3, 4].map(NodeId) {
+            let message =
+                PeerMessage::Consensus(Message::Vote(keys(from).vote(statement).unwrap()));
+            handle(&mut node, Event::Peer { from, message });
+        }
+    }
+    // This vote makes the commit durable.
     handle(&mut node, Event::Campaign);
     node.crash(CrashLoss::Nothing);
-    let files = node.disk.files();
-    let (name, bytes) = files.iter().find(|(name, _)| name.ends_with(".seg")).unwrap();
-    let header = bytes.windows(8).position(|it| it == b"simplex\x01").unwrap();
-    assert!(node.disk.flip_bit(name, header as u64, 0));
-    let opened = node.open(Instant::default(), &schedule().setting);
-    assert!(matches!(opened, Err(LogError::Corrupt { .. })), "{opened:?}");
+    let (files, bytes) = (node.disk.files(), command(harmless()));
+    let (name, file) = files.iter().find(|(name, _)| name.ends_with(".seg")).unwrap();
+    let offset = file.windows(bytes.len()).position(|it| it == bytes).unwrap();
+    assert!(node.disk.flip_bit(name, offset as u64, 0));
+    node.open(Instant::default(), &schedule().setting).unwrap();
+    (node, block.entries().last().unwrap())
+}
+
+/// Returns true if the node has repaired its log after these answers.
+fn is_repaired_by(node: &mut Node<Simplex>, answers: Vec<(u64, RepairVerdict)>) -> bool {
+    for (from, verdict) in answers {
+        let (index, applied_term) = (LogIndex(3), Term(2));
+        let message = PeerMessage::RepairReply { index, verdict, applied_term, is_committed: true };
+        handle(node, Event::Peer { from: NodeId(from), message });
+    }
+    !node.replica.as_ref().unwrap().is_repairing()
+}
+
+#[test]
+fn a_damaged_entry_is_restored_only_from_two_equal_answers() {
+    let (mut node, real) = damaged_node();
+    let forged = Entry { payload: Payload::Command("forged".into()), ..real.clone() };
+    let [real, forged] = [real, forged].map(RepairVerdict::Entry);
+    assert!(!is_repaired_by(&mut node, vec![(2, forged.clone()), (2, forged), (3, real.clone())]));
+    assert!(is_repaired_by(&mut node, vec![(4, real)]));
+    assert_eq!(node.core().unwrap().status().last_index, LogIndex(3));
+}
+
+#[test]
+fn one_peer_cannot_make_a_node_remove_committed_entries() {
+    let (mut node, _) = damaged_node();
+    let compacted = RepairVerdict::CannotTell { compacted_to: LogIndex(9) };
+    assert!(!is_repaired_by(&mut node, vec![(2, compacted.clone()), (3, RepairVerdict::Lacks)]));
+    assert!(is_repaired_by(&mut node, vec![(4, compacted)]));
+    let status = node.core().unwrap().status();
+    assert_eq!((status.last_index, status.term), (LogIndex(1), Term(3)), "the votes remain");
+}
+
+#[test]
+fn a_forged_write_is_refused_from_a_client_and_from_a_proposer() {
+    let (id, opened_at) = (SessionId(1), LogIndex(0));
+    let session = Some(SessionStamp { id, sequence: 1, acknowledged: 0, opened_at });
+    let operation = Operation::Put { key: "k".into(), value: "honest".into() };
+    let mut forged = Simplex::sign_as_client(Command { session, operation }.encode()).to_vec();
+    let value = forged.windows(6).position(|it| it == b"honest").unwrap();
+    forged[value] ^= 1;
+    let (mut node, ticket) = (node(true), RequestId(1));
+    let request = Request::Write { command: forged.clone().into() };
+    let outputs =
+        handle(&mut node, Event::Client { ticket, request, timeout: TIMEOUT, trace: None });
+    let [Output::Reply { response: Response::Refused { message, .. }, .. }] = &outputs[..] else {
+        panic!("{outputs:?}")
+    };
+    assert!(message.contains("signature"), "{message}");
+    let outputs = handle(&mut node, proposal_of(forged.into()));
+    assert!(matches!(&outputs[..], [Output::PeerRejected { why, .. }] if why.contains("forged")));
 }

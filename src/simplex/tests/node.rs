@@ -17,6 +17,11 @@ use crate::disk::{Disk, Machine};
 pub struct FastScheme(pub NodeId);
 
 impl Scheme for FastScheme {
+    /// The commands of these tests are not signed.
+    fn verify_commands(&self, _: &[kvraft_consensus::SignedCommand<'_>]) -> bool {
+        false
+    }
+
     fn sign(&self, bytes: &[u8]) -> Option<Signature> {
         let mut signature = Signature::default();
         let hash = xxhash_rust::xxh3::xxh3_64_with_seed(bytes, self.0.0);

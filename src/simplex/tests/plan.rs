@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kvraft_consensus::Config;
+use kvraft_consensus::Lie;
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_simplex::liar::Lie;
 
 #[derive(Clone, Debug)]
 pub enum Misconduct {

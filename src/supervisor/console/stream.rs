@@ -26,6 +26,8 @@ use crate::chaos::EndedFault;
 use crate::daemon::Supervisor;
 use kvraft_api::control::{ClusterStatus, Event, unix_millis};
 use kvraft_api::observe::RouteBody;
+use kvraft_consensus::Algorithm;
+use kvraft_consensus::types::NodeId;
 use kvraft_engine::chaos::Fault;
 
 /// Minimum interval between two states.
@@ -50,6 +52,9 @@ struct StateUpdate {
     /// Unix time in milliseconds.
     now: u64,
     cluster: ClusterStatus,
+    consensus: Algorithm,
+    /// Nodes that have provably lied.
+    convicted: Vec<NodeId>,
     /// Size of a quorum, by number of voters.
     quorums: Vec<usize>,
     /// Active faults.
@@ -151,8 +156,9 @@ fn state(supervisor: &Supervisor) -> StateUpdate {
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);
+    let (consensus, convicted) = (supervisor.config.consensus, cluster.convicted());
     let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
-    StateUpdate { now: unix_millis(), cluster, quorums, faults, ended }
+    StateUpdate { now: unix_millis(), cluster, consensus, convicted, quorums, faults, ended }
 }
 
 fn frame(name: &str, data: &impl Serialize) -> Bytes {

@@ -4,6 +4,7 @@ use std::io;
 
 use super::ports::{self, Ports};
 use super::{LaunchError, failed, name_of};
+use kvraft_consensus::Algorithm;
 use kvraft_engine::config::{
     ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
     TlsMode, TlsSettings, Transport, create_file,
@@ -14,6 +15,7 @@ use kvraft_engine::config::{
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestedSettings {
     pub nodes: Option<u32>,
+    pub consensus: Option<Algorithm>,
     pub transport: Option<Transport>,
     pub durability: Option<Durability>,
     pub record: Option<bool>,
@@ -39,6 +41,7 @@ pub fn create(
     let slow = requested.slow.unwrap_or(config.timings.slow);
     let new = ClusterConfig {
         nodes: requested.nodes.unwrap_or(config.nodes),
+        consensus: requested.consensus.unwrap_or(config.consensus),
         transport: requested.transport.unwrap_or(config.transport),
         durability: requested.durability.unwrap_or(config.durability),
         record: requested.record.unwrap_or(config.record),
@@ -85,6 +88,10 @@ fn check_requested(
                    and `kvctl member remove`"
             .to_owned();
         return differs("-n", existing.nodes.to_string(), nodes.to_string(), how);
+    }
+    if let Some(consensus) = requested.consensus.filter(|it| *it != existing.consensus) {
+        let how = "omit --consensus to use it as it is".to_owned();
+        return differs("--consensus", existing.consensus.to_string(), consensus.to_string(), how);
     }
     if let Some(transport) = requested.transport.filter(|it| *it != existing.transport) {
         let how = "omit --transport to use it as it is".to_owned();

@@ -7,7 +7,10 @@
 use std::time::Duration;
 
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_consensus::{Algorithm, Lie};
+use kvraft_engine::chaos::{
+    ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector,
+};
 use kvraft_engine::link::Policy;
 use kvraft_engine::storage::DiskFaultPolicy;
 
@@ -63,6 +66,27 @@ pub static FAULT_KINDS: &[NemesisFaultKind] = &[
     // Other nodes must have the damaged entry, because a node cannot repair it alone.
     NemesisFaultKind::new("corrupt", 3, corrupt),
 ];
+
+/// Returns the kind that makes a node of `algorithm` lie. It is not among [`FAULT_KINDS`], because
+/// it breaks Raft.
+pub fn liar(algorithm: Algorithm) -> &'static NemesisFaultKind {
+    static TOLERATED: NemesisFaultKind = NemesisFaultKind::new(LIAR, 4, lying_node);
+    static HARMFUL: NemesisFaultKind = NemesisFaultKind::new(LIAR, 1, lying_leader);
+    if algorithm.is_byzantine() { &TOLERATED } else { &HARMFUL }
+}
+
+/// Draws the lies of the last node. It is always the same one, because a lie outlasts its fault:
+/// the votes that the node has signed stay valid.
+fn lying_node(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
+    let mut lies = Lie::draw(random);
+    lies.extend(random.chance(0.5).then_some(Lie::DeceiveClients));
+    node_fault(NodeSelector::Node(nodes[nodes.len() - 1]), NodeFault::Liar { lies })
+}
+
+fn lying_leader(random: &mut Random, _: &[NodeId]) -> FaultSpec {
+    let lie = if random.chance(0.5) { Lie::Equivocate } else { Lie::DeceiveClients };
+    node_fault(NodeSelector::Leader, NodeFault::Liar { lies: [lie].into() })
+}
 
 /// Returns the row with this name.
 pub fn by_name(name: &str) -> Option<&'static NemesisFaultKind> {

@@ -202,6 +202,10 @@ impl Wire for NodeFault {
             NodeFault::Disk(policy) => policy.write(to.init_disk()),
             NodeFault::Corrupt { segment: None } => to.set_corrupt_any(()),
             NodeFault::Corrupt { segment: Some(segment) } => to.set_corrupt_segment(*segment),
+            NodeFault::Liar { lies } => {
+                let mut to = to.init_lies(lies.len() as u32);
+                (0..).zip(lies).for_each(|(at, lie)| to.set(at, lie.slug()));
+            }
             NodeFault::Pause => to.set_pause(()),
             NodeFault::Kill => to.set_kill(()),
             NodeFault::Terminate => to.set_terminate(()),
@@ -229,6 +233,12 @@ impl Wire for NodeFault {
             }
             Which::CorruptAny(()) => NodeFault::Corrupt { segment: None },
             Which::CorruptSegment(segment) => NodeFault::Corrupt { segment: Some(segment) },
+            Which::Lies(names) => {
+                let lie = |name: capnp::Result<capnp::text::Reader<'_>>| -> Decoded<_> {
+                    Ok(name?.to_str().map_err(capnp::Error::from)?.parse()?)
+                };
+                NodeFault::Liar { lies: names?.iter().map(lie).collect::<Decoded<_>>()? }
+            }
             Which::Pause(()) => NodeFault::Pause,
             Which::Kill(()) => NodeFault::Kill,
             Which::Terminate(()) => NodeFault::Terminate,

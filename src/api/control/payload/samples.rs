@@ -57,6 +57,7 @@ fn node_faults() -> Vec<NodeFault> {
         NodeFault::Corrupt { segment: None },
         NodeFault::Corrupt { segment: Some(0) },
         NodeFault::Corrupt { segment: Some(3) },
+        NodeFault::Liar { lies: kvraft_consensus::Lie::ALL.into() },
     ]
 }
 

@@ -4,6 +4,7 @@
 //! verdict are those of `kvctl verify`, and [`scenario`](kvraft_scenario) checks the expectations.
 //! This module selects the cluster and prints the results.
 
+mod comparison;
 mod render;
 
 use std::collections::BTreeSet;
@@ -22,6 +23,7 @@ use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
 use kvraft_api::control::SupervisorClient;
 use kvraft_checker::judge::SubjectVerdict;
+use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_scenario::lint::check_cluster;
@@ -52,6 +54,7 @@ use kvraft_trial::{
 Examples:
   kvctl chaos run ops/scenarios/half-dead-leader.toml --up
   kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
+  kvctl chaos run ops/scenarios/byzantine/lying-leader.toml --up --consensus raft,bft
   kvctl chaos run ops/scenarios/rings.toml --up -o json | jq .expectations
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
@@ -64,7 +67,8 @@ cluster.
 JSON fields: schema_version, scenario, seed, verdict (valid, violation, unknown), steps: line, text,
 began_seconds, ended_seconds; never_began: line, why; expectations: line, text, held (yes, no,
 unknown), measured; checks: name, held, detail (as in kvctl verify); told: seconds, what; history:
-path, lines, xxh3; report")]
+path, lines, xxh3; report. With two algorithms: schema_version, runs: consensus and these fields;
+the exit code is that of the worse verdict.")]
 pub struct Run {
     /// Scenario to run
     #[arg(value_name = "FILE")]
@@ -72,6 +76,10 @@ pub struct Run {
     /// Start a cluster for the scenario, and remove it with all its data at the end
     #[arg(long)]
     pub up: bool,
+    /// Algorithm of that cluster [default: raft]; `raft,bft` runs the scenario on each, and shows
+    /// the verdicts side by side
+    #[arg(long, requires = "up", value_delimiter = ',', value_name = "raft|bft")]
+    pub consensus: Vec<Algorithm>,
     /// Seed for random decisions [default: that of the scenario]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
@@ -106,14 +114,52 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
         let (runs, start_options) =
             (output_files::runs_directory(&directory), StartOptions::default());
         let target = TargetCluster { directory: &directory, start_options, runs };
-        return run_scenario(global, &command, scenario, target, &mut interrupt).await;
+        let result = run_scenario(global, &command, scenario, target, &mut interrupt).await?;
+        render::print_results(global, &result)?;
+        return Ok(exit_code(&[result.verdict()]));
     }
-    let nodes = scenario.nodes as u32;
-    let mut config = ClusterConfig::new(global.name.clone(), nodes);
+    if command.consensus.len() > 1 {
+        return comparison::run(global, &command, &scenario, &mut interrupt).await;
+    }
+    let algorithm = command.consensus.first().copied().unwrap_or_default();
+    let config = temporary_config(global, &scenario, algorithm)?;
+    let result = run_on_new_cluster(global, &command, scenario, &config, &mut interrupt).await?;
+    render::print_results(global, &result)?;
+    Ok(exit_code(&[result.verdict()]))
+}
+
+fn exit_code(verdicts: &[TrialVerdict]) -> u8 {
+    match verdicts {
+        _ if verdicts.contains(&TrialVerdict::Violation) => Exit::Violated as u8,
+        _ if verdicts.contains(&TrialVerdict::Unknown) => Exit::Undecided as u8,
+        _ => 0,
+    }
+}
+
+/// Returns the settings of a new cluster for the scenario.
+fn temporary_config(
+    global: &Global,
+    scenario: &Scenario,
+    algorithm: Algorithm,
+) -> Result<ClusterConfig, Failure> {
+    let mut config = ClusterConfig::new(global.name.clone(), scenario.nodes as u32);
+    config.consensus = algorithm;
     config.timings.lease_clock_error_millis = scenario.lease.then_some(CLOCK_ERROR_MILLIS);
-    let cluster = TemporaryCluster::new(&config)?;
+    let unfit = |why| format!("{} does not fit --consensus {algorithm}: {why}", scenario.file);
+    config.validate().map_err(|why| Failure::usage(unfit(why)))?;
+    Ok(config)
+}
+
+async fn run_on_new_cluster(
+    global: &Global,
+    command: &Run,
+    scenario: Scenario,
+    config: &ClusterConfig,
+    interrupt: &mut Interrupt,
+) -> Result<ScenarioRunResult, Failure> {
+    let cluster = TemporaryCluster::new(config)?;
     let started = tokio::select! {
-        started = cluster.start(nodes, READY_TIMEOUT) => started,
+        started = cluster.start(config.nodes, READY_TIMEOUT) => started,
         () = interrupt.signalled() => Err(Failure::new(Exit::Interrupted, "interrupted")),
     };
     let ended = match started {
@@ -124,7 +170,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
                 start_options: TemporaryCluster::start_options(),
                 runs,
             };
-            run_scenario(global, &command, scenario, target, &mut interrupt).await
+            run_scenario(global, command, scenario, target, interrupt).await
         }
         Err(failure) => Err(failure),
     };
@@ -160,6 +206,7 @@ pub struct ScenarioRunResult {
     scenario: Arc<Scenario>,
     record: TrialRecording,
     judgement: TrialResult,
+    checked_in: Duration,
     timeline: Timeline,
     /// Index of the step that never began, and the reason.
     never_began: Option<(usize, String)>,
@@ -209,7 +256,7 @@ async fn run_scenario(
     scenario: Scenario,
     target: TargetCluster<'_>,
     interrupt: &mut Interrupt,
-) -> CommandResult {
+) -> Result<ScenarioRunResult, Failure> {
     let TargetCluster { directory, start_options, runs } = target;
     let scenario = Arc::new(scenario);
     let seed = command.seed.unwrap_or(scenario.seed);
@@ -272,19 +319,13 @@ async fn run_scenario(
         casualties: monitor.disruptions(),
         workload,
     };
-    let (record, judgement, took) =
-        verify::check_with_progress(record, CHECK_TIMEOUT, interrupt).await?;
-    let result = collect_results(scenario, record, judgement, runner, events, output_files);
+    let checked = verify::check_with_progress(record, CHECK_TIMEOUT, interrupt).await?;
+    let result = collect_results(scenario, checked, runner, events, output_files);
     let statistics = Statistics::of(&result.record);
     let path = result.output_files.history.display().to_string();
     let html = report::html(&result.record, &result.judgement, &statistics, &path);
     output_files::write(&result.output_files.report, &html)?;
-    render::print_results(global, &result, took)?;
-    Ok(match result.verdict() {
-        TrialVerdict::Valid => 0,
-        TrialVerdict::Violation => Exit::Violated as u8,
-        TrialVerdict::Unknown => Exit::Undecided as u8,
-    })
+    Ok(result)
 }
 
 /// Runs the steps until the scenario is over or the cluster is gone. Returns true if interrupted.
@@ -326,8 +367,7 @@ async fn heal_faults(
 
 fn collect_results(
     scenario: Arc<Scenario>,
-    record: TrialRecording,
-    judgement: TrialResult,
+    (record, judgement, checked_in): (TrialRecording, TrialResult, Duration),
     runner: LiveScenarioRunner,
     events: Vec<TimedMessage>,
     output_files: OutputFiles,
@@ -350,6 +390,7 @@ fn collect_results(
         scenario,
         record,
         judgement,
+        checked_in,
         timeline,
         never_began,
         findings,

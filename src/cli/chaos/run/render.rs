@@ -1,7 +1,5 @@
 //! Output of a scenario run, for people and for programs.
 
-use std::time::Duration;
-
 use serde::Serialize;
 
 use super::ScenarioRunResult;
@@ -16,7 +14,7 @@ use kvraft_trial::scenario_runner::TimedMessage;
 use kvraft_trial::{TrialCheck, TrialVerdict};
 
 #[derive(Serialize)]
-struct ScenarioRunJson<'a> {
+pub struct ScenarioRunJson<'a> {
     scenario: &'a str,
     seed: u64,
     verdict: TrialVerdict,
@@ -59,19 +57,15 @@ pub fn print_event(global: &Global, (at, what): &TimedMessage) -> Result<(), Fai
 }
 
 /// Prints the results of the run.
-pub fn print_results(
-    global: &Global,
-    result: &ScenarioRunResult,
-    took: Duration,
-) -> Result<(), Failure> {
+pub fn print_results(global: &Global, result: &ScenarioRunResult) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json(&to_json(result)),
         Format::Name => output::line(result.verdict().name()),
-        Format::Table => print_text(result, took),
+        Format::Table => print_text(result),
     }
 }
 
-fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
+pub fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
     let ScenarioRunResult {
         scenario,
         record,
@@ -111,7 +105,8 @@ fn to_json(result: &ScenarioRunResult) -> ScenarioRunJson<'_> {
     }
 }
 
-fn print_text(result: &ScenarioRunResult, took: Duration) -> Result<(), Failure> {
+pub fn print_text(result: &ScenarioRunResult) -> Result<(), Failure> {
+    let took = result.checked_in;
     let ScenarioRunResult {
         scenario, record, judgement, findings, output_files, never_began, ..
     } = result;

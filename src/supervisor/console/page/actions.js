@@ -22,6 +22,13 @@ const ACTS = [
   ["restart", (node) => UP.has(node.state), "Restart", "stop, then start"],
 ];
 
+// Lies of a node: name, label and effect.
+const LIES = [
+  ["equivocate", "Equivocate", "proposes different blocks"],
+  ["propose-nothing", "Propose nothing", "but keeps voting"],
+  ["deceive-clients", "Deceive clients", "answers with forged values"],
+];
+
 const both = (a, b) => ({ these: [{ from: String(a), to: String(b), both: true }] });
 const oneWay = (a, b) => ({ these: [{ from: String(a), to: String(b), both: false }] });
 const onLink = (links, policy) => ({ kind: "link", links, policy });
@@ -87,9 +94,16 @@ export class Actions {
       title("Inject a fault"),
       this.item("Isolate", "cuts all its links", { "data-fault": "isolate" }, () =>
         this.inject(isolate)),
+      ...(this.view.byzantine ? this.lies(id) : []),
       this.durations(),
       ...this.healers(faults),
     ];
+  }
+
+  // Only a Byzantine cluster offers lies, because a click must not damage Raft's data for good.
+  lies(id) {
+    return LIES.map(([lie, words, more]) => this.item(words, more, { "data-fault": lie }, () =>
+      this.inject({ kind: "node", nodes: [String(id)], fault: { liar: { lies: [lie] } } })));
   }
 
   forLink(key) {

@@ -111,8 +111,24 @@ const STATE_CAPTIONS = [
     "disk."],
 ];
 
+function byzantineCaption({ nodes, faults }) {
+  const quorum = quorumOf(nodes.length);
+  const ready = nodes.filter((node) => !node.unknown && node.ready).length;
+  const convicted = nodes.find((node) => node.convicted);
+  const liar = faults.find((fault) => fault.wish.fault?.liar)?.nodes[0];
+  const signatures = `the signatures of ${quorum} of ${nodes.length} nodes`;
+  if (ready < quorum) return `No write is acknowledged: each block needs ${signatures}.`;
+  if (convicted) {
+    return `Node ${convicted.id} has signed two votes that contradict each other, which proves ` +
+      `that it lied. Each block still needs ${signatures}.`;
+  }
+  if (liar) return `Node ${liar} lies, but cannot commit anything without ${signatures}.`;
+  return `The nodes propose blocks in turn. A block is committed with ${signatures}.`;
+}
+
 // Returns the caption and chapter of the first condition that applies.
 export function stateCaption(view) {
+  if (view.byzantine) return { chapter: null, words: byzantineCaption(view) };
   const said = STATE_CAPTIONS.map(([chapter, words]) => ({ chapter, words: words(view) }));
   return said.find(({ words }) => words !== null);
 }

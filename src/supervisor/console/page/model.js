@@ -20,16 +20,21 @@ export const linkKey = (a, b) => (a < b ? `${a}-${b}` : `${b}-${a}`);
 // True if the cluster runs in slow motion, so that each step can be described.
 export const isSlow = (cluster) => cluster.slow > 1;
 
+// True if nodes may lie. The cluster then has views and proposers, instead of terms and a leader.
+export const isByzantine = (state) => state.consensus === "bft";
+
 // Returns the view of a state. If `offline`, the supervisor does not respond and everything is
 // unknown.
 export function viewOf(state, now, offline) {
   const { cluster } = state;
   const nodes = cluster.nodes.map((node) => nodeView(node, cluster, now, offline));
   if (!isSlow(cluster)) align(nodes, cluster);
+  if (isByzantine(state)) nodes.forEach((node) => asVoter(node, state));
   return {
     now,
     offline,
     slow: isSlow(cluster),
+    byzantine: isByzantine(state),
     cluster,
     nodes,
     faults: state.faults,
@@ -68,10 +73,12 @@ function nodeView(node, cluster, now, offline) {
     state: node.state,
     problem: node.problem,
     standing: node.standing,
+    ready: report?.ready === true,
     unknown,
     age,
     since: report ? node.report_millis : node.since_millis,
     role: unknown ? "unknown" : report.role.replaceAll("_", "-"),
+    period: "term",
     term: report?.term ?? null,
     believes: report?.leader ?? null,
     leads: !unknown && report.role === "leader" && cluster.leader === node.node,
@@ -82,6 +89,12 @@ function nodeView(node, cluster, now, offline) {
       last: report.last_index,
     },
   };
+}
+
+// Shows a node of a Byzantine cluster. Its role as the proposer lasts only for one block.
+function asVoter(node, { convicted }) {
+  Object.assign(node, { period: "view", leads: false, convicted: convicted.includes(node.id) });
+  if (!node.unknown) node.role = "voter";
 }
 
 // Positions each follower's log by the leader's match index. Nodes report at different times, so

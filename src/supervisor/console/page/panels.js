@@ -39,6 +39,7 @@ export class Panels {
     setText(byId("name"), cluster.name);
     setHidden(byId("slow"), !view.slow);
     setText(byId("slow"), `slow motion ${cluster.slow}x`);
+    if (view.byzantine) useByzantineLabels();
     setText(byId("leader"), view.offline ? "unknown" : (view.leader ?? "none"));
     setText(byId("term"), view.offline ? "–" : cluster.term);
     setText(byId("status-line"), statusText(view));
@@ -55,7 +56,10 @@ export class Panels {
     fill(this.rows.get("truth"), truth);
     for (const node of view.nodes) {
       const row = this.rows.get(node.id);
-      const agrees = node.believes === view.leader && node.term === view.cluster.term;
+      // Under load, views pass faster than the nodes report them.
+      const agrees = view.byzantine
+        ? node.ready
+        : node.believes === view.leader && node.term === view.cluster.term;
       setClass(row, "unknown", node.unknown);
       setClass(row, "differs", !node.unknown && !agrees);
       const verdict = node.unknown ? `unknown since ${clock(node.since)}` : agrees ? "yes" : "no";
@@ -85,7 +89,8 @@ export class Panels {
       return { words: "The state is unknown: the supervisor does not answer.", chapter: null };
     }
     const news = this.news && view.now - this.news.time_millis < NEWS ? this.news : null;
-    if (!news || view.slow) return stateCaption(view);
+    // The captions of events explain Raft.
+    if (!news || view.slow || view.byzantine) return stateCaption(view);
     const [chapter, words] = EVENTS[news.kind];
     return { words: words(news, view), chapter };
   }
@@ -126,8 +131,17 @@ function health({ leader, nodes }) {
   return ready === members.length ? "ready" : `degraded: ${ready} of ${members.length}`;
 }
 
-function leaderText({ offline, leader, cluster }) {
+function useByzantineLabels() {
+  setText(byId("leader-label"), "next proposer");
+  setText(byId("term-label"), "view");
+  setText(byId("beliefs-title"), "The proposer, as each node sees it");
+  fill(byId("beliefs").tHead.rows[0], ["Source", "Proposer", "View", "Caught up"]);
+}
+
+function leaderText({ offline, byzantine, leader, cluster }) {
   if (offline) return "the supervisor does not answer";
+  // A screen reader announces each change of this text, so it omits the view.
+  if (byzantine) return health(cluster);
   return leader === null ? "nobody leads" : `node ${leader} leads in term ${cluster.term}`;
 }
 

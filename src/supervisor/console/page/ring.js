@@ -100,6 +100,7 @@ export class Ring {
     const isStale = node.role === "leader" && !node.leads;
     const faults = view.faults.filter((fault) =>
       fault.nodes?.includes(node.id) && isInForce(fault, view.now)).map(faultLabel);
+    if (node.convicted) faults.unshift("convicted");
     setAttributes(element, {
       "data-role": node.role,
       "data-state": node.state,
@@ -255,19 +256,20 @@ function silenceText(node, view) {
 function termText(node) {
   const more = node.state === "running" ? [] : [node.state];
   if (node.standing !== "member" && node.standing) more.push(node.standing);
-  return [`term ${node.term}`, ...more].join(" · ");
+  return [`${node.period} ${node.term}`, ...more].join(" · ");
 }
 
 function describeNode(node) {
   if (node.unknown) return `node ${node.id}, ${node.state}, unknown since ${clock(node.since)}`;
   const committed = `committed ${count(node.log.committed)}`;
-  return `node ${node.id}, ${node.role}, term ${node.term}, ${node.state}, ${committed}`;
+  const term = `${node.period} ${node.term}`;
+  return `node ${node.id}, ${node.role}, ${term}, ${node.state}, ${committed}`;
 }
 
 const FAULTS = {
   pause: "paused", kill: "killed", terminate: "terminated", "crash-loop": "crash loop",
   "slow-cpu": "slow CPU", memory: "low memory", clock: "wrong clock",
-  disk: "bad disk", corrupt: "corrupted log",
+  disk: "bad disk", corrupt: "corrupted log", liar: "lying",
 };
 
 // Returns a short label for a node's fault.

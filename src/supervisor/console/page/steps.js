@@ -2,7 +2,7 @@
 
 import { EVENTS, chapterLabel, setChapter } from "./captions.js";
 import { byId, make, setHidden } from "./dom.js";
-import { isSlow } from "./model.js";
+import { isByzantine, isSlow } from "./model.js";
 import { stepsBetween } from "./state_diff.js";
 
 // Maximum number of steps in the list. Only a few are visible at once.
@@ -27,7 +27,8 @@ export class Steps {
   take(state) {
     const before = this.state;
     this.state = state;
-    const slow = isSlow(state.cluster);
+    // The steps are those of Raft.
+    const slow = isSlow(state.cluster) && !isByzantine(state);
     setHidden(byId("steps-box"), !slow);
     if (!slow || !before) return;
     this.addSteps(stepsBetween(before.cluster, state.cluster), state.now);

@@ -28,6 +28,7 @@ const KINDS = {
   "node-not-started": ["nodes", "✕", "could not be started"],
   "node-unresponsive": ["nodes", "…", "does not answer"],
   "node-crash-looping": ["nodes", "↻", "keeps crashing"],
+  "liar-convicted": ["nodes", "✕", "convicted"],
   "log-corrupted": ["nodes", "✕", "corrupted log"],
   "snapshot-taken": ["nodes", "▣", "took a snapshot"],
   "port-changed": ["nodes", "·", "port changed"],

@@ -1,0 +1,115 @@
+//! The sockets of a Byzantine cluster, and the library's client.
+
+use std::cell::Cell;
+
+use futures::future::join_all;
+use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
+use kvraft::client::{Consistency, Range};
+use kvraft::config::Address;
+use kvraft::rpc::{Connection, Limits, client_messages, connect, peer_messages};
+use kvraft::schema::{client_capnp, peer_capnp};
+use kvraft::testing::Cluster;
+use kvraft::types::{LogIndex, NodeId};
+use kvraft_api::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_consensus::{Algorithm, Lie};
+use kvraft_engine::kv::{Command, Operation, SessionId, SessionStamp};
+use kvraft_engine::replica::{Request, Response};
+
+fn start() -> Cluster {
+    Cluster::builder(4).configure(|it| it.consensus = Algorithm::Bft).start().unwrap()
+}
+
+async fn open<C: capnp::capability::FromClientHook>(address: &Address) -> (C, Connection) {
+    Connection::open(connect(address).await.unwrap(), Limits::default())
+}
+
+#[test]
+fn a_node_cannot_speak_as_another() {
+    let cluster = start();
+    let status = cluster.status().unwrap();
+    let (target, liar, victim) = (NodeId(1), NodeId(2), NodeId(3));
+    let public = PublicKeys::read(&public_keys_file(&status.directory)).unwrap();
+    let keys = public.signer(liar, &secret_key_file(cluster.directory().node(liar).path()));
+    let keys = keys.unwrap();
+    cluster.block_on(async {
+        let (peer, _open) = open::<peer_capnp::peer::Client>(&status.nodes[0].peer).await;
+        let deliver = async |from| {
+            let (mut call, route) = (peer.deliver_request(), (status.cluster, from, target));
+            peer_messages::write_batch(route, [].iter(), call.get().init_batch());
+            call.send().promise.await.err().map(|error| error.to_string())
+        };
+        let answer = peer.challenge_request().send().promise.await.unwrap();
+        let challenge = answer.get().unwrap().get_challenge().unwrap().try_into().unwrap();
+        let introduce = async |from: NodeId, signed_for, challenge| {
+            let mut call = peer.introduce_request();
+            call.get().set_from(from.0);
+            call.get().set_proof(keys.introduce(signed_for, challenge).unwrap().0.as_flattened());
+            call.send().promise.await.is_ok()
+        };
+        assert!(deliver(liar).await.unwrap().contains("has not proven"));
+        assert!(!introduce(victim, target, challenge).await, "the key is another node's");
+        assert!(!introduce(liar, victim, challenge).await, "the proof is for another receiver");
+        assert!(!introduce(liar, target, &[0; 32]).await, "the proof is from another connection");
+        assert!(introduce(liar, target, challenge).await);
+        assert_eq!(deliver(liar).await, None);
+        assert!(deliver(victim).await.unwrap().contains("that it is node 3"));
+
+        let mut call = peer.deliver_request();
+        let mut batch = call.get().init_batch();
+        batch.set_cluster(status.cluster.0);
+        batch.set_from(liar.0);
+        batch.set_to(target.0);
+        batch.init_messages(1).get(0).set_simplex(&[3, 1]);
+        let error = call.send().promise.await.err().unwrap().to_string();
+        assert!(error.contains("truncated or malformed"), "{error}");
+    });
+    cluster.put("still", "works").unwrap();
+}
+
+#[test]
+fn a_client_without_a_key_is_refused() {
+    let cluster = start();
+    let (id, opened_at) = (SessionId(7), LogIndex(1));
+    let session = Some(SessionStamp { id, sequence: 1, acknowledged: 0, opened_at });
+    let operation = Operation::Put { key: "k".into(), value: "v".into() };
+    let request = Request::Write { command: Command { session, operation }.encode() };
+    let address = &cluster.endpoints().unwrap()[0];
+    let response = cluster.block_on(async {
+        let (client, _open) = open::<client_capnp::client::Client>(address).await;
+        let (mut call, timeout) = (client.execute_request(), client_messages::DEFAULT_TIMEOUT);
+        client_messages::write_request(&request, timeout, None, call.get().init_request());
+        let answer = call.send().promise.await.unwrap();
+        client_messages::read_response(answer.get().unwrap().get_response().unwrap()).unwrap()
+    });
+    let Response::Refused { message, .. } = response else { panic!("{response:?}") };
+    assert!(message.contains("not signed"), "{message}");
+}
+
+/// The honest nodes answer at different revisions here, so reads need their second round.
+#[test]
+fn reads_are_true_and_fresh_while_keys_change_and_a_node_deceives() {
+    let cluster = start();
+    let fault = NodeFault::liar([Lie::DeceiveClients].into());
+    cluster.inject(FaultSpec::Node { nodes: vec![NodeSelector::Node(NodeId(1))], fault }).unwrap();
+    let (client, acknowledged) = (cluster.client().unwrap(), Cell::new(0));
+    let write = async |key: u32| {
+        for _ in 0..40 {
+            let put = client.put(format!("k{key}"), "true").await.unwrap();
+            acknowledged.set(put.revision.0.max(acknowledged.get()));
+        }
+    };
+    let read = async |_| {
+        for _ in 0..20 {
+            let before = acknowledged.get();
+            let all = client.range(Range::prefix("k"), Consistency::Linearizable).await;
+            let answer = all.unwrap().answer;
+            assert!((before..1_000).contains(&answer.revision.0), "{before}: {answer:?}");
+            assert!(answer.items.iter().all(|item| item.value == "true"), "{answer:?}");
+            let newest = answer.items.iter().map(|item| item.mod_revision).max();
+            assert!(newest.is_none_or(|newest| newest == answer.revision), "{answer:?}");
+        }
+    };
+    cluster.block_on(async {
+        tokio::join!(join_all((0..4).map(write)), join_all((0..4).map(read)));
+    });
+}
