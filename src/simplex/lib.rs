@@ -32,7 +32,7 @@
 //! 3. [`block`]: blocks that prove their own place in the log.
 //! 4. [`proposal`]: proposing a block.
 //! 5. [`notarization`]: voting for it.
-//! 6. [`nullification`]: giving up on a view.
+//! 6. [`nullification`] and [`slow_proposers`]: giving up on a view.
 //! 7. [`finalization`]: committing a block.
 //! 8. [`certificates`]: moving from view to view together.
 //! 9. [`restart`]: persistent state and recovery.
@@ -80,6 +80,7 @@ pub mod restart;
 pub mod safety;
 mod serve;
 mod signer;
+pub mod slow_proposers;
 pub mod snapshot;
 mod state;
 mod tally;

@@ -20,7 +20,7 @@
 //! - After that it doubles every 128 views. So views succeed on any network in the end, and the
 //!   nullifications that a node must keep grow only with the logarithm of an outage.
 //! - It is zero if the proposer has not voted since its previous turn, so a dead node costs one
-//!   timeout, and not one per round.
+//!   timeout, and not one per round. It is short for a [slow proposer](crate::slow_proposers).
 //!
 //! # Scripts
 //! `a_silent_proposer_is_skipped`, `a_notarized_block_can_be_abandoned`.
@@ -73,6 +73,7 @@ impl Simplex {
         let is_undecided = self.certificates.notarized_view() > self.certificates.finalized_view();
         let has_work = is_undecided || !self.pool.is_empty();
         self.timer.since = has_work.then(|| self.timer.since.unwrap_or(now));
+        self.time_proposers(now);
         if self.nullify_deadline().is_some_and(|deadline| deadline <= now) {
             self.nullify();
         }
@@ -89,7 +90,8 @@ impl Simplex {
         let proposer = self.proposer();
         let is_silent = proposer != self.id()
             && self.timer.views_without(proposer) >= self.voters.count() as u64;
-        Some(if is_silent { since } else { since + self.timeout() })
+        let timeout = self.suspect_timeout().unwrap_or_else(|| self.timeout());
+        Some(if is_silent { since } else { since + timeout })
     }
 
     /// Returns the number of views that should have been finalized by now, up to the number of fast

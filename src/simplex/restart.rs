@@ -161,6 +161,7 @@ impl Simplex {
             chain: Chain::starting_after(view, index),
             pool: Default::default(),
             timer: Default::default(),
+            proposer_times: Default::default(),
             catch_up: Default::default(),
             log_reads: Default::default(),
             snapshots: Snapshots::recover(&saved, index),

@@ -22,6 +22,7 @@ use crate::nullification::Timer;
 use crate::requests::Pool;
 use crate::restart::Recovery;
 use crate::serve::LogReads;
+use crate::slow_proposers::ProposerTimes;
 use crate::snapshot::Snapshots;
 use crate::tally::Tally;
 use crate::{Block, Evidence, GENESIS, HardState, Kind, Message, Statement, View, Voters};
@@ -46,6 +47,7 @@ pub struct Simplex {
     pub(crate) chain: Chain,
     pub(crate) pool: Pool,
     pub(crate) timer: Timer,
+    pub(crate) proposer_times: ProposerTimes,
     pub(crate) catch_up: CatchUp,
     pub(crate) log_reads: LogReads,
     pub(crate) snapshots: Snapshots,
