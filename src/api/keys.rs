@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::{ConfigError, read_toml, replace_file};
 use kvraft_simplex::keys::Ed25519;
@@ -87,6 +88,23 @@ impl PublicKeys {
         self.keys.iter().map(decode).collect()
     }
 
+    /// Writes each node's key into its address in the founding configuration, as `KEY@ADDRESS`.
+    pub fn list_in(&self, configuration: &mut Configuration) {
+        for (id, address) in &mut configuration.addresses {
+            if let Some(key) = self.keys.get(&id.to_string()) {
+                *address = format!("{key}@{address}");
+            }
+        }
+    }
+
+    /// Returns true if `configuration` lists exactly these keys.
+    pub fn are_listed_in(&self, configuration: &Configuration) -> bool {
+        let key = |(id, address): (&NodeId, &String)| {
+            (id.to_string(), split_key(address).0.unwrap_or_default().to_owned())
+        };
+        self.keys == configuration.addresses.iter().map(key).collect()
+    }
+
     /// Returns the scheme with which `node` signs. `path` is the file with its secret key.
     pub fn signer(&self, node: NodeId, path: &Path) -> Result<Ed25519, ConfigError> {
         let SecretKey { secret } = read_toml(path)?;
@@ -94,6 +112,14 @@ impl PublicKeys {
             self.verifier()?.with_secret(node, secret).map_err(|error| error.to_string())
         });
         signer.map_err(|why| ConfigError::wrong(path, why))
+    }
+}
+
+/// Splits an address of the founding configuration into the node's key, if any, and the rest.
+pub fn split_key(address: &str) -> (Option<&str>, &str) {
+    match address.split_once('@') {
+        Some((key, rest)) if from_hex::<32>(key, "").is_ok() => (Some(key), rest),
+        _ => (None, address),
     }
 }
 

@@ -316,6 +316,7 @@ async fn list(global: &Global) -> CommandResult {
 
 fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
     let leads = view.filter(|view| Some(view.node) == status.leader);
+    let is_byzantine = status.consensus().is_byzantine();
     let mut rows: Vec<MemberRow> = Vec::new();
     for node in &status.nodes {
         let id = node.node;
@@ -326,6 +327,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
             _ => "none",
         };
         let matched = leads.and_then(|view| match view.node == id {
+            _ if is_byzantine => node.report.as_ref().map(|report| report.durable_index),
             true => Some(view.last_index),
             false => view.peers.iter().find(|peer| peer.node == id).map(|peer| peer.match_index),
         });
@@ -380,9 +382,10 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
 fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure> {
     let mut table =
         output::table(&["id", "role", "state", "match", "lag", "address", "membership"]);
+    let leader = status.leader.filter(|_| !status.consensus().is_byzantine());
     for row in rows {
         let none = || "-".to_owned();
-        let leads = if Some(row.node) == status.leader { " (leader)" } else { "" };
+        let leads = if Some(row.node) == leader { " (leader)" } else { "" };
         table.add_row([
             row.node.to_string(),
             format!("{}{leads}", row.role),

@@ -198,9 +198,10 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         let (mut leader, mut position) = (replica.leader(), replica.position());
         if C::FAULT_MODEL == FaultModel::Byzantine {
-            // The proposer changes with every block, which is worth no log line and no alert.
+            // New proposers and abandoned blocks are routine, and worth no log line or alert.
             leader = None;
-            position = position.map(|it| CorePosition { role: Role::Follower, leader, ..it });
+            position =
+                position.map(|it| CorePosition { role: Role::Follower, leader, removals: 0, ..it });
         }
         #[cfg(feature = "otel")]
         self.paths.borrow_mut().turn(began, &replica);

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::keys::NodeKeys;
 use super::{DirectoryLock, NodeError};
 use kvraft_engine::config::{Members, NodeConfig};
 use kvraft_engine::storage::{FileDisk, Identity, SegmentLog};
@@ -12,11 +13,17 @@ pub fn init(config: &NodeConfig, members: &Members, file: &Path) -> Result<(), N
     if !members.member.iter().any(|member| member.id == config.node) {
         return Err(NodeError::NotAMember { node: config.node, file: file.to_owned() });
     }
+    let mut founding = members.configuration();
+    if config.consensus.is_byzantine() {
+        let keys = NodeKeys::read(config)?;
+        keys.public.list_in(&mut founding);
+        keys.check(config, &founding)?;
+    }
     let _lock = DirectoryLock::take(&config.directory)?;
     let directory = config.directory.join("log");
     let mut disk = FileDisk::open(&directory, config.durability, Box::new(|| {}))?;
     let identity = Identity { cluster: config.cluster, node: config.node };
-    SegmentLog::create(&mut disk, identity, &members.configuration())
+    SegmentLog::create(&mut disk, identity, &founding)
         .map_err(|source| NodeError::Log { directory, source })
 }
 

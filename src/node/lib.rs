@@ -55,6 +55,7 @@ pub mod grpc_backend;
 pub mod in_flight;
 pub mod inbox;
 mod init;
+mod keys;
 #[cfg(feature = "museum")]
 mod known_bug;
 pub mod link_metrics;

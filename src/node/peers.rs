@@ -24,6 +24,7 @@ use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
 use kvraft_api::control::LinkTraffic;
+use kvraft_api::keys::split_key;
 use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_api::tls::{CertificateInfo, Credentials};
 use kvraft_consensus::Configuration;
@@ -179,7 +180,8 @@ impl<C: WireFormat> Peers<C> {
         others.remove(&self.own);
         self.peers.retain(|id, _| others.contains(id));
         for id in others {
-            let urls = configuration.addresses.get(&id).map(|text| text.parse::<PeerUrls>());
+            let urls =
+                configuration.addresses.get(&id).map(|it| split_key(it).1.parse::<PeerUrls>());
             match urls {
                 Some(Ok(urls)) => {
                     if self.peers.get(&id).is_none_or(|peer| peer.urls != urls) {

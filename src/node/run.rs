@@ -17,6 +17,7 @@ use super::faults::{Faults, read_table};
 use super::grpc_backend::WatchSource;
 use super::in_flight::{InFlightLimits, InFlightRequests};
 use super::inbox::Inbox;
+use super::keys::NodeKeys;
 use super::metrics::NodeMetrics;
 use super::peer_server::PeerServer;
 use super::peers::Peers;
@@ -42,7 +43,6 @@ use kvraft_engine::config::NodeConfig;
 use kvraft_engine::kv::Announcement;
 use kvraft_engine::replica::{Options, Replica};
 use kvraft_engine::storage::{FileDisk, LogOptions};
-use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::run";
 
@@ -129,7 +129,7 @@ type Inspector<C> = Box<dyn FnMut(&C)>;
 /// Parts of a node that depend on its core.
 pub(super) struct CoreParts<C> {
     /// Keys with which peers prove who they are, if they may lie.
-    pub keys: Option<Rc<Ed25519>>,
+    pub keys: Option<NodeKeys>,
     pub signer: SignerFactory<C>,
     pub inspect: Option<Inspector<C>>,
 }
@@ -214,6 +214,9 @@ fn open<C: WireFormat>(
     let consensus = options.consensus.clone();
     let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
+    if let Some(keys) = &keys {
+        keys.check(&config, &replica.status().consensus.configuration)?;
+    }
     if let Some(tear) = &report.tear {
         tracing::warn!(
             target: LOG_TARGET,
@@ -252,7 +255,7 @@ fn open<C: WireFormat>(
         .with_delay(delay)
         .with_own_address(&config.peer)
         .with_tls(security.outgoing())
-        .with_keys(keys);
+        .with_keys(keys.map(|keys| Rc::new(keys.scheme)));
     let peers = Rc::new(RefCell::new(peers));
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());

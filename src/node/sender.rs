@@ -208,8 +208,9 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Sends messages until the connection ends. Returns the reason for the end.
     async fn run(mut self, connection: &mut Connection) -> String {
+        let introduction = tokio::time::timeout(DELIVER_TIMEOUT, self.introduce());
         tokio::select! {
-            introduced = tokio::time::timeout(DELIVER_TIMEOUT, self.introduce()) => match introduced {
+            introduced = introduction => match introduced {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => return error.to_string(),
                 Err(_) => return format!("no answer to the introduction in {DELIVER_TIMEOUT:?}"),

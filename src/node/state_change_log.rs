@@ -87,7 +87,7 @@ fn log_changes(before: &CorePosition, now: &CorePosition) {
         tracing::warn!(target: LOG_TARGET,
             %term,
             %index,
-            "removed uncommitted entries {first} to {last}, which the cluster has replaced"
+            "removed uncommitted entries {first} to {last}, which conflict with the leader's log"
         );
     }
 }

@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::pb::etcdserverpb as pb;
 use super::status;
+use crate::keys::split_key;
 use kvraft_consensus::Configuration;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::PeerUrls;
@@ -38,7 +39,10 @@ pub fn list(
         pb::Member {
             id: id.0,
             name,
-            peer_ur_ls: addresses.get(&id).map(|address| urls_of(address)).unwrap_or_default(),
+            peer_ur_ls: addresses
+                .get(&id)
+                .map(|address| urls_of(split_key(address).1))
+                .unwrap_or_default(),
             client_ur_ls,
             is_learner: learners.contains(&id) && !known.is_some_and(|it| it.is_enlisted),
         }
