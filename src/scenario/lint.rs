@@ -43,6 +43,26 @@ pub fn check_cluster(scenario: &Scenario, nodes: &BTreeSet<NodeId>) -> Vec<Diagn
     errors
 }
 
+/// Returns the reasons why the scenario cannot run on a cluster whose nodes propose in turn.
+pub fn check_leaderless(scenario: &Scenario) -> Vec<Diagnostic> {
+    use AdminStep::{Kill, Restart, Start, Stop};
+    use Expectation::{Elections, Leads, NewLeader, NotElected};
+    let needs_raft = |step: &&Step| match &step.deed {
+        _ if step.moment.condition == Condition::LeaderChanges => true,
+        StepAction::Order(order) => {
+            !matches!(order, Kill { .. } | Restart { .. } | Stop { .. } | Start { .. })
+        }
+        _ => false,
+    };
+    let is_about_leaders = |it: &&Expected| {
+        matches!(it.what, Elections { .. } | NewLeader { .. } | Leads { .. } | NotElected { .. })
+    };
+    let steps = scenario.steps.iter().filter(needs_raft).map(|step| &step.at);
+    let expected = scenario.expected().map(|(_, it)| it).filter(is_about_leaders).map(|it| &it.at);
+    let what = "this needs Raft: a Byzantine cluster has fixed members and no elections";
+    steps.chain(expected).map(|at| Diagnostic::new(at.clone(), what)).collect()
+}
+
 fn check_nodes(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
     let most = scenario.nodes + scenario.joins();
     let expected = scenario.expected();

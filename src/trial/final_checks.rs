@@ -66,7 +66,7 @@ pub struct FinalChecks {
 /// 5. Every key is read through every running node, or through those in `known` if the supervisor
 ///    does not respond.
 /// 6. The replicas are compared.
-/// 7. No term had more than one leader.
+/// 7. No term had more than one leader. In a Byzantine cluster: only liars are convicted.
 pub async fn run_final_checks(
     supervisor: &Address,
     known: &[NodeEndpoints],
@@ -101,7 +101,10 @@ pub async fn run_final_checks(
     expectations
         .push(read_everywhere(&keys, &nodes, credentials, lane, history_handle, can_see).await);
     expectations.push(replicas_agree(supervisor).await);
-    expectations.push(monitor.one_leader_a_term());
+    expectations.push(match credentials.witnesses.is_empty() {
+        true => monitor.one_leader_a_term(),
+        false => TrialCheck::new("evidence", super::convictions::check(supervisor).await),
+    });
     FinalChecks { worked, expectations, seen }
 }
 

@@ -130,7 +130,9 @@ async fn poll_supervisor(
     let supervisor = SupervisorClient::connect(address).await?;
     loop {
         let status = supervisor.status().await?;
-        seen.borrow_mut().record_leader(&status, history_handle.now());
+        if !status.consensus().is_byzantine() {
+            seen.borrow_mut().record_leader(&status, history_handle.now());
+        }
         seen.borrow_mut().record_reports(&status, history_handle.began_unix_millis());
         let last = seen.borrow().last_event;
         let events = match last {

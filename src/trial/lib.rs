@@ -47,6 +47,7 @@
 
 pub mod admin_action;
 pub mod client;
+mod convictions;
 pub mod credentials;
 mod deprecated;
 pub mod disruptions;

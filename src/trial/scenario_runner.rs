@@ -191,6 +191,7 @@ impl LiveScenarioRunner {
     fn observe(&mut self, status: &ClusterStatus, now: Duration, messages: &mut Vec<TimedMessage>) {
         if let Some(leader) = status.leader
             && status.term > self.term
+            && !status.consensus().is_byzantine()
         {
             (self.term, self.elections) = (status.term, self.elections + 1);
             self.timeline.elections.push((now, leader));

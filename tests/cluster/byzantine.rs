@@ -6,6 +6,7 @@ use futures::future::join_all;
 use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::client::{Consistency, Range};
 use kvraft::config::Address;
+use kvraft::etcd_client::{self, pb};
 use kvraft::rpc::{Connection, Limits, client_messages, connect, peer_messages};
 use kvraft::schema::{client_capnp, peer_capnp};
 use kvraft::testing::Cluster;
@@ -111,5 +112,23 @@ fn reads_are_true_and_fresh_while_keys_change_and_a_node_deceives() {
     };
     cluster.block_on(async {
         tokio::join!(join_all((0..4).map(write)), join_all((0..4).map(read)));
+    });
+}
+
+#[test]
+fn each_write_of_an_etcd_client_takes_effect_once() {
+    let cluster = start();
+    let fault = NodeFault::liar([Lie::Equivocate].into());
+    cluster.inject(FaultSpec::Node { nodes: vec![NodeSelector::Node(NodeId(4))], fault }).unwrap();
+    let endpoints = cluster.etcd_endpoints().unwrap();
+    cluster.block_on(async {
+        let etcd = etcd_client::Client::new(&endpoints[..1], Default::default()).unwrap();
+        let put = || pb::PutRequest { key: "k".into(), value: "v".into(), ..Default::default() };
+        for _ in 0..3 {
+            let done = join_all((0..10).map(|_| etcd.put(put()))).await;
+            assert!(done.iter().all(Result::is_ok), "{done:?}");
+        }
+        let read = pb::RangeRequest { key: "k".into(), ..Default::default() };
+        assert_eq!(etcd.range(read).await.unwrap().kvs[0].version, 30, "equal writes stay apart");
     });
 }

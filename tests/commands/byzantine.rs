@@ -94,7 +94,7 @@ fn a_trial_with_every_lie_is_valid() {
     home.ok(&words("chaos liar 2 --all"));
     let trial = home.json(&words("verify --duration 6s --faults none --rate 100"));
     assert_eq!(trial["verdict"], "valid", "{trial}");
-    assert_eq!(home.json(&["cluster", "status"])["convicted"], json!([2]));
+    assert!(trial["expectations"].to_string().contains("node 2 has lied"), "{trial}");
 }
 
 #[test]
@@ -113,6 +113,13 @@ fn one_scenario_breaks_raft_but_not_simplex() {
 }
 
 #[test]
+fn a_scenario_about_elections_is_refused_with_its_line() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/paused-leader.toml");
+    let why = Home::new().fails(2, &["chaos", "run", file, "--up", "--consensus", "bft"]);
+    assert!(why.contains("this needs Raft") && why.contains("a new leader within"), "{why}");
+}
+
+#[test]
 fn a_damaged_log_is_repaired_while_a_peer_forges_entries() {
     let home = Home::byzantine();
     home.ok(&words("bench --duration 1s --clients 4"));
@@ -124,13 +131,17 @@ fn a_damaged_log_is_repaired_while_a_peer_forges_entries() {
 }
 
 #[test]
-fn etcd_clients_write_without_a_session() {
+fn transactions_and_compaction_work() {
     let home = Home::byzantine();
     let script = b"version(\"a\") = \"0\"\n\nput a first\n\nput a again\n\n";
     for expected in ["first", "again"] {
         let done = home.run_with(&["txn", "-"], script);
         assert_eq!(get(&home, "a"), expected, "{}", done.err);
     }
+    assert!(home.run_with(&["txn", "-"], b"\nget a\n\n\n").out.contains("again"));
+    assert_eq!(home.ok(&words("get a --rev 2")), "first\n");
+    home.ok(&["compact"]);
+    assert!(home.run(&words("get a --rev 2")).err.contains("compacted"));
 }
 
 #[test]
@@ -139,7 +150,7 @@ fn a_recording_is_replayed() {
     home.ok(&words("cluster up --consensus bft --record"));
     home.ok(&words("put a 1"));
     home.ok(&words("cluster down"));
-    assert!(home.ok(&words("replay 1")).contains("every effect the same"));
+    assert!(home.ok(&words("replay 1")).contains("all effects match"));
 }
 
 #[test]
@@ -193,6 +204,11 @@ fn a_node_with_a_missing_or_foreign_key_does_not_start() {
     fs::copy(key(2), key(1)).unwrap();
     assert!(home.run(&words("node start 1")).err.contains("does not belong to the public key"));
     fs::write(key(1), own).unwrap();
+    let public = key(1).with_file_name("public-keys.toml");
+    let all = fs::read_to_string(&public).unwrap();
+    fs::write(&public, &all[..all.rfind("4 = ").unwrap()]).unwrap();
+    assert!(home.run(&words("node start 1")).err.contains("founding entry"));
+    fs::write(&public, all).unwrap();
     home.ok(&words("node start 1"));
     home.ok(&words("cluster down"));
 

@@ -22,6 +22,7 @@ use kvraft_engine::kv::auth::Requirement;
 use kvraft_engine::kv::{
     Alarm, AlarmKind, AlarmUpdate, CancelCheck, Operation, OperationResult, StateMachine,
 };
+use kvraft_engine::replica::byzantine::unsupported;
 use kvraft_engine::replica::{AdminRequest, AdminResult};
 
 /// Version of etcd whose API this server implements. Clients parse it.
@@ -162,6 +163,10 @@ impl Maintenance {
     async fn take_snapshot(&self) -> Result<(), Status> {
         match self.backend.order(AdminRequest::TakeSnapshot, SNAPSHOT_TIMEOUT).await {
             AdminResult::Done(_) => Ok(()),
+            // No retry can help.
+            AdminResult::Refused { message, .. } if message.starts_with(&unsupported("")) => {
+                Err(Status::failed_precondition(format!("etcdserver: {message}")))
+            }
             AdminResult::Refused { message, .. } => {
                 Err(Status::unavailable(format!("etcdserver: {message}")))
             }

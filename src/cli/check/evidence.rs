@@ -45,8 +45,8 @@ pub fn run(global: &Global, path: &Path, keys_from: Option<PathBuf>) -> CommandR
         (Format::Name, _) => output::line(result.verdict)?,
         (Format::Table, None) => output::line(format!("invalid evidence: {}", result.why))?,
         (Format::Table, Some(node)) => {
-            output::line(format!("node {node} has lied: {}", result.why))?;
-            output::line("no honest node signs both, and both signatures are valid")?;
+            output::line(&result.why)?;
+            output::line(format!("both signatures are valid, so node {node} has lied"))?;
             output::line(format!("public key: {}", result.public_key.map_or("", String::as_str)))?;
         }
     }

@@ -41,7 +41,8 @@ Examples:
   kvctl cluster run -- cargo test")]
 pub struct Run {
     /// Number of nodes; --consensus bft needs at least 4
-    #[arg(short, long, default_value_t = 3, default_value_if("consensus", "bft", "4"), value_name = "N",
+    #[arg(short, long, default_value_t = 3, value_name = "N",
+          default_value_if("consensus", "bft", "4"),
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: u32,
     /// Consensus algorithm; bft tolerates nodes that lie

@@ -208,7 +208,9 @@ fn node_line(
         _ => style(Color::Red),
     };
     let of_role = match report.map(|it| it.role) {
-        Some(Role::Leader) if unknown.is_none() && !is_byzantine => style(Color::Yellow).add_modifier(BOLD),
+        Some(Role::Leader) if unknown.is_none() && !is_byzantine => {
+            style(Color::Yellow).add_modifier(BOLD)
+        }
         _ => Style::new(),
     };
     let term = number(report.map(|it| it.term.0));
@@ -298,9 +300,8 @@ fn event_lines(view: &ViewState, height: u16) -> Vec<Line<'static>> {
         let time = time.split_once('T').or(time.split_once(' ')).map_or(&*time, |it| it.1);
         let of = match event.kind.as_str() {
             "leader-changed" => style(Color::Yellow),
-            "leader-lost" | "liar-convicted" | "node-crash-looping" | "trial-violation" | "alert-fires" => {
-                style(Color::Red)
-            }
+            "leader-lost" | "liar-convicted" | "node-crash-looping" | "trial-violation"
+            | "alert-fires" => style(Color::Red),
             "fault-began" | "fault-ended" => style(Color::Magenta),
             _ => Style::new(),
         };

@@ -80,8 +80,8 @@ the files of the last five runs are kept. `kvctl check HISTORY` checks a history
 
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
-replicas that differ, two leaders in one term, a wrong decision about a right); 5 unknown (out of
-time or steps, or the cluster is gone).
+replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
+right); 5 unknown (out of time or steps, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;

@@ -146,14 +146,17 @@ impl TrialSummary<'_> {
         }
         let led =
             leaders.nodes.iter().map(|led| format!("node {} {}", led.node, time(led.seconds)));
-        output::line(format!(
-            "{} leaderships in terms {} to {}: {}; no leader {}",
-            leaders.leaderships,
-            leaders.first_term,
-            leaders.last_term,
-            led.collect::<Vec<_>>().join(", "),
-            time(leaders.leaderless_seconds),
-        ))?;
+        // A Byzantine cluster has no leaders to observe.
+        if !self.record.leaderships.is_empty() {
+            output::line(format!(
+                "{} leaderships in terms {} to {}: {}; no leader {}",
+                leaders.leaderships,
+                leaders.first_term,
+                leaders.last_term,
+                led.collect::<Vec<_>>().join(", "),
+                time(leaders.leaderless_seconds),
+            ))?;
+        }
         output::line(describe_disruptions(&self.statistics.casualties))?;
         for expectation in &self.record.expectations {
             let held = result_label(expectation.held);

@@ -119,7 +119,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             return;
         }
         if is_byzantine::<C>() && admin == AdminRequest::TakeSnapshot {
-            let message = unsupported("snapshots on request: all members take the same ones");
+            let message = unsupported("snapshots on request; for a backup, use `kvctl export`");
             let result = AdminResult::Refused { leader: None, message };
             return self.outputs.push(Output::OrderDone { ticket: reply_to, result });
         }

@@ -26,7 +26,7 @@ use kvraft_checker::judge::SubjectVerdict;
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
-use kvraft_scenario::lint::check_cluster;
+use kvraft_scenario::lint::{check_cluster, check_leaderless};
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::credentials::ClientCredentials;
@@ -99,7 +99,11 @@ const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
-    let scenario = load(&command.file, |_| Vec::new())?;
+    let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| match algorithms {
+        _ if algorithms.iter().any(|it| it.is_byzantine()) => check_leaderless(scenario),
+        _ => Vec::new(),
+    };
+    let scenario = load(&command.file, |it| fits_core(it, &command.consensus))?;
     if !command.up {
         let directory = connection::directory(global)?;
         let running = cluster::supervisor(global).await;
@@ -107,7 +111,9 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
         let supervisor = running.map_err(|failure| failure.next(hint))?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
-        let fits = |scenario: &Scenario| check_cluster(scenario, &nodes);
+        let fits = |it: &Scenario| {
+            [check_cluster(it, &nodes), fits_core(it, &[status.consensus()])].concat()
+        };
         let scenario = load(&command.file, fits).map_err(|failure| failure.next(hint))?;
         require_lease_reads(&scenario, &directory)?;
         launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await?;

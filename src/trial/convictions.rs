@@ -1,0 +1,32 @@
+//! Final check of a Byzantine cluster: only nodes that were made to lie are convicted.
+
+use std::time::Duration;
+
+use super::verdict::Unmet;
+use kvraft_api::control::SupervisorClient;
+use kvraft_api::evidence::evidence_file;
+use kvraft_engine::chaos::LIAR;
+use kvraft_engine::config::Address;
+use kvraft_supervisor::events::LIAR_CONVICTED;
+
+/// Number of recent events that are searched for convictions and for the faults that explain them.
+const RECENT_EVENTS: u32 = 1_000;
+
+/// Names each convicted node with its evidence. Fails if no injected fault explains a conviction,
+/// because an honest node has then contradicted itself.
+pub async fn check(supervisor: &Address) -> Result<String, Unmet> {
+    let supervisor = SupervisorClient::connect(supervisor).await?;
+    let (status, active) = (supervisor.status().await?, supervisor.faults().await?);
+    let events = supervisor.events(0, RECENT_EVENTS, Duration::ZERO).await?;
+    let faults = events.iter().filter_map(|event| event.fault.as_deref()).chain(&active);
+    let lies: Vec<_> = faults.filter(|fault| fault.kinds().contains(&LIAR)).collect();
+    for event in events.iter().filter(|event| event.kind == LIAR_CONVICTED) {
+        if !lies.iter().any(|fault| event.node.is_some_and(|node| fault.nodes.contains(&node))) {
+            return Err(Unmet::Broken(format!("no fault made it lie, but {}", event.detail)));
+        }
+    }
+    let file = |node| evidence_file(&status.directory, node).display().to_string();
+    let convicted = status.convicted().into_iter();
+    let lines: Vec<_> = convicted.map(|it| format!("node {it} has lied: {}", file(it))).collect();
+    Ok(if lines.is_empty() { "no node is convicted".to_owned() } else { lines.join("; ") })
+}
