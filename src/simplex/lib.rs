@@ -68,6 +68,7 @@ mod chain;
 mod digest;
 pub mod evidence;
 pub mod finalization;
+mod fingerprint;
 pub mod keys;
 pub mod liar;
 mod message;

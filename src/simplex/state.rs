@@ -73,7 +73,7 @@ impl Consensus for Simplex {
     type Proof = ();
 
     const NAME: &'static str = "Simplex";
-    const FINGERPRINT: &'static str = env!("KVRAFT_CORE");
+    const FINGERPRINT: &'static str = crate::fingerprint::FINGERPRINT;
     const FAULT_MODEL: FaultModel = FaultModel::Byzantine;
 
     fn recover(now: Instant, config: Config, saved: PersistedState<Simplex>) -> Simplex {

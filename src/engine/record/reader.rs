@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use serde::de::DeserializeOwned;
 
-use super::format::{BLOCK_HEAD, CORE, FORMAT, Header, MAGIC, Record};
+use super::format::{BLOCK_HEAD, FORMAT, Header, MAGIC, Record};
 use kvraft_consensus::{Consensus, Input};
 
 /// Reason why a file cannot be replayed at all.
@@ -18,8 +18,8 @@ pub enum Unreadable {
     #[error("its header is damaged or was never written")]
     Header,
     #[error(
-        "it was recorded by another core: build {build}, core {core}; this program has {CORE}. \
-         Replay it with the kvctl of that build"
+        "it was recorded by another core: build {build}, core {core}. Replay it with the kvctl of \
+         that build"
     )]
     Core { build: String, core: String },
 }
