@@ -4,7 +4,6 @@
 //! returns the replica's response. An invalid request also gets a normal response ("refused:
 //! invalid"). A client can act on that, but not on a protocol error.
 
-mod deception;
 pub(crate) mod local_replica;
 mod long_reads;
 
@@ -23,7 +22,7 @@ use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
 use kvraft_consensus::Lie;
 use kvraft_engine::kv::Query;
 use kvraft_engine::kv::auth::{AuthError, Requirement};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response, deception};
 use kvraft_schema::client_capnp::{Denial, client as schema};
 use local_replica::NodeReplica;
 pub use long_reads::LongReads;

@@ -7,8 +7,9 @@
 //! history shows which write a read observed.
 
 mod responses;
+mod witnessed;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,13 +23,14 @@ use super::simulation::{ScheduledEvent, Simulation};
 use super::users;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
-use kvraft_consensus::types::{Instant, LogIndex, Random, RequestId, Revision};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
 use kvraft_engine::kv::auth::Caller;
 use kvraft_engine::kv::version::AUTH_VERSION;
 use kvraft_engine::kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
+use kvraft_engine::replica::witnesses::ResultTally;
 use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
 
 /// All clients and the histories of their operations.
@@ -40,6 +42,8 @@ pub struct Clients {
     newest: Revision,
     requests: u64,
     has_users: bool,
+    /// Liars that forge their responses.
+    pub(crate) deceivers: BTreeSet<NodeId>,
     /// Prevents clients other than probe clients from starting new operations.
     pub closing: bool,
     pub acknowledged: u64,
@@ -78,6 +82,8 @@ struct PendingOperation {
     /// Request in flight; `None` between two attempts.
     ticket: Option<RequestId>,
     tries: u32,
+    /// Results of the current attempt, if the client has asked all nodes.
+    tally: Option<ResultTally>,
 }
 
 impl Clients {
@@ -104,6 +110,7 @@ impl Clients {
             newest: Revision(0),
             requests: 0,
             has_users: users::has_users(schedule),
+            deceivers: BTreeSet::new(),
             closing: false,
             acknowledged: 0,
             undecided: 0,
@@ -271,6 +278,7 @@ impl SimClient {
             seen,
             ticket: None,
             tries: 0,
+            tally: None,
         });
     }
 
@@ -291,6 +299,7 @@ impl SimClient {
             seen,
             ticket: None,
             tries: 0,
+            tally: None,
         });
     }
 
@@ -362,12 +371,19 @@ impl<C: SimulatedCore> Simulation<C> {
             *command = Caller::System.wrap(command);
         }
         let timeout = self.clients.clients[client].plan.timeout;
-        self.story.record(now, || {
-            format!("client {client} asks {}: {}", node + 1, format::request(&request))
-        });
-        let asked = self.ask(node, ticket, request, timeout)?;
-        if !asked {
-            return self.client_hears(ticket, node_down());
+        if let Some(request) = self.request_for_all(client) {
+            let text = || format!("client {client} asks all: {}", format::request(&request));
+            self.story.record(now, text);
+            for node in 0..self.nodes.len() {
+                self.ask(node, ticket, request.clone(), timeout)?;
+            }
+        } else {
+            self.story.record(now, || {
+                format!("client {client} asks {}: {}", node + 1, format::request(&request))
+            });
+            if !self.ask(node, ticket, request, timeout)? {
+                return self.client_hears(ticket, node_down());
+            }
         }
         let client_timeout = timeout + TIMEOUT_MARGIN;
         self.enqueue(self.now + client_timeout, ScheduledEvent::Patience { client, ticket });
@@ -384,8 +400,13 @@ impl<C: SimulatedCore> Simulation<C> {
         }
     }
 
-    /// Reports a broken connection to a client whose node is gone.
+    /// Reports a broken connection to a client whose only node is gone.
     pub fn client_loses(&mut self, ticket: RequestId) {
+        let pending =
+            self.clients.owner(ticket).and_then(|it| self.clients.clients[it].pending.as_ref());
+        if pending.is_some_and(|pending| pending.tally.is_some()) {
+            return;
+        }
         // A broken connection does not show whether the request took effect.
         let _ = self.client_hears(ticket, Response::Unknown("the connection broke".into()));
     }

@@ -275,7 +275,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 if !self.nodes[node_index].asked.remove(&ticket) {
                     return Err(unsound(format!("request {ticket} is answered twice")));
                 }
-                self.client_hears(ticket, response)
+                self.node_responds(node_index, ticket, response)
             }
             Output::OrderDone { ticket, result } => {
                 self.order_done(ticket, &result);

@@ -1,6 +1,6 @@
 //! The simulator's interface to a consensus core's checks, texts and known bugs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use super::bug_search::BugSearch;
 use super::coverage::CoverageEvent;
 use super::properties::{Properties, PropertyResult};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
-use kvraft_consensus::{Consensus, Entry, Persist, Signer};
+use kvraft_consensus::{Consensus, Entry, Lie, Persist, Signer};
 
 /// A core's own properties, coverage, message texts and known bugs.
 ///
@@ -25,8 +25,8 @@ pub trait SimulatedCore: Consensus {
     /// False if [`Consensus::leader`] changes with every block, so that no check should follow it.
     const HAS_LEADER: bool = true;
 
-    /// Returns the nodes that lie in a run, each with a description of its lies.
-    fn liars(_schedule: &Schedule) -> BTreeMap<NodeId, String> {
+    /// Returns the nodes that lie in a run, and their lies.
+    fn liars(_schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
         BTreeMap::new()
     }
 

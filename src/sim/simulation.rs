@@ -19,6 +19,7 @@ use super::scenario_runner::SimScenarioRunner;
 use super::schedule::Schedule;
 use super::script::Script;
 use super::trace::Trace;
+use kvraft_consensus::Lie;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Configuration, Consensus};
 use kvraft_engine::chaos::Fault;
@@ -168,6 +169,8 @@ impl<C: SimulatedCore> Simulation<C> {
         };
         for (id, lies) in C::liars(&simulation.schedule) {
             simulation.properties.liars.insert(id);
+            simulation.clients.deceivers.extend(lies.contains(&Lie::DeceiveClients).then_some(id));
+            let lies = lies.iter().map(|lie| lie.slug()).collect::<Vec<_>>().join(", ");
             simulation.story.record(simulation.now, || format!("{id} is a liar: {lies}"));
         }
         simulation.apply_policies();

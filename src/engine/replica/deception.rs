@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use kvraft_engine::kv::{Answer, Outcome};
-use kvraft_engine::replica::Response;
+use super::Response;
+use crate::kv::{Answer, Outcome};
 
 /// Number of revisions that the liar adds.
 const FEIGNED_REVISIONS: u64 = 1_000;

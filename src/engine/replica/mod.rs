@@ -31,6 +31,7 @@ pub mod attribute_publisher;
 pub mod auto_compaction;
 pub mod byzantine;
 pub mod common_snapshots;
+pub mod deception;
 pub mod divergence;
 mod effects;
 mod latency_samples;
@@ -57,6 +58,7 @@ mod status;
 mod tests;
 pub mod upgrade;
 pub mod witnessed_repair;
+pub mod witnesses;
 
 pub use latency_samples::{Samples, Stopwatch};
 pub use member_requests::{MemberRefusal, MemberRequest, MemberResult};

@@ -26,7 +26,7 @@ impl Clients {
     ) -> Result<Duration, PropertyViolation> {
         let client = &mut self.clients[index];
         let Some(mut pending) = client.pending.take() else { return Ok(Duration::ZERO) };
-        pending.ticket = None;
+        (pending.ticket, pending.tally) = (None, None);
         let prober = client.is_prober;
         let session = match self.has_users {
             true => users::has_session(&pending.request),

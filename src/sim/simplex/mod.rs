@@ -2,15 +2,15 @@
 //! for its known bugs.
 //!
 //! The seed decides which nodes lie and how. A liar is a whole replica whose signer is a
-//! [`Liar`], so it lies to its peers but not to its clients. It goes on lying after the other
-//! faults have ended.
+//! [`Liar`]. Half of the liars deceive their clients too. They go on lying after the other faults
+//! have ended.
 
 mod printer;
 mod schedule;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use crate::properties::{Properties, PropertyResult};
 use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_consensus::types::NodeId;
-use kvraft_consensus::{Config, Consensus, Entry, Payload, Persist, SignedCommand, Signer};
+use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
 use kvraft_engine::kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
@@ -81,10 +81,8 @@ impl SimulatedCore for Simplex {
 
     const HAS_LEADER: bool = false;
 
-    fn liars(schedule: &Schedule) -> BTreeMap<NodeId, String> {
-        let describe = |lies: Vec<_>| lies.join(", ");
-        let liars = schedule::liars(schedule).into_iter();
-        liars.map(|(id, lies)| (id, describe(lies.iter().map(|it| it.slug()).collect()))).collect()
+    fn liars(schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
+        schedule::liars(schedule)
     }
 
     fn signer(schedule: &Schedule, id: NodeId) -> Option<Box<dyn Signer<Simplex>>> {

@@ -18,7 +18,8 @@ pub(super) fn liars(schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
     let tolerated = FaultModel::Byzantine.tolerated(schedule.nodes as usize);
     let (mut liars, count) = (BTreeMap::new(), if random.chance(0.1) { 0 } else { tolerated });
     while liars.len() < count {
-        let lies = Lie::draw(random);
+        let mut lies = Lie::draw(random);
+        lies.extend(random.chance(0.5).then_some(Lie::DeceiveClients));
         liars.insert(NodeId(1 + random.below(schedule.nodes)), lies);
     }
     liars

@@ -168,7 +168,7 @@ fn a_damaged_entry_is_restored_only_from_two_equal_answers() {
     let [real, forged] = [real, forged].map(RepairVerdict::Entry);
     assert!(!is_repaired_by(&mut node, vec![(2, forged.clone()), (2, forged), (3, real.clone())]));
     assert!(is_repaired_by(&mut node, vec![(4, real)]));
-    assert_eq!(node.core().unwrap().status().last_index, LogIndex(3));
+    assert_eq!(node.replica.unwrap().core().status().last_index, LogIndex(3));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn one_peer_cannot_make_a_node_remove_committed_entries() {
     let compacted = RepairVerdict::CannotTell { compacted_to: LogIndex(9) };
     assert!(!is_repaired_by(&mut node, vec![(2, compacted.clone()), (3, RepairVerdict::Lacks)]));
     assert!(is_repaired_by(&mut node, vec![(4, compacted)]));
-    let status = node.core().unwrap().status();
+    let status = node.replica.unwrap().core().status();
     assert_eq!((status.last_index, status.term), (LogIndex(1), Term(3)), "the votes remain");
 }
 
@@ -199,4 +199,18 @@ fn a_forged_write_is_refused_from_a_client_and_from_a_proposer() {
     assert!(message.contains("signature"), "{message}");
     let outputs = handle(&mut node, proposal_of(forged.into()));
     assert!(matches!(&outputs[..], [Output::PeerRejected { why, .. }] if why.contains("forged")));
+}
+
+#[test]
+fn clients_outvote_a_deceiver_and_read_again_where_honest_nodes_differ() {
+    let plan = SimulationOptions { nodes: (4, 4), duration: TIMEOUT * 3, ..Default::default() };
+    let has_deceiver = |schedule: &Schedule| {
+        schedule::liars(schedule).values().any(|lies| lies.contains(&Lie::DeceiveClients))
+    };
+    let schedules = (0..100).map(|seed| Algorithm::Bft.draw(seed, &plan)).filter(has_deceiver);
+    let mut reports = schedules.map(|schedule| Algorithm::Bft.run_schedule(schedule, true));
+    assert!(reports.any(|report| {
+        assert_eq!(report.broken, None);
+        report.story.iter().any(|line| line.to_string().contains("must read again"))
+    }));
 }
