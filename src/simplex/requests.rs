@@ -72,13 +72,6 @@ impl Request {
         if let Request::Command(command) = self { Some(command) } else { None }
     }
 
-    fn id(&self) -> Digest {
-        match self {
-            Request::Command(command) => Request::command_id(command),
-            Request::Read(nonce) => Request::read_id(nonce),
-        }
-    }
-
     /// Returns the size that counts towards limits.
     pub fn size(&self) -> usize {
         Entry::OVERHEAD + self.command().map_or(0, Bytes::len)
@@ -89,6 +82,9 @@ impl Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Pool {
     waiting: BTreeMap<Digest, Waiting>,
+    /// Digest of each waiting command. A command arrives from its client, from every peer and in a
+    /// block, and comparing it is much faster than hashing it.
+    command_ids: BTreeMap<Bytes, Digest>,
     /// Waiting requests by the node from which they first came.
     sources: BTreeMap<NodeId, Source>,
     /// Number of requests added since the start.
@@ -127,8 +123,18 @@ impl Pool {
 
     /// Returns true if the command waits here or was committed recently. It has then been checked.
     pub fn knows(&self, command: &[u8]) -> bool {
-        let id = Request::command_id(command);
-        self.waiting.contains_key(&id) || self.committed.contains_key(&id)
+        self.command_ids.contains_key(command)
+            || self.committed.contains_key(&Request::command_id(command))
+    }
+
+    fn id_of(&self, request: &Request) -> Digest {
+        match request {
+            Request::Command(command) => {
+                let known = self.command_ids.get(command).copied();
+                known.unwrap_or_else(|| Request::command_id(command))
+            }
+            Request::Read(nonce) => Request::read_id(nonce),
+        }
     }
 
     pub fn bytes_from(&self, source: NodeId) -> usize {
@@ -138,6 +144,7 @@ impl Pool {
     fn add(&mut self, now: Instant, source: NodeId, id: Digest, request: Request) -> &mut Waiting {
         self.waiting.entry(id).or_insert_with(|| {
             self.added += 1;
+            self.command_ids.extend(request.command().map(|command| (command.clone(), id)));
             let of_source = self.sources.entry(source).or_default();
             of_source.queue.insert(self.added, id);
             of_source.bytes += request.size();
@@ -153,6 +160,9 @@ impl Pool {
             self.commit_order.pop_front().map(|oldest| self.committed.remove(&oldest));
         }
         let waiting = self.waiting.remove(&id)?;
+        if let Request::Command(command) = &waiting.request {
+            self.command_ids.remove(command);
+        }
         let source = self.sources.get_mut(&waiting.place.0).expect("a request has a source");
         source.queue.remove(&waiting.place.1);
         source.bytes -= waiting.request.size();
@@ -208,13 +218,16 @@ impl Pool {
 
 impl Simplex {
     pub(crate) fn submit_commands(&mut self, now: Instant, proposals: Vec<Proposal>) {
-        let mut accepted = Vec::new();
+        let (own, mut accepted) = (self.id(), Vec::new());
         for Proposal { ticket, command } in proposals {
             let request = Request::Command(command);
             if request.size() > MAX_BLOCK_BYTES {
                 self.refuse_invalid(ticket, "the command is larger than a block");
-            } else if self.submit(now, ticket, request.clone()) {
-                accepted.push(request);
+            } else if let Some(waiting) = self.submit(now, ticket, request.clone()) {
+                // A client may ask all nodes, and one relay is enough. If that peer has told only
+                // this node, the repeat after a timeout reaches the others.
+                let is_relayed = waiting.place.0 != own && waiting.tickets.len() == 1;
+                accepted.extend((!is_relayed).then_some(request));
             }
         }
         self.relay(accepted);
@@ -226,24 +239,25 @@ impl Simplex {
         }
         let numbers = [self.config.seed, self.id().0, self.pool.added].map(u64::to_le_bytes);
         let request = Request::Read(Digest::of("nonce", [numbers.as_flattened()]));
-        if self.submit(now, ticket, request.clone()) {
+        if self.submit(now, ticket, request.clone()).is_some() {
             self.pool.reads += 1;
             self.relay(vec![request]);
         }
     }
 
-    /// Adds the request of a local client. Returns false if it is refused.
-    fn submit(&mut self, now: Instant, ticket: RequestId, request: Request) -> bool {
+    /// Adds the request of a local client. Returns `None` if it is refused.
+    fn submit(&mut self, now: Instant, ticket: RequestId, request: Request) -> Option<&Waiting> {
         // A retry adds only a ticket, so the tickets need their own limit.
         let has_room = self.has_room(self.id(), &request)
             && self.pool.tickets < self.config.max_uncommitted_bytes / Entry::OVERHEAD;
-        if has_room {
-            self.pool.add(now, self.config.id, request.id(), request).tickets.push(ticket);
-            self.pool.tickets += 1;
-        } else {
+        if !has_room {
             self.effect(Effect::Refuse { ticket, why: Refusal::Busy });
+            return None;
         }
-        has_room
+        self.pool.tickets += 1;
+        let waiting = self.pool.add(now, self.config.id, self.pool.id_of(&request), request);
+        waiting.tickets.push(ticket);
+        Some(waiting)
     }
 
     fn has_room(&self, source: NodeId, request: &Request) -> bool {
@@ -272,7 +286,7 @@ impl Simplex {
         requests: Vec<Request>,
     ) {
         for request in requests {
-            let id = request.id();
+            let id = self.pool.id_of(&request);
             // The sender finds such a request in the log when it gets there. One that it has passed
             // is a client's retry, which waits for a new commit.
             let is_answered = self.pool.committed.get(&id).is_some_and(|index| *index > committed);
