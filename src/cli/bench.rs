@@ -163,7 +163,7 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         ..Options::default()
     };
     let cluster = connection::connect_with(global, &command.reach, None, options.clone()).await?;
-    let measured = describe_cluster(&cluster).await;
+    let mut measured = describe_cluster(&cluster).await;
     let addresses: Vec<_> = cluster.client.endpoints().into_iter().map(|e| e.address).collect();
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
@@ -193,6 +193,10 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
         let _progress = Progress::spinner(format!("measuring {} for {time}", command.op.as_str()));
         load_generator::run(&clients, &workload).await
     };
+    if measured.name.is_none() {
+        // Without a supervisor, only greetings show who runs, and most arrive after the first one.
+        measured.running = measured.running.max(cluster.client.hellos().len());
+    }
     print(global, command, clients.len() as u16, &report, measured)?;
     let has_written = workload.mix != Mix::Put || !report.latency.is_empty();
     if has_written && global.output != Format::Json {
