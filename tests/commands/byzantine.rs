@@ -111,8 +111,30 @@ fn one_scenario_breaks_raft_but_not_simplex() {
     for text in ["the verdict holds", "all replicas are equal"] {
         assert_eq!((held(0, text), held(1, text)), ("no", "yes"), "{text}: {result}");
     }
-    // The evidence outlasts the temporary cluster.
-    let (_, rest) = ran.out.split_once("has lied: ").expect("the liar is convicted");
+}
+
+/// Forgotten votes convict the liar in any view. An equivocation convicts it only in some, and a
+/// busy machine completes few views.
+#[test]
+fn evidence_outlasts_the_temporary_cluster_of_a_scenario() {
+    let home = Home::new();
+    let file = home.path().join("forgetful.toml");
+    let scenario = r#"
+        name = "forgetful"
+        teaches = "Two votes that contradict each other convict a node."
+        nodes = 4
+        lasts = "6s"
+        expect = ["the verdict holds"]
+
+        [[step]]
+        when = "ready"
+        do = "liar 2 --forget-votes"
+        for = "4s"
+    "#;
+    fs::write(&file, scenario).unwrap();
+    let file = file.to_str().unwrap();
+    let result = home.ok(&["chaos", "run", file, "--up", "--consensus", "bft", "-ojson"]);
+    let (_, rest) = result.split_once("has lied: ").unwrap_or_else(|| panic!("{result}"));
     home.ok(&["check", "--evidence", rest.split('"').next().unwrap()]);
 }
 
