@@ -164,10 +164,10 @@ async fn measure(global: &Global, command: &Bench) -> CommandResult {
     };
     let cluster = connection::connect_with(global, &command.reach, None, options.clone()).await?;
     let mut measured = describe_cluster(&cluster).await;
-    let places = cluster.client.places();
+    let (id, places) = (cluster.client.expected_cluster(), cluster.client.places());
     let mut clients = vec![cluster.client.clone()];
     for _ in 1..command.connections.min(command.clients) {
-        match Client::connect_to(&places, options.clone(), cluster.tls.clone()).await {
+        match Client::connect_to_cluster(id, &places, options.clone(), cluster.tls.clone()).await {
             Ok(client) => clients.push(client),
             Err(error) => return Err(cluster.explain(error).await),
         }

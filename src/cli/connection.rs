@@ -100,15 +100,6 @@ pub fn configurations(
     Ok(found)
 }
 
-/// Returns the client address of each node.
-pub fn endpoints(
-    global: &Global,
-    directory: &ClusterDirectory,
-) -> Result<Vec<(NodeId, Address)>, Failure> {
-    let all = configurations(global, directory)?;
-    Ok(all.into_iter().map(|config| (config.node, config.client)).collect())
-}
-
 /// Returns the path of every existing `node.toml`.
 fn node_files(nodes: &Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(nodes).into_iter().flatten().flatten();
@@ -149,13 +140,15 @@ pub async fn connect_with<'a>(
     mut options: Options,
 ) -> Result<ClusterConnection<'a>, Failure> {
     let given: Vec<_> = global.remote.endpoints.iter().map(Endpoint::place).collect();
-    let (places, directory) = if given.is_empty() {
+    let (places, id, directory) = if given.is_empty() {
         let directory = directory(global)?;
-        let all = endpoints(global, &directory)?;
-        let addresses = select_addresses(&all, node)?;
-        (addresses.into_iter().map(PeerEndpoint::Address).collect(), Some(directory))
+        let configs = configurations(global, &directory)?;
+        let id = configs.first().map(|config| config.cluster);
+        let all: Vec<_> = configs.into_iter().map(|config| (config.node, config.client)).collect();
+        let places = select_addresses(&all, node)?.into_iter().map(PeerEndpoint::Address);
+        (places.collect(), id, Some(directory))
     } else {
-        (given, None)
+        (given, None, None)
     };
     if let Some(directory) = &directory
         && !is_listening(&directory.supervisor_address()).await
@@ -165,7 +158,7 @@ pub async fn connect_with<'a>(
     }
     let (tls, login) = (global.tls.credentials(directory.as_ref())?, global.login.get()?);
     global.remote.check_schemes(tls.as_ref())?;
-    let client = match Client::connect_to(&places, options, tls.clone()).await {
+    let client = match Client::connect_to_cluster(id, &places, options, tls.clone()).await {
         Ok(client) => client,
         Err(error) => return Err(explain(global, directory.as_ref(), node, error).await),
     };

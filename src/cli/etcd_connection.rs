@@ -35,18 +35,24 @@ pub fn client<'a>(
     global: &'a Global,
     reach: &EtcdConnectOptions,
 ) -> Result<EtcdConnection<'a>, Failure> {
-    let (endpoints, directory) = match global.remote.replaces_local_cluster() {
+    let (endpoints, id, directory) = match global.remote.replaces_local_cluster() {
         true => {
-            (global.remote.endpoints.iter().map(etcd_endpoint).collect::<Result<_, _>>()?, None)
+            let endpoints = global.remote.endpoints.iter().map(etcd_endpoint);
+            (endpoints.collect::<Result<_, _>>()?, None, None)
         }
         false => {
             let directory = connection::directory(global)?;
-            (cluster_endpoints(global, &directory)?, Some(directory))
+            let nodes = connection::configurations(global, &directory)?;
+            let id = nodes.first().map(|node| node.cluster);
+            (cluster_endpoints(global, &nodes)?, id, Some(directory))
         }
     };
     let options = Options { timeout: reach.timeout, ..Options::default() };
     let tls = global.tls.credentials(directory.as_ref())?;
     let client = Client::with_tls(endpoints, options, tls.as_ref()).map_err(Failure::usage)?;
+    if let Some(id) = id {
+        client.expect_cluster(id);
+    }
     let client = client.with_login(global.login.get()?);
     Ok(EtcdConnection { client, global, directory })
 }
@@ -60,12 +66,8 @@ fn etcd_endpoint(endpoint: &Endpoint) -> Result<String, Failure> {
     }
 }
 
-/// Reads the addresses of etcd's API from the nodes' configuration files.
-fn cluster_endpoints(
-    global: &Global,
-    directory: &ClusterDirectory,
-) -> Result<Vec<String>, Failure> {
-    let nodes = connection::configurations(global, directory)?;
+/// Returns the addresses at which the nodes serve etcd's API.
+fn cluster_endpoints(global: &Global, nodes: &[NodeConfig]) -> Result<Vec<String>, Failure> {
     let served = |node: &NodeConfig| node.grpc.map(|address| address.to_string());
     let endpoints: Vec<String> = nodes.iter().filter_map(served).collect();
     if endpoints.is_empty() {

@@ -53,7 +53,7 @@ pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
 
 use kvraft_api::client::{Client, ClientError, Consistency, Options};
 use kvraft_api::tls::{Credentials, cluster_credentials, cluster_mode};
-use kvraft_engine::config::{Home, TlsMode};
+use kvraft_engine::config::{Home, PeerEndpoint, TlsMode};
 use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::leak_check;
 use kvraft_supervisor::lifecycle::Signal;
@@ -312,8 +312,10 @@ impl Cluster {
 
     /// Returns a native client of all nodes, for use within [`block_on`](Self::block_on).
     pub fn client(&self) -> Result<Client, TestError> {
-        let (endpoints, tls) = (self.endpoints()?, self.credentials()?);
-        Ok(self.block_on(Client::connect_with_tls(&endpoints, Options::default(), tls))?)
+        let (status, tls) = (self.status()?, self.credentials()?);
+        let places = status.nodes.into_iter().map(|node| PeerEndpoint::Address(node.client));
+        let (id, places) = (Some(status.cluster), places.collect::<Vec<_>>());
+        Ok(self.block_on(Client::connect_to_cluster(id, &places, Options::default(), tls))?)
     }
 
     /// Writes one key.

@@ -11,6 +11,7 @@ use kvraft_api::client::{ClientError, Consistency, Range};
 use kvraft_api::control::ClusterStatus;
 use kvraft_api::etcd_client::{Client, Options};
 use kvraft_api::tls::{Credentials, cluster_credentials};
+use kvraft_consensus::types::ClusterId;
 use kvraft_engine::config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_supervisor::remote::ClientAccess;
 
@@ -19,6 +20,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default)]
 pub struct ClientCredentials {
+    /// Cluster under trial. Answers of any other cluster would look like violations.
+    pub cluster: Option<ClusterId>,
     pub tls: Option<Credentials>,
     pub login: Option<Login>,
     /// Addresses of all nodes if they may lie. A client then asks them all.
@@ -40,6 +43,7 @@ impl ClientCredentials {
             None => directory.as_ref().map_or(Ok(None), cluster_credentials),
         };
         Ok(ClientCredentials {
+            cluster: Some(status.cluster),
             remote: remote.and(directory),
             tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
             login,
@@ -95,6 +99,10 @@ impl ClientCredentials {
             let host = text.as_ref().parse().ok().and_then(|address| self.host_at(address));
             host.map_or_else(|| text.as_ref().to_owned(), String::from)
         });
-        Ok(Client::with_tls(endpoints, options, self.tls.as_ref())?.with_login(self.login.clone()))
+        let client = Client::with_tls(endpoints, options, self.tls.as_ref())?;
+        if let Some(cluster) = self.cluster {
+            client.expect_cluster(cluster);
+        }
+        Ok(client.with_login(self.login.clone()))
     }
 }

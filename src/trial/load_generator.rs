@@ -161,10 +161,10 @@ pub(super) async fn connect(
         connect_timeout,
         max_in_flight: 1,
     };
-    let ClientCredentials { tls, login, witnesses, .. } = credentials;
+    let ClientCredentials { cluster, tls, login, witnesses, .. } = credentials;
     let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
     let places: Vec<_> = addresses.iter().map(|it| credentials.place_of(it)).collect();
-    let client = Client::connect_to(&places, options, tls.clone()).await.ok()?;
+    let client = Client::connect_to_cluster(*cluster, &places, options, tls.clone()).await.ok()?;
     client.set_login(login.clone());
     if !witnesses.is_empty() {
         client.expect_liars();

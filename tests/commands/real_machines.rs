@@ -197,6 +197,30 @@ fn ports_are_chosen_for_a_new_cluster_and_for_one_that_is_down() {
     assert_eq!(home.json(&["cluster", "down", "--purge"])["purged"], true);
 }
 
+#[test]
+fn another_cluster_at_the_ports_of_a_stopped_node_is_never_used() {
+    let home = Home::new();
+    home.ok(&["cluster", "up", "-n", "3", "--transport", "tcp"]);
+    let status = home.json(&["cluster", "status"]);
+    let port = |key: &str| status["nodes"][0][key].as_str().unwrap().rsplit(':').next().unwrap();
+    let up = ["--name", "other", "cluster", "up", "-n", "1", "--transport", "tcp"];
+    let ports = ["--native-port", port("client"), "--client-port", port("grpc")];
+    home.ok(&["node", "stop", "1"]);
+    home.ok(&[&up[..], &ports].concat());
+    // One command for each API, and one that opens a stream.
+    home.ok(&["put", "k", "v"]);
+    home.ok(&["lease", "grant", "1h"]);
+    home.ok(&["lock", "l", "--", "true"]);
+    home.fails(3, &["get", "k", "--stale", "--node", "1", "--timeout", "500ms"]);
+    home.ok(&["cluster", "down"]);
+    for command in [["put", "k", "v"], ["lease", "grant", "1h"]] {
+        let stderr = home.fails(1, &[&command[..], &["--timeout", "2s"]].concat());
+        assert!(stderr.contains("`default` is not running"), "{stderr}");
+    }
+    assert_eq!(home.json(&["--name", "other", "put", "k", "v"])["revision"], 2);
+    assert_eq!(home.ok(&["--name", "other", "lease", "list", "-o", "name"]), "");
+}
+
 /// The path is also too long for a socket address.
 #[test]
 fn a_home_may_have_a_long_name_with_accents() {

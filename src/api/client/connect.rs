@@ -10,7 +10,7 @@ use super::call::Attempts;
 use super::pool::Pool;
 use super::{Client, ClientError, ClientState, Jitter, Options};
 use crate::tls::Credentials;
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::{Address, PeerEndpoint};
 
 impl Client {
@@ -38,10 +38,23 @@ impl Client {
         options: Options,
         tls: Option<Credentials>,
     ) -> Result<Client, ClientError> {
+        Client::connect_to_cluster(None, endpoints, options, tls).await
+    }
+
+    /// Same as [`Client::connect_to`], but uses only nodes of `cluster`, if it is given. Another
+    /// cluster may have taken the port of a node that is down.
+    pub async fn connect_to_cluster(
+        cluster: Option<ClusterId>,
+        endpoints: &[PeerEndpoint],
+        options: Options,
+        tls: Option<Credentials>,
+    ) -> Result<Client, ClientError> {
         if endpoints.is_empty() {
             return Err(ClientError::Invalid("no endpoints were specified".to_owned()));
         }
-        let pool = Rc::new(Pool::new(endpoints, tls));
+        let mut pool = Pool::new(endpoints, tls);
+        pool.expected_cluster = cluster;
+        let pool = Rc::new(pool);
         let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
         let tasks = pool.endpoints.iter().map(maintain).collect();
         let inner = ClientState {
@@ -68,6 +81,11 @@ impl Client {
                 return if pool.any_ready() { Ok(client) } else { Err(attempts.give_up(&pool)) };
             }
         }
+    }
+
+    /// Returns the cluster that was given to [`Client::connect_to_cluster`].
+    pub fn expected_cluster(&self) -> Option<ClusterId> {
+        self.inner.pool.expected_cluster
     }
 
     /// Returns the endpoints as they were given, in the order of [`Client::endpoints`].

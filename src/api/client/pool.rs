@@ -16,6 +16,7 @@
 //!   the leader stays unanswered, the pool asks every endpoint for the leader, until the call ends
 //!   or another node leads ([`Pool::superseded`]).
 //! - *An endpoint belongs to another cluster.* Its state names the problem, and it is never used.
+//!   Unless the caller names the cluster, the first answer decides which one is meant.
 
 use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
@@ -146,6 +147,8 @@ pub(super) enum EndpointChoice {
 pub(super) struct Pool {
     pub(super) endpoints: Vec<Rc<Endpoint>>,
     tls: Option<Credentials>,
+    /// Cluster that the caller has named.
+    pub(super) expected_cluster: Option<ClusterId>,
     cluster: Cell<Option<ClusterId>>,
     fault_model: Cell<FaultModel>,
     leader: Cell<Option<NodeId>>,
@@ -176,6 +179,7 @@ impl Pool {
         Pool {
             endpoints: distinct.map(|(_, it)| Rc::new(Endpoint::new(it.clone()))).collect(),
             tls,
+            expected_cluster: None,
             cluster: Cell::new(None),
             fault_model: Cell::new(FaultModel::Crash),
             leader: Cell::new(None),
@@ -350,7 +354,7 @@ impl Pool {
         match self.cluster.get() {
             // A liar that answers first must not exclude the honest nodes.
             Some(cluster) if cluster != hello.cluster && !self.is_byzantine() => {
-                return Err(format!("node {} belongs to another cluster", hello.node));
+                return Err(foreign_node(&hello));
             }
             _ => self.cluster.set(Some(hello.cluster)),
         }
@@ -416,6 +420,9 @@ impl Pool {
                 Ok(Err(error)) => return error.0,
                 Err(_) => return "accepts connections but does not answer (paused?)".to_owned(),
             };
+            if self.expected_cluster.is_some_and(|cluster| cluster != hello.cluster) {
+                return foreign_node(&hello);
+            }
             if is_byzantine {
                 self.expect_liars();
             }
@@ -445,4 +452,8 @@ impl Pool {
             }
         }
     }
+}
+
+fn foreign_node(hello: &Hello) -> String {
+    format!("node {} belongs to another cluster", hello.node)
 }

@@ -24,6 +24,7 @@ use super::Client;
 use super::auth::needs_login;
 use super::error::{self, AttemptFailure, Error, Kind};
 use super::pool::EndpointChannel;
+use crate::grpc::call::CLUSTER_METADATA;
 
 /// Pause before a retry, at first and at most. The maximum is about the time in which a new leader
 /// may be elected.
@@ -171,7 +172,8 @@ impl Client {
         let token = self.tested_token(target).await?;
         let opened = async {
             let (mut grpc, path) = ready(target, method).await?;
-            let request = request(method, messages, &token);
+            let mut request = request(method, messages, &token);
+            name_cluster(target, &mut request);
             grpc.streaming(request, path, ProstCodec::<Q, A>::default()).await
         };
         let opened = match method.kind {
@@ -198,8 +200,15 @@ where
     if method.kind != CallKind::Wait {
         request.set_timeout(left);
     }
+    name_cluster(target, &mut request);
     let answer = grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
     Ok(answer.into_inner())
+}
+
+fn name_cluster<M>(target: &EndpointChannel, request: &mut Request<M>) {
+    if let Some(cluster) = target.expected_cluster.get() {
+        request.metadata_mut().insert(CLUSTER_METADATA, cluster.0.into());
+    }
 }
 
 /// Returns the connection once it accepts another call.
@@ -268,6 +277,7 @@ impl RetryState {
         Error { kind, endpoint, code, text, waited: self.started_at.elapsed() }
     }
 }
+
 /// True if a call that waits failed after it had begun. All such errors have the code UNKNOWN.
 fn failed_while_waiting(method: Method, status: &Status) -> bool {
     method.kind == CallKind::Wait && status.code() == Code::Unknown && status.source().is_none()

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use tonic::{Code, Status, TimeoutExpired};
 
+use crate::grpc::status::ANOTHER_CLUSTER;
+
 /// Reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
@@ -56,9 +58,10 @@ impl Error {
         self.kind != Kind::Unknown
     }
 
-    /// True if no server listened at the endpoint of the last attempt.
+    /// True if no server of the cluster listened at the endpoint of the last attempt.
     pub fn is_unreachable(&self) -> bool {
-        self.kind == Kind::Unavailable && self.text.starts_with(CANNOT_CONNECT)
+        self.kind == Kind::Unavailable
+            && (self.text.starts_with(CANNOT_CONNECT) || self.text == ANOTHER_CLUSTER)
     }
 }
 
@@ -122,7 +125,8 @@ const IN_DOUBT_ERRORS: [&str; 7] = [
 
 /// Returns the result of an attempt that ended with this status.
 pub(super) fn classify(status: &Status) -> AttemptFailure {
-    if never_connected(status) || PRE_PROPOSAL_ERRORS.contains(&status.message()) {
+    let text = status.message();
+    if never_connected(status) || text == ANOTHER_CLUSTER || PRE_PROPOSAL_ERRORS.contains(&text) {
         return AttemptFailure::NotApplied;
     }
     match status.code() {

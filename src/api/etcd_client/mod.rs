@@ -63,6 +63,7 @@ use crate::grpc::convert::signed;
 use crate::login::Login;
 use crate::tls::Credentials;
 pub use bytes::Bytes;
+use kvraft_consensus::types::ClusterId;
 pub use kvraft_consensus::types::{LeaseId, Revision};
 pub use kvraft_engine::replica::Consistency;
 use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
@@ -133,6 +134,13 @@ impl Client {
             }
             many => Err(format!("too many endpoints ({many}); the limit is {MAX_ENDPOINTS}")),
         }
+    }
+
+    /// Makes nodes of other clusters refuse the calls of this client, and of all that share its
+    /// connections. Another cluster may have taken the port of a node that is down. A real etcd
+    /// does not check this.
+    pub fn expect_cluster(&self, cluster: ClusterId) {
+        self.pool.endpoints.iter().for_each(|it| it.expected_cluster.set(Some(cluster)));
     }
 
     /// Returns one client for each endpoint, which uses only that endpoint. All share this client's

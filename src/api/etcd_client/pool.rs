@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::tls::{Credentials, MaybeTlsStream, Protocol};
+use kvraft_consensus::types::ClusterId;
 
 /// Time limit for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -36,6 +37,8 @@ pub(super) struct EndpointChannel {
     /// Connects when it is first used, and again after the connection is lost.
     pub(super) channel: Channel,
     pub(super) has_tls: bool,
+    /// Cluster that every call names.
+    pub(super) expected_cluster: Cell<Option<ClusterId>>,
     /// Time of the last answer.
     answered_at: Cell<Option<Instant>>,
 }
@@ -76,6 +79,7 @@ impl EndpointChannel {
             name: name.to_owned(),
             channel,
             has_tls: tls.is_some(),
+            expected_cluster: Cell::new(None),
             answered_at: Cell::new(None),
         })
     }

@@ -42,6 +42,9 @@ use super::status;
 use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
 use crate::access::Meter;
 
+/// Metadata in which a caller may name its cluster, by the id in decimal.
+pub(crate) const CLUSTER_METADATA: &str = "kvraft-cluster-id";
+
 /// Timeout for calls that set none. Same as etcd's limit.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
 
@@ -86,6 +89,13 @@ impl Call {
     /// True if the caller prefers an error to waiting for a leader.
     pub fn wants_leader(&self) -> bool {
         self.request.headers().get("hasleader").is_some_and(|it| it == "true")
+    }
+
+    /// True if the caller names a cluster, and this node is not part of it.
+    pub fn is_for_another_cluster(&self) -> bool {
+        let named = self.request.headers().get(CLUSTER_METADATA);
+        let id = named.map(|id| id.to_str().ok().and_then(|id| id.parse().ok()));
+        id.is_some_and(|id| id != Some(self.backend.identity().cluster.0))
     }
 
     /// Returns the caller's token, which is empty if there is none.

@@ -30,7 +30,7 @@ mod auth;
 mod backend;
 mod bolt;
 mod byte_counter;
-mod call;
+pub(crate) mod call;
 mod call_metrics;
 mod cluster;
 pub(crate) mod convert;
@@ -54,7 +54,7 @@ mod server;
 pub mod snapshot;
 mod stall_detector;
 mod startup_grace;
-mod status;
+pub(crate) mod status;
 #[cfg(test)]
 mod stub_backend;
 mod unary;

@@ -52,6 +52,9 @@ impl Routes {
         let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
         let (backend, tracker) = (Rc::clone(&self.backend), self.call_metrics.begins(path));
         let mut call = Call { request, backend, tracker, limit, permit, meter: None };
+        if call.is_for_another_cluster() {
+            return call.refuse(status::another_cluster());
+        }
         if call.wants_leader() && self.backend.leader().is_none() {
             return call.refuse(status::no_leader());
         }

@@ -9,6 +9,13 @@ use kvraft_engine::kv::auth::AuthError;
 use kvraft_engine::kv::{Refusal, ValidationError};
 use kvraft_engine::replica::{MemberRefusal, RefusalReason, Response};
 
+/// Text of [`another_cluster`]. etcd has no such error.
+pub(crate) const ANOTHER_CLUSTER: &str = "kvraft: this node belongs to another cluster";
+
+pub fn another_cluster() -> Status {
+    Status::new(Code::Unavailable, ANOTHER_CLUSTER)
+}
+
 pub fn empty_key() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: key is not provided")
 }

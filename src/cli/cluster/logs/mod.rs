@@ -105,7 +105,7 @@ impl LogFiles {
         directory: &ClusterDirectory,
         only: Option<NodeId>,
     ) -> Result<(), Failure> {
-        let nodes = connection::endpoints(global, directory)?.into_iter().map(|(node, _)| node);
+        let nodes = connection::configurations(global, directory)?.into_iter().map(|it| it.node);
         let nodes = nodes.map(|node| (Some(node), directory.node(node).log_file()));
         let all = nodes.chain([(None, directory.supervisor_log())]);
         for (source, path) in all.filter(|(source, _)| only.is_none() || *source == only) {
