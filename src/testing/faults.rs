@@ -3,8 +3,12 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use kvraft_api::control::{HealResult, InjectionResult};
+use kvraft_api::control::{ControlError, HealResult, InjectionResult};
 use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection};
+use kvraft_supervisor::launch::{self, Until};
+
+/// Maximum wait for a leader that a fault names.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Starts a fault that lasts until it is healed.
@@ -34,9 +38,19 @@ impl Cluster {
         })
     }
 
-    /// Starts a fault.
+    /// Starts a fault. If it names the leader during an election, waits for the new one.
     pub fn inject_as(&self, injection: Injection) -> Result<InjectionResult, TestError> {
-        self.block_on(async { Ok(self.supervisor().await?.inject(&injection, true).await?) })
+        self.block_on(async {
+            let supervisor = self.supervisor().await?;
+            match supervisor.inject(&injection, true).await {
+                // Any refusal with another cause repeats itself.
+                Err(ControlError::Refused(_)) => {
+                    let _ = launch::wait(&supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
+                    Ok(supervisor.inject(&injection, true).await?)
+                }
+                other => Ok(other?),
+            }
+        })
     }
 
     /// Ends the given faults, or all faults if the list is empty.
