@@ -30,7 +30,7 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
-use super::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
+use super::{DirectoryLock, LogFile, NodeError, core_choice, rights_index, sandbox};
 use kvraft_api::access::AccessControl;
 use kvraft_api::control::unix_millis;
 use kvraft_api::grpc::CallMetrics;
@@ -199,6 +199,8 @@ pub(super) async fn run_node<C: WireFormat>(
         tracing::info!(target: LOG_TARGET, "the state machine is held at version {version}");
         node.view.replica.borrow_mut().hold_version(version);
     }
+    let saved = node.access.rights_index.get();
+    let _rights = spawn(rights_index::save_changes(node.view.clone(), node.hub.clone(), saved));
     deliver_saved_messages(&node.config, &node.inbox);
     let services = host.map(|host| (host.start)(node.handle()));
     let (_servers, http) = serve(&node, services.as_ref()).await?;
@@ -271,6 +273,7 @@ fn open<C: WireFormat>(
     let consensus = options.consensus.clone();
     let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
+    access.rights_index.set(rights_index::read(&config.directory, report.last_index));
     if let Some(keys) = &keys {
         keys.check(&config, &replica.status().consensus.configuration)?;
     }

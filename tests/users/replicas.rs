@@ -40,6 +40,34 @@ fn enabling_authentication_ends_anonymous_watches_and_observers() {
     assert!(watch.output().contains(NO_USER) && !observer.output().contains("secret"));
 }
 
+#[test]
+fn a_restart_without_a_leader_does_not_bring_old_rights_back() {
+    let it = UserCluster::of(3);
+    it.ok_as("root", "auth disable");
+    it.ok("put app/k secret");
+    it.ok("snapshot now");
+    it.ok("auth enable");
+    it.fails("get app/k --node 1", NO_USER);
+    let (grpc, native) = (it.address(1, "grpc"), it.address(1, "client"));
+    it.ok("node stop all");
+    it.ok("node start 1");
+
+    it.fails(&format!("get app/k --stale --timeout 1s --endpoints {native}"), "no quorum");
+    for (path, body) in [
+        ("kv/range", r#"{"key":"YXBwL2s=","serializable":true}"#),
+        ("watch", r#"{"create_request":{"key":"YXBwL2s=","start_revision":1}}"#),
+    ] {
+        let response = it.curl(&format!("-m 20 -H grpc-timeout:1S {grpc}/v3/{path} -d {body}"));
+        assert!(response.contains("error") && !response.contains("c2VjcmV0"), "{response}");
+    }
+    let status = it.curl(&format!("{grpc}/v3/maintenance/status -d {{}}"));
+    assert!(status.contains("version"), "{status}");
+
+    it.ok("node start 2");
+    it.fails("get app/k --stale --node 1 --timeout 20s", NO_USER);
+    assert_eq!(it.ok_as("root", "get app/k --stale --node 1"), "secret\n");
+}
+
 /// The requests reach the node before the entries that it has missed.
 #[test]
 fn a_node_that_lags_neither_leaks_nor_refuses_wrongly() {

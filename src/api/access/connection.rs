@@ -166,6 +166,25 @@ impl ConnectionAccess {
         self.replica.catch_up(timeout).await.map_err(AccessError::Replica)
     }
 
+    /// True if the local state lacks a change of rights that this node applied before it restarted.
+    pub fn has_outdated_rights(&self) -> bool {
+        let Some(needed) = self.control.rights_index.get() else { return false };
+        let is_current = self.inspect(|it| it.applied_index() >= needed).unwrap_or(false);
+        if is_current {
+            self.control.rights_index.set(None);
+        }
+        !is_current
+    }
+
+    /// Catches up with the leader if the rights are [outdated](Self::has_outdated_rights).
+    pub async fn update_rights(&self, timeout: Duration) -> Result<(), AccessError> {
+        if self.has_outdated_rights() {
+            self.catch_up(timeout).await?;
+            self.control.rights_index.set(None);
+        }
+        Ok(())
+    }
+
     /// Calls `look` with the current state. Fails while the node repairs its log.
     pub fn inspect<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Result<T, AccessError> {
         let (mut look, mut seen) = (Some(look), None);

@@ -116,6 +116,10 @@ impl Routes {
         if method == "Authenticate" || service.starts_with("grpc.") {
             return Ok(self.access.without_token());
         }
+        // An operator needs these two most when there is no leader.
+        if !matches!(method, "Status" | "MemberList") {
+            self.access.update_rights(call.timeout()).await?;
+        }
         let access = match call.token() {
             [] => self.access.without_token(),
             token => self.access.identify(token, call.timeout()).await?,

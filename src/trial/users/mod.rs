@@ -12,17 +12,20 @@ mod tenant;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tokio::task::JoinSet;
 
 use super::credentials::ClientCredentials;
+use super::load_generator::connect;
 use super::node_endpoints::NodeEndpoints;
 use super::run::TrialError;
 use super::verdict::{TrialCheck, Unmet};
 use accounts::Accounts;
 use kvraft_api::Login;
+use kvraft_api::client::Consistency;
 use kvraft_api::control::{ClusterStatus, unix_millis};
 use kvraft_checker::access::{Decision, Grant, Observation, violations};
 use kvraft_consensus::types::Random;
@@ -30,6 +33,9 @@ use tenant::Tenant;
 
 const USERS: u8 = 3;
 const AREAS: u8 = 4;
+
+/// Time limit for a node to learn that authentication is enabled.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of recorded responses: more than a day's worth.
 const MAX_OBSERVATIONS: usize = 20_000_000;
@@ -85,6 +91,7 @@ impl UserTrial {
         nodes.retain(|node| node.grpc.is_some());
         let credentials = ClientCredentials::of(status, operator)?;
         let accounts = Accounts::create(&credentials, &nodes, recovery).await?;
+        wait_for_nodes(&nodes, &credentials, &accounts.admin).await;
         let ledger = Rc::new(Ledger {
             prefix: format!("verify/users-{}/", unix_millis()),
             began: Instant::now(),
@@ -128,6 +135,17 @@ impl UserTrial {
         let removed = self.accounts.remove().await.map_err(Unmet::Unseen);
         [TrialCheck::new("rights", judge(&self.ledger)), TrialCheck::new("users removed", removed)]
     }
+}
+
+/// Waits until the nodes know that authentication is enabled. Before that, they may serve any stale
+/// read.
+async fn wait_for_nodes(nodes: &[NodeEndpoints], credentials: &ClientCredentials, admin: &Login) {
+    let admin = ClientCredentials { login: Some(admin.clone()), ..credentials.clone() };
+    let read = async |node: &NodeEndpoints| {
+        let client = connect(&node.client, &admin, CATCH_UP_TIMEOUT, CATCH_UP_TIMEOUT).await?;
+        client.get("verify/", Consistency::Linearizable).await.ok()
+    };
+    join_all(nodes.iter().map(read)).await;
 }
 
 fn judge(ledger: &Ledger) -> Result<String, Unmet> {

@@ -170,7 +170,7 @@ impl Hub {
     }
 
     /// Waits until users or roles have changed.
-    pub(super) async fn rights_changed(&self) {
+    pub async fn rights_changed(&self) {
         self.rights_changed.notified().await;
     }
 
