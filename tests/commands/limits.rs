@@ -112,7 +112,10 @@ fn a_bench_says_how_to_delete_what_it_wrote() {
 /// Together, the clients send several times as much as a leader accepts at once.
 #[test]
 fn many_clients_write_large_values_at_once_and_none_is_refused() {
-    let home = Home::with(3);
+    // On a busy machine, one turn of large writes takes an unoptimised node longer than the default
+    // election timeout.
+    let home = Home::new();
+    home.up_with(3, &["election_timeout_min_millis = 2000", "election_timeout_max_millis = 4000"]);
     let load = ["bench", "--clients", "64", "--connections", "8", "--value-size", "1500KiB"];
     let time = ["--keys", "4", "--duration", "2s", "--warm-up", "0s", "--timeout", "60s"];
     let report = home.json(&[&load[..], &time].concat());

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::error::{ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
+use super::transfer::upload_time;
 use super::wire::{self, CallError, Denied, Message};
 use super::{Jitter, Options};
 use kvraft_consensus::types::NodeId;
@@ -194,7 +195,7 @@ pub(super) async fn execute(
     let deadline = attempts.started_at + options.timeout;
     let mut last: Option<Rc<Endpoint>> = None;
     let mut changes = pool.watch();
-    let mut limit = options.attempt_timeout;
+    let mut limit = first_timeout(options, message);
     loop {
         changes.mark_unchanged();
         let Some(endpoint) = pool.pick(choice, last.as_ref()) else {
@@ -208,9 +209,11 @@ pub(super) async fn execute(
         if left < Duration::from_millis(1) {
             return Err(attempts.give_up(pool));
         }
-        let result = match try_at(pool, &endpoint, message, choice, limit.min(left)).await {
-            Ok(result) => result,
-            Err(denied) => return Ok(Err(denied)),
+        let attempt = try_at(pool, &endpoint, message, choice, limit.min(left));
+        let result = match timeout_at(deadline, attempt).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(denied)) => return Ok(Err(denied)),
+            Err(_) => AttemptResult::TimedOut,
         };
         limit = next_timeout(limit, &result);
         last = None;
@@ -247,6 +250,11 @@ pub(super) async fn execute(
     }
 }
 
+/// Returns the time limit of the first attempt.
+pub(super) fn first_timeout(options: &Options, message: Message<'_>) -> Duration {
+    options.attempt_timeout.saturating_add(upload_time(message.payload_bytes()))
+}
+
 /// Returns the time limit of the next attempt. It doubles after a timeout, so that thousands of
 /// clients without a leader do not retry every second. A lost connection or another refusal says
 /// nothing about the time that an answer takes.
@@ -281,7 +289,8 @@ async fn try_at(
     }
 }
 
-/// Makes one attempt at one endpoint, until the answer or the time limit.
+/// Makes one attempt at one endpoint, until the answer or the time limit. The attempt lasts longer
+/// while the node keeps sending, so the caller needs a deadline of its own.
 pub(super) async fn try_once(
     endpoint: &Endpoint,
     message: Message<'_>,
@@ -290,16 +299,15 @@ pub(super) async fn try_once(
     let Some(connection) = endpoint.connection() else {
         return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
     };
-    let deadline = Instant::now() + limit;
-    match timeout_at(
-        deadline,
-        wire::execute(&connection, message, limit.mul_f64(SERVER_TIMEOUT_FRACTION)),
-    )
-    .await
-    {
-        Ok(Ok(response)) => response.map(AttemptResult::Answered),
-        Ok(Err(CallError(why))) => Ok(AttemptResult::Lost(why)),
-        Err(_) => Ok(AttemptResult::TimedOut),
+    let _upload = endpoint.transfers.upload(message.payload_bytes());
+    let answer = wire::execute(&connection, message, limit.mul_f64(SERVER_TIMEOUT_FRACTION));
+    tokio::select! {
+        biased;
+        answer = answer => match answer {
+            Ok(response) => response.map(AttemptResult::Answered),
+            Err(CallError(why)) => Ok(AttemptResult::Lost(why)),
+        },
+        () = endpoint.transfers.silence(limit) => Ok(AttemptResult::TimedOut),
     }
 }
 

@@ -10,7 +10,8 @@
 //! - *A node is alive but silent* (stopped by a signal, or its machine is frozen). The connection
 //!   stays open, and the requests to the node accumulate in memory. An endpoint on which a call
 //!   times out is therefore *suspect*: it gets a `hello`, and no further calls until it answers. If
-//!   it does not answer, its connection is closed, which frees the memory.
+//!   it does not answer, its connection is closed, which frees the memory. A large message
+//!   in transit does not count as silence (`transfer`).
 //! - *The leader changes although no connection breaks* (the old leader is partitioned from its
 //!   peers, or paused). While calls are made, `hello` is repeated twice a second. When a call to
 //!   the leader stays unanswered, the pool asks every endpoint for the leader, until the call ends
@@ -27,6 +28,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::error::{EndpointState, EndpointStatus};
+use super::transfer::Transfers;
 use super::wire::{self, Connection};
 use crate::rpc::client_messages::Hello;
 use crate::rpc::{self, Limits};
@@ -64,6 +66,7 @@ pub(super) struct Endpoint {
     used: Cell<bool>,
     /// Requests a `hello` at once.
     probe: Notify,
+    pub(super) transfers: Transfers,
 }
 
 enum ConnectionState {
@@ -86,6 +89,7 @@ impl Endpoint {
             suspect: Cell::new(false),
             used: Cell::new(false),
             probe: Notify::new(),
+            transfers: Transfers::default(),
         }
     }
 
@@ -395,8 +399,9 @@ impl Pool {
     async fn connect_once(&self, endpoint: &Endpoint) -> String {
         let trying = |address: &Address| drop(endpoint.address.replace(address.clone()));
         let dialled = rpc::dial(&endpoint.place, self.tls.as_ref(), trying);
+        let received = endpoint.transfers.received.clone();
         let (connection, mut driver) = match timeout(CONNECT_TIMEOUT, dialled).await {
-            Ok(Ok(socket)) => rpc::Connection::open(socket, Limits::default()),
+            Ok(Ok(socket)) => rpc::Connection::open_counting(socket, Limits::default(), received),
             Ok(Err(error)) => return error,
             Err(_) => return "the connection attempt timed out".to_owned(),
         };
@@ -414,11 +419,16 @@ impl Pool {
         let mut first = true;
         let mut search = LEADER_SEARCH_INTERVAL;
         loop {
-            let (hello, is_byzantine) = match timeout(HELLO_TIMEOUT, wire::hello(&connection)).await
-            {
-                Ok(Ok(hello)) => hello,
-                Ok(Err(error)) => return error.0,
-                Err(_) => return "accepts connections but does not answer (paused?)".to_owned(),
+            let answer = tokio::select! {
+                biased;
+                answer = wire::hello(&connection) => answer,
+                () = endpoint.transfers.unexplained_silence(HELLO_TIMEOUT) => {
+                    return "accepts connections but does not answer (paused?)".to_owned();
+                }
+            };
+            let (hello, is_byzantine) = match answer {
+                Ok(hello) => hello,
+                Err(error) => return error.0,
             };
             if self.expected_cluster.is_some_and(|cluster| cluster != hello.cluster) {
                 return foreign_node(&hello);

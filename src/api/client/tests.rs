@@ -1,6 +1,7 @@
 //! The client with nodes that follow a script.
 
 mod connect;
+mod slow_link;
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -41,6 +41,19 @@ pub(super) enum Message<'a> {
     Login(&'a Login),
 }
 
+impl Message<'_> {
+    /// Returns the size of the part that can be large.
+    pub(super) fn payload_bytes(&self) -> usize {
+        match self {
+            Message::Request(Request::Write { command }, _) => command.len(),
+            Message::Request(Request::Read { query, .. }, _) => query.len(),
+            Message::Request(Request::Lease { .. } | Request::Member(_), _) | Message::Login(_) => {
+                0
+            }
+        }
+    }
+}
+
 /// Refusal that concerns the caller, so that no other endpoint would answer differently.
 #[derive(Debug)]
 pub(super) struct Denied {

@@ -21,7 +21,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::call::{AttemptResult, Attempts, MAX_BACKOFF, try_once};
+use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once};
 use super::pool::Endpoint;
 use super::session::Session;
 use super::wire::Message;
@@ -176,14 +176,15 @@ impl Client {
         attempts: &RefCell<&mut Attempts>,
     ) -> Response {
         use RefusalReason::{Disagreement, Invalid, NoSpace};
-        let mut limit = self.inner.options.attempt_timeout;
+        let message = Message::Request(request, &[]);
+        let mut limit = first_timeout(&self.inner.options, message);
         loop {
             if !endpoint.is_healthy() {
                 // Cannot fail: the sender lives as long as the pool.
                 let _ = self.inner.pool.watch().wait_for(|_| endpoint.is_healthy()).await;
             }
             attempts.borrow_mut().ambiguous |= request.is_write();
-            let result = try_once(endpoint, Message::Request(request, &[]), limit).await;
+            let result = try_once(endpoint, message, limit).await;
             let why = match result {
                 Ok(AttemptResult::Answered(Response::Refused { why, message })) => {
                     attempts.borrow_mut().last_error.clone_from(&message);

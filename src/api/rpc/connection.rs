@@ -28,7 +28,7 @@
 //! - The owner drops the [`Connection`] but keeps a clone of the client. Dropping therefore first
 //!   makes the library disconnect, which fails the calls in flight.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -96,6 +96,8 @@ struct Outbox {
     reader: Option<Waker>,
     /// True if the other side has sent something since the last check.
     has_received: bool,
+    /// Counter of all bytes that the other side has sent.
+    received: Rc<Cell<u64>>,
 }
 
 impl Outbox {
@@ -189,7 +191,11 @@ impl SocketReader {
         let read = self.stream.poll_read(cx, to);
         let mut outbox = self.outbox.borrow_mut();
         match (&read, outbox.failed) {
-            (Poll::Ready(read), _) => outbox.has_received |= matches!(read, Ok(1..)),
+            (Poll::Ready(Ok(count @ 1..)), _) => {
+                outbox.has_received = true;
+                outbox.received.set(outbox.received.get() + *count as u64);
+            }
+            (Poll::Ready(_), _) => {}
             (Poll::Pending, Some(kind)) => return Poll::Ready(Err(kind.into())),
             (Poll::Pending, None) => outbox.reader = Some(cx.waker().clone()),
         }
@@ -351,7 +357,17 @@ impl Connection {
     /// Returns the capability that the other side of `stream` offers, as a client of type `C`. Must
     /// run on a `LocalSet`.
     pub fn open<C: FromClientHook>(stream: impl Into<Socket>, limits: Limits) -> (C, Connection) {
-        let mut driver = ConnectionDriver::new(stream.into(), Side::Client, None, limits);
+        Connection::open_counting(stream.into(), limits, Rc::default())
+    }
+
+    /// Like [`open`](Self::open), and adds the number of bytes that arrive to `received`.
+    pub(crate) fn open_counting<C: FromClientHook>(
+        stream: Socket,
+        limits: Limits,
+        received: Rc<Cell<u64>>,
+    ) -> (C, Connection) {
+        let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
+        driver.outbox.borrow_mut().received = received;
         let client = driver.system.inner_mut().bootstrap(Side::Server);
         let (owner, gone) = oneshot::channel();
         driver.owner = Some(gone);
