@@ -215,3 +215,13 @@ fn invalid_arguments_are_refused_before_the_run() {
     assert_eq!(home.run(&["verify", "--workloads", "queue"]).code, 2);
     assert!(home.fails(1, &["verify"]).contains("there is no cluster"));
 }
+
+#[test]
+fn the_files_of_a_run_outlive_a_temporary_cluster() {
+    let home = Home::new();
+    let verify = [env!("CARGO_BIN_EXE_kvctl"), "verify", "--duration", "1s", "-o", "json"];
+    let output = home.ok(&[&["cluster", "run", "--"], &verify[..]].concat());
+    let json: Value = serde_json::from_str(&output).unwrap();
+    assert!(std::fs::read_to_string(json["report"].as_str().unwrap()).unwrap().contains("<html"));
+    home.ok(&["check", json["history"]["path"].as_str().unwrap()]);
+}

@@ -23,6 +23,7 @@ use crate::output::{self, Progress};
 use crate::subprocess;
 use crate::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
 use crate::units::parse_positive_duration;
+use crate::verify::output_files::redirect_runs;
 use kvraft_api::control::ClusterStatus;
 use kvraft_consensus::Algorithm;
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, TlsMode, Transport};
@@ -71,6 +72,12 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
     config.transport = command.transport;
     config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
     let cluster = TemporaryCluster::new(&config)?;
+    // The command also runs for a user who has no home directory.
+    if let Ok(outer) = Home::from_environment() {
+        redirect_runs(&cluster.directory, &outer).map_err(|error| {
+            Failure::failed(format!("cannot prepare {}: {error}", cluster.home.path().display()))
+        })?;
+    }
     let started = tokio::select! {
         started = cluster.start(command.nodes, command.timeout) => started,
         () = interrupt.wait() => Err(Failure::new(Exit::Interrupted, "interrupted")),

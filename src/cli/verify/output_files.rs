@@ -5,9 +5,12 @@
 //! keeps the newest few runs and is removed with the cluster. Runs on temporary clusters write them
 //! to the home directory of all clusters.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+
+use nix::unistd::{AccessFlags, access};
 
 use crate::failure::Failure;
 use crate::units::unix_millis;
@@ -16,6 +19,9 @@ use kvraft_supervisor::remote::ClientAccess;
 
 /// Number of runs to keep.
 const KEPT_RUNS: usize = 5;
+
+/// Name of the directory for runs in a cluster's directory.
+const CLUSTER_RUNS: &str = "verify";
 
 /// Options for the locations of the files.
 #[derive(Debug, clap::Args)]
@@ -33,7 +39,7 @@ pub fn runs_directory(cluster: &ClusterDirectory) -> PathBuf {
     match ClientAccess::read(cluster).and_then(|_| Home::from_environment().ok()) {
         // The directory of a cluster on other machines ends with the command.
         Some(home) => temporary_runs_directory(&home),
-        None => cluster.path().join("verify"),
+        None => follow_link(cluster.path().join(CLUSTER_RUNS)),
     }
 }
 
@@ -42,11 +48,29 @@ pub fn temporary_runs_directory(home: &Home) -> PathBuf {
     home.path().join(".verify")
 }
 
+/// Sends the files of runs on a temporary cluster to `outer`, so that they outlive the cluster.
+/// Does nothing if the user cannot write there.
+pub fn redirect_runs(cluster: &ClusterDirectory, outer: &Home) -> io::Result<()> {
+    let target = temporary_runs_directory(outer);
+    let existing = target.ancestors().find(|path| path.exists());
+    if existing.is_none_or(|path| access(path, AccessFlags::W_OK).is_err()) {
+        return Ok(());
+    }
+    symlink(&target, cluster.path().join(CLUSTER_RUNS))
+}
+
+/// Returns the target of a link, because the printed paths must work after the link is gone.
+fn follow_link(path: PathBuf) -> PathBuf {
+    fs::read_link(&path).ok().filter(|target| target.is_absolute()).unwrap_or(path)
+}
+
 /// Files of a run.
 #[derive(Debug)]
 pub struct OutputFiles {
     pub history: PathBuf,
     pub report: PathBuf,
+    /// Lock that keeps other runs from removing the directory of this one.
+    _lock: Option<File>,
 }
 
 impl OutputFiles {
@@ -57,11 +81,13 @@ impl OutputFiles {
             (Some(_), Some(_)) => PathBuf::new(),
             _ => create_run_directory(runs, seed)?,
         };
+        let _lock = File::open(&own).ok().filter(|directory| directory.try_lock_shared().is_ok());
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let or = |given: &Option<PathBuf>, name: &str| {
             given.as_ref().map_or_else(|| own.join(name), absolute)
         };
-        Ok(OutputFiles { history: or(history, "history.jsonl"), report: or(report, "report.html") })
+        let (history, report) = (or(history, "history.jsonl"), or(report, "report.html"));
+        Ok(OutputFiles { history, report, _lock })
     }
 
     /// Creates both files, and returns that of the history.
@@ -71,7 +97,7 @@ impl OutputFiles {
     }
 }
 
-/// Creates a directory for this run, and removes those of old runs.
+/// Creates a directory for this run, and removes those of old runs that have ended.
 fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     let failed =
         |error: io::Error| Failure::failed(format!("cannot use {}: {error}", all.display()));
@@ -83,7 +109,11 @@ fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     // centuries.
     runs.sort();
     for old in runs.iter().take((runs.len() + 1).saturating_sub(KEPT_RUNS)) {
-        fs::remove_dir_all(old).map_err(failed)?;
+        // Another run may be using the directory, or removing it.
+        let Ok(directory) = File::open(old) else { continue };
+        if !matches!(directory.try_lock(), Err(TryLockError::WouldBlock)) && old.exists() {
+            fs::remove_dir_all(old).map_err(failed)?;
+        }
     }
     let new = all.join(format!("{}-seed-{seed}", unix_millis()));
     fs::create_dir(&new).map_err(failed)?;
@@ -103,6 +133,13 @@ fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("cannot write {}: {error}", path.display()))
 }
 
+/// True for a directory that [`create_run_directory`] created. Anything else belongs to the user.
+fn is_run(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once("-seed-"));
+    let is_number = |text: &str| text.parse::<u64>().is_ok();
+    parts.is_some_and(|(time, seed)| is_number(time) && is_number(seed)) && path.is_dir()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,25 +155,27 @@ mod tests {
         assert_eq!(left, KEPT_RUNS);
         assert!(made[2..].iter().all(|run| run.is_dir()) && !made[1].exists());
     }
-}
 
-/// True for a directory that [`create_run_directory`] created. Anything else belongs to the user.
-fn is_run(path: &Path) -> bool {
-    let parts = path.file_name().and_then(|name| name.to_str()?.split_once("-seed-"));
-    let is_number = |text: &str| text.parse::<u64>().is_ok();
-    parts.is_some_and(|(time, seed)| is_number(time) && is_number(seed)) && path.is_dir()
-}
-
-#[cfg(test)]
-#[test]
-fn only_directories_of_old_runs_are_removed() {
-    let runs = tempfile::tempdir().unwrap();
-    let [file, saved] = [".DS_Store", "1-seed-1.saved"].map(|name| runs.path().join(name));
-    fs::write(&file, "").unwrap();
-    fs::create_dir(&saved).unwrap();
-    for seed in 0..KEPT_RUNS as u64 + 3 {
-        create_run_directory(runs.path(), seed).unwrap();
+    #[test]
+    fn only_directories_of_old_runs_are_removed() {
+        let runs = tempfile::tempdir().unwrap();
+        let [file, saved] = [".DS_Store", "1-seed-1.saved"].map(|name| runs.path().join(name));
+        fs::write(&file, "").unwrap();
+        fs::create_dir(&saved).unwrap();
+        for seed in 0..KEPT_RUNS as u64 + 3 {
+            create_run_directory(runs.path(), seed).unwrap();
+        }
+        assert!(file.exists() && saved.exists());
+        assert_eq!(fs::read_dir(runs.path()).unwrap().count(), KEPT_RUNS + 2);
     }
-    assert!(file.exists() && saved.exists());
-    assert_eq!(fs::read_dir(runs.path()).unwrap().count(), KEPT_RUNS + 2);
+
+    #[test]
+    fn a_run_in_progress_keeps_its_directory() {
+        let runs = tempfile::tempdir().unwrap();
+        let none = OutputFileArgs { history: None, report: None };
+        let begin = |seed| OutputFiles::choose(&none, runs.path(), seed).unwrap();
+        let first = begin(0);
+        (1..KEPT_RUNS as u64 + 3).for_each(|seed| drop(begin(seed)));
+        first.create_files().unwrap();
+    }
 }
