@@ -63,6 +63,7 @@ mod known_bug;
 pub mod link_metrics;
 mod log_file;
 pub mod metrics;
+mod panic_report;
 pub mod peer_connector;
 pub mod peer_server;
 pub mod peers;

@@ -153,11 +153,7 @@ where
     let subscriber = log::subscriber(format, filter, context.clone(), writer, false);
     // A program that uses the library may have its own subscriber, which then receives the log.
     let _ = tracing::subscriber::set_global_default(subscriber);
-    let to_standard_error = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        tracing::error!(target: LOG_TARGET, "{panic}");
-        to_standard_error(panic);
-    }));
+    super::panic_report::install();
     context
 }
 

@@ -263,6 +263,12 @@ impl Lifecycle {
         Ok(vec![LifecycleAction::Send(Signal::Kill), event("node-killed", "stays down")])
     }
 
+    /// Forgets the recent crashes, because their cause has ended.
+    pub(crate) fn forget_crashes(&mut self) -> Vec<LifecycleAction> {
+        self.crashes.clear();
+        Vec::new()
+    }
+
     fn start(&mut self, reason: StartReason) -> Vec<LifecycleAction> {
         match self.state {
             State::Stopping => {

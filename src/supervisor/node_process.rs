@@ -92,6 +92,10 @@ impl Supervisor {
             .arg("--config")
             .arg(node_directory.node_toml())
             .current_dir(node_directory.path());
+        if self.has_memory_limit(id) {
+            // A backtrace without memory deadlocks, and the node cannot prevent one before `main`.
+            command.env("RUST_BACKTRACE", "0");
+        }
         let stderr_offset =
             open_stderr_file(&node_directory.stderr()).and_then(|file| Ok(file.metadata()?.len()));
         let spawned = detached(command, &node_directory.stderr()).and_then(Process::of_child);

@@ -185,6 +185,9 @@ impl Supervisor {
                 _ => Ok(()),
             },
             NodeFault::Memory { .. } => {
+                // The limit may already have doomed the current process. That crash must not be
+                // the one after which the node stays down.
+                self.transition(id, |node, _| node.forget_crashes());
                 let process = self.process(id);
                 process.map_or(Ok(()), |process| self.apply_memory_limit(id, &process))
             }
@@ -346,6 +349,11 @@ impl Supervisor {
             );
         }
         Ok(())
+    }
+
+    /// True if a fault limits the memory of `id`.
+    pub(super) fn has_memory_limit(&self, id: NodeId) -> bool {
+        self.faults_on(id).iter().any(|(_, kind)| matches!(kind, NodeFault::Memory { .. }))
     }
 
     /// Limits the memory of a process to the smallest value that the active faults demand.

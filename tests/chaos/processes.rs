@@ -292,6 +292,19 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
 }
 
 #[test]
+fn a_node_that_starts_with_a_memory_limit_prints_no_backtraces() {
+    let cluster = Cluster::start(1).unwrap();
+    let node = NodeId(1);
+    let limit = NodeFault::Memory { bytes: 1 << 30 };
+    cluster.inject(node_fault(NodeSelector::Node(node), limit)).unwrap();
+    cluster.restart(node).unwrap();
+    until("it runs", || state(&cluster, node) == State::Running);
+    let environment = std::fs::read(format!("/proc/{}/environ", pid(&cluster, node).unwrap()));
+    assert!(environment.unwrap().split(|byte| *byte == 0).any(|it| it == b"RUST_BACKTRACE=0"));
+    cluster.down().unwrap();
+}
+
+#[test]
 fn invalid_faults_are_refused_without_effect() {
     let cluster = Cluster::start(3).unwrap();
     for (wrong, why) in [

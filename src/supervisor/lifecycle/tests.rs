@@ -249,3 +249,15 @@ fn exits_are_named() {
     assert_eq!(Exit::Code(78).to_string(), "exit code 78");
     assert_eq!(Exit::Unknown.to_string(), "unknown");
 }
+
+#[test]
+fn forgotten_crashes_do_not_count_towards_a_crash_loop() {
+    let mut node = running();
+    for _ in 0..4 {
+        crash(&mut node, 1000);
+        node.elapsed(at(2000));
+        node.spawned(8, StartReason::Died);
+    }
+    node.forget_crashes();
+    assert_eq!(crash(&mut node, 2000), [LifecycleAction::Spawn(StartReason::Died)]);
+}
