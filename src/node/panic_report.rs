@@ -11,14 +11,15 @@ const LOG_TARGET: &str = "kvraft::node::run";
 /// A node with a memory limit prints no backtrace. The standard library deadlocks if it runs out of
 /// memory while it prints one, and the node would then hang instead of being restarted.
 pub fn install() {
-    let with_backtrace = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
+    let wants_backtrace = std::env::var_os("RUST_BACKTRACE").is_some_and(|value| value != "0");
     std::panic::set_hook(Box::new(move |panic| {
         tracing::error!(target: LOG_TARGET, "{panic}");
-        if is_memory_limited() {
+        if wants_backtrace && is_memory_limited() {
             // A failure to report must not cause another panic.
             let _ = writeln!(stderr(), "{panic}");
         } else {
-            with_backtrace(panic);
+            previous_hook(panic);
         }
     }));
 }

@@ -185,8 +185,8 @@ impl Supervisor {
                 _ => Ok(()),
             },
             NodeFault::Memory { .. } => {
-                // The limit may already have doomed the current process. That crash must not be
-                // the one after which the node stays down.
+                // An allocation may have failed just before the limit is lifted. The crash that
+                // follows must not complete a crash loop.
                 self.transition(id, |node, _| node.forget_crashes());
                 let process = self.process(id);
                 process.map_or(Ok(()), |process| self.apply_memory_limit(id, &process))

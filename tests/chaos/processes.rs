@@ -292,7 +292,7 @@ fn a_node_that_exceeds_its_memory_limit_exits_and_restarts() {
 }
 
 #[test]
-fn a_node_that_starts_with_a_memory_limit_prints_no_backtraces() {
+fn a_node_that_starts_with_a_memory_limit_has_backtraces_disabled() {
     let cluster = Cluster::start(1).unwrap();
     let node = NodeId(1);
     let limit = NodeFault::Memory { bytes: 1 << 30 };
