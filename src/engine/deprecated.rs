@@ -25,6 +25,7 @@ use crate::replica::CorePosition;
 use crate::replica::Replica;
 use crate::replica::lease_deadlines::LeaseDeadlines;
 use crate::replica::pending::PendingRequests;
+use crate::replica::snapshot_install::SnapshotInstall;
 use crate::storage::Disk;
 use crate::storage::DiskFaultInjector;
 use crate::storage::DiskFaultPolicy;
@@ -34,7 +35,7 @@ use kvraft_consensus::types::Instant;
 use kvraft_consensus::types::LeaseId;
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::types::RequestId;
-use kvraft_consensus::{Consensus, FaultModel};
+use kvraft_consensus::{Consensus, Entry, FaultModel};
 
 #[doc(hidden)]
 impl SkewedClock {
@@ -196,3 +197,13 @@ impl Injection {
         self.start(id, view, FaultModel::Crash, now_millis)
     }
 }
+
+#[doc(hidden)]
+impl SnapshotInstall {
+    // A replica never hands out this type, so no caller's entries can be lost.
+    #[deprecated(note = "has no effect: the replica queues the entries itself")]
+    pub fn keep(&mut self, _entries: Vec<Entry>) {}
+}
+
+// The released type is `Unpin` with every core. No field of a replica is ever pinned.
+impl<C: Consensus, D: Disk> Unpin for Replica<C, D> {}

@@ -54,6 +54,43 @@ impl<'a> IntoIterator for &'a LeaseKeys {
     }
 }
 
+impl IntoIterator for LeaseKeys {
+    type Item = Bytes;
+    type IntoIter = <OrdSet<Bytes> as IntoIterator>::IntoIter;
+
+    fn into_iter(self) -> Self::IntoIter {
+        OrdSet::clone(&self).into_iter()
+    }
+}
+
+impl<K: Into<Bytes>> Extend<K> for LeaseKeys {
+    fn extend<I: IntoIterator<Item = K>>(&mut self, keys: I) {
+        keys.into_iter().for_each(|key| self.insert(key.into()));
+    }
+}
+
+impl<K: Into<Bytes>> FromIterator<K> for LeaseKeys {
+    fn from_iter<I: IntoIterator<Item = K>>(keys: I) -> LeaseKeys {
+        let mut all = LeaseKeys::default();
+        all.extend(keys);
+        all
+    }
+}
+
+impl PartialEq for LeaseKeys {
+    fn eq(&self, other: &LeaseKeys) -> bool {
+        **self == **other
+    }
+}
+
+impl Eq for LeaseKeys {}
+
+impl PartialEq<OrdSet<Bytes>> for LeaseKeys {
+    fn eq(&self, other: &OrdSet<Bytes>) -> bool {
+        **self == *other
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
