@@ -7,10 +7,10 @@ N ?= 5
 ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
-.PHONY: install up down ops test dashboards soak museum fuzz watch-tests clients bench
-.PHONY: otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
+.PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
+.PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 
-install: ## Build in release mode (FEATURES=otel); install the programs under PREFIX (~/.local)
+install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
 	@bash ops/install.sh
 
 up: ## Start five nodes (N=5) with sample data, and show what to try next
@@ -22,8 +22,14 @@ ops: ## Start Prometheus with alerts and dashboards (ARGS="--windows short")
 down: ## Stop the cluster and keep its data
 	@bash ops/down.sh
 
-test: ## Run everything that must pass: format, lints, docs and tests
+test: ## Run the tests that need only Rust (CRATE=engine, TESTS="raft::")
 	@bash ops/test.sh
+
+lint: ## Check format, lints and documentation
+	@bash ops/lint.sh
+
+test-system: ## Run the tests that need etcd, Prometheus, a browser, namespaces or other languages
+	@bash ops/test-system.sh
 
 dashboards: ## Check the dashboards against Grafana's published types
 	@bash ops/dashboards.sh
@@ -34,7 +40,7 @@ soak: ## Run long simulations, known bugs, model checking and fuzzing (SEEDS=200
 museum: ## Check that kvctl verify catches known bugs in real nodes (BUGS="…")
 	@bash ops/museum.sh
 
-upgrade: ## Upgrade a running cluster of a released version, node by node, under load (RELEASE=030d7f8)
+upgrade: ## Upgrade a running cluster under load (RELEASE=808c060 or 030d7f8)
 	@bash ops/upgrade.sh
 
 hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")
@@ -46,7 +52,7 @@ kubernetes: ## Check the Helm chart, and run its pods under the imitation of a k
 packages: ## Build and test a .deb, a tarball, an image and the crates (TESTS=none only builds)
 	@bash ops/packages.sh
 
-schemas: ## Compile schema/*.capnp again after a change
+schemas: ## Compile schema/ again after a change
 	@bash ops/schemas.sh
 
 fuzz: ## Fuzz every decoder and the core (SECONDS_EACH=60, TARGETS="raft_step …")
@@ -58,7 +64,7 @@ watch-tests: ## Run the tests again on every change
 clients: ## Run other languages' etcd clients, from their registries, against a cluster
 	@bash ops/clients.sh
 
-otel: ## Lint and test the export of traces to OpenTelemetry
+otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/otel.sh
 
 bench: ## Measure against etcd, side by side (ARGS="--members 3 --seconds 5"; ARGS=--help lists all)

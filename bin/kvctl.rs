@@ -2,10 +2,14 @@
 
 use std::process::ExitCode;
 
+use kvraft_api::observe::build_info;
+
 /// Memory allocator. With the system's, the simulator spends an eighth of its time allocating.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
     kvraft::cli::main()
 }

@@ -8,12 +8,14 @@ use clap::builder::{BoolishValueParser, RangedI64ValueParser};
 use clap::{Args, Parser, Subcommand, value_parser};
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
+use kvraft_api::observe::build_info;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
 use kvraft_node::{LostLog, StartRecord};
 
 /// Memory allocator. Each turn of a busy node's event loop allocates and frees thousands of small
 /// blocks. jemalloc does this with about a tenth less CPU time than the system allocator, and holds
 /// less memory.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -39,7 +41,7 @@ Exit codes:
 
 /// One node of a kvraft cluster: on a host of its own (--peers), or under kvsupd (--config).
 #[derive(Parser)]
-#[command(version, after_help = EXAMPLES)]
+#[command(version, long_version = build_info::long_version(), after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -185,6 +187,7 @@ enum Failure {
 }
 
 fn main() -> ExitCode {
+    build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
     let Err(failure) = execute(Arguments::parse().command) else { return ExitCode::SUCCESS };
     eprintln!("error: {failure}");
     match failure {

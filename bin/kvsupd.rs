@@ -8,6 +8,7 @@ use clap::Parser;
 use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
 use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
+use kvraft_api::observe::build_info;
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -25,7 +26,7 @@ Exit codes: 0 stopped on request, 1 failed, 2 usage error";
 ///
 /// The cluster must exist (`kvctl cluster up` creates it).
 #[derive(Parser)]
-#[command(version, after_help = EXAMPLES)]
+#[command(version, long_version = build_info::long_version(), after_help = EXAMPLES)]
 struct Arguments {
     /// Name of the cluster; its directory is in $KVRAFT_HOME, $XDG_STATE_HOME/kvraft, or
     /// ~/.local/state/kvraft
@@ -58,6 +59,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
     let arguments = Arguments::parse();
     match supervise(arguments) {
         Ok(()) => ExitCode::SUCCESS,

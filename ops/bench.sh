@@ -6,5 +6,5 @@
 benchmark=$1
 shift
 [ "$benchmark" != against_etcd ] || need_etcd
-build_release --package kvraft --package kvraft-bench --bin "$benchmark"
+build_full --package kvraft --package kvraft-bench --bin "$benchmark"
 exec "$bin/$benchmark" "$@"

@@ -7,6 +7,8 @@
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
+target=${CARGO_TARGET_DIR:-target}
+[[ $target = /* ]] || target=$root/$target
 
 say() { printf '\033[1m==> %s\033[0m\n' "$*" >&2; }
 die() {
@@ -14,6 +16,15 @@ die() {
     exit 1
 }
 have() { command -v "$1" >/dev/null 2>&1; }
+
+# step NAME COMMAND...: runs one step of a check, and prints how long it took.
+step() {
+    local name=$1 began=$SECONDS
+    shift
+    say "$name"
+    "$@"
+    say "$name: $((SECONDS - began)) s"
+}
 
 # as_root COMMAND...: runs it as root, through sudo if need be.
 as_root() {
@@ -71,7 +82,7 @@ unpack() {
 
 # need_etcd: exports ETCD and ETCDCTL, the reference for tests and benchmarks.
 need_etcd() {
-    local place=${CARGO_TARGET_DIR:-$root/target}/etcd
+    local place=$target/etcd
     PATH="$PATH:$place/usr/bin"
     have "${ETCD:-etcd}" && have "${ETCDCTL:-etcdctl}" || unpack "$place" etcd-server etcd-client
     ETCD=$(command -v "${ETCD:-etcd}")
@@ -81,19 +92,12 @@ need_etcd() {
 
 # need_prometheus: exports PROMETHEUS and PROMTOOL, which check metrics and rules in tests.
 need_prometheus() {
-    local place=${CARGO_TARGET_DIR:-$root/target}/prometheus
+    local place=$target/prometheus
     PATH="$PATH:$place/usr/bin"
     have "${PROMETHEUS:-prometheus}" && have "${PROMTOOL:-promtool}" || unpack "$place" prometheus
     PROMETHEUS=$(command -v "${PROMETHEUS:-prometheus}")
     PROMTOOL=$(command -v "${PROMTOOL:-promtool}")
     export PROMETHEUS PROMTOOL PATH
-}
-
-# need_chromium: a browser, named by CHROMIUM, for the tests of the console.
-need_chromium() {
-    have "${CHROMIUM:-chromium}" || apt_install chromium
-    CHROMIUM=$(command -v "${CHROMIUM:-chromium}")
-    export CHROMIUM
 }
 
 # need_node: node and npm, for the JavaScript checks.
@@ -104,6 +108,29 @@ need_node() {
     [ ${#missing[@]} = 0 ] || apt_install "${missing[@]}"
 }
 
+has_venv() { python3 -c 'import venv, ensurepip' 2>/dev/null; }
+
+# pip_install PLACE REQUIREMENTS: a virtual environment, updated when the requirements change.
+pip_install() {
+    cmp -s "$2" "$1/installed" && return
+    has_venv || apt_install python3 python3-venv
+    say "installing $2"
+    python3 -m venv "$1"
+    "$1/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$2"
+    cp "$2" "$1/installed"
+}
+
+# npm_install PLACE DIRECTORY: that directory's packages, updated when its lock file changes.
+npm_install() {
+    need_node
+    cmp -s "$2/package-lock.json" "$1/installed" && return
+    say "installing $2/package.json"
+    mkdir -p "$1"
+    cp "$2"/package*.json "$1/"
+    (cd "$1" && npm ci --loglevel error --no-audit --no-fund >&2)
+    cp "$2/package-lock.json" "$1/installed"
+}
+
 # need_component BINARY NAME: a part of the Rust toolchain that a minimal install leaves out.
 need_component() {
     cargo "$1" --version >/dev/null 2>&1 && return
@@ -112,7 +139,7 @@ need_component() {
     rustup component add "$2"
 }
 
-# Only release builds contain the commit; otherwise each commit would recompile the tests.
+# The tests are built without the commit, because each commit would recompile them.
 commit() {
     local id
     id=$(git rev-parse --short=12 HEAD 2>/dev/null) || {
@@ -123,34 +150,72 @@ commit() {
     echo "$id"
 }
 
-# Where build_release leaves the programs.
+# Each build_* function sets this to the directory of the programs.
 bin=
 
-# build_release [CARGO_OPTION...]: builds the three programs; afterwards $bin holds them.
-# shellcheck disable=SC2120
-build_release() {
+# The default features without jemalloc, which takes minutes to build.
+without_jemalloc=(--no-default-features --features kvraft/programs)
+
+# build_programs PROFILE MINUTES [CARGO_OPTION...]: docs/benchmarks.md has the measured times.
+build_programs() {
     need_build_tools
-    if [ -x "${CARGO_TARGET_DIR:-target}/release/kvnode" ]; then
-        say "building (release)"
+    if compgen -G "$target/$1/deps/kvnode-*" >/dev/null; then
+        say "building (${1/release/full})"
     else
-        say "building (release): the first build takes about nine minutes on two cores"
+        say "building (${1/release/full}): the first build takes $2 minutes on two cores"
     fi
-    KVRAFT_COMMIT=$(commit) cargo build --release --locked --bin kvctl --bin kvnode --bin kvsupd \
-        ${FEATURES:+--features "$FEATURES"} "$@"
-    bin=${CARGO_TARGET_DIR:-target}/release
-    bin=$(cd "$bin" && pwd)
+    KVRAFT_COMMIT=$(commit) cargo build --profile "$1" --locked \
+        --bin kvctl --bin kvnode --bin kvsupd ${FEATURES:+--features "$FEATURES"} "${@:3}"
+    bin=$target/release
 }
 
-# build_debug: builds the three programs as the tests do; afterwards $bin holds them.
+# build_full [CARGO_OPTION...]: the fastest programs.
+# shellcheck disable=SC2120
+build_full() { build_programs release "15 to 25" "$@"; }
+
+# build_quick: optimises only the path of a request. The programs replace those of the full build,
+# so that one directory on the user's PATH serves both.
+build_quick() {
+    build_programs quick "6 to 9" "${without_jemalloc[@]}"
+    install_programs "$target/quick" "$bin"
+}
+
+# build_debug: the programs that the tests use.
 build_debug() {
     need_build_tools
-    # Building a test too selects the features of `make test`, whose artifacts are then reused.
-    cargo build --locked --workspace --bins --test layering
-    bin=$(cd "${CARGO_TARGET_DIR:-target}/debug" && pwd)
+    # Building an example too selects the features of `make test`, whose artifacts are then reused.
+    cargo build --locked "${without_jemalloc[@]}" --bins --example test_cluster
+    bin=$target/debug
+}
+
+# install_programs FROM TO: a running program cannot be overwritten, but a rename can replace it.
+install_programs() {
+    local program
+    mkdir -p "$2"
+    for program in kvctl kvnode kvsupd; do
+        cmp -s "$1/$program" "$2/$program" && continue
+        install -m 755 "$1/$program" "$2/.$program.new"
+        mv "$2/.$program.new" "$2/$program"
+    done
+}
+
+# run_tests CARGO_OPTION... -- TEST_OPTION...: most tests of real processes wait, so more run at
+# once than there are cores. cargo-nextest is optional: it overlaps the test binaries, and
+# ends a test that hangs.
+run_tests() {
+    local threads=${THREADS:-$(($(nproc) + 4))}
+    if cargo nextest --version >/dev/null 2>&1; then
+        cargo nextest run --test-threads "$threads" --locked --no-fail-fast \
+            "${without_jemalloc[@]}" "$@"
+    else
+        RUST_TEST_THREADS=$threads cargo test --locked --no-fail-fast "${without_jemalloc[@]}" "$@"
+    fi
 }
 
 # has_namespaces: true if this user may create network namespaces.
 has_namespaces() { unshare --map-root-user --net --mount true 2>/dev/null; }
+
+has_faketime() { compgen -G '/usr/lib/*/faketime' >/dev/null; }
 
 # need_namespaces: the tools with which tests create hosts.
 need_namespaces() {

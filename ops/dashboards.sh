@@ -4,17 +4,8 @@
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
-need_node
-place=${CARGO_TARGET_DIR:-$root/target}/grafana_schema
-mkdir -p "$place"
+place=$target/grafana_schema
+npm_install "$place" tests/grafana_schema
 # TypeScript resolves types relative to the importing file.
 cp tests/grafana_schema/* "$place/"
-
-# Reinstall only if the requirements have changed.
-wanted=$(cat "$place"/package*.json | cksum)
-if [ "$(cat "$place/installed" 2>/dev/null)" != "$wanted" ]; then
-    say "installing Grafana's types into $place"
-    (cd "$place" && npm ci --loglevel error --no-audit --no-fund >&2)
-    echo "$wanted" >"$place/installed"
-fi
 node "$place/check.js" dashboards/*.json

@@ -4,6 +4,5 @@
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
-cargo doc --locked --no-deps --workspace --lib
-target=${CARGO_TARGET_DIR:-target}
-echo "open file://$(cd "$target/doc/kvraft" && pwd)/index.html"
+cargo doc --locked --no-deps --workspace --lib "${without_jemalloc[@]}"
+echo "open file://$target/doc/kvraft/index.html"

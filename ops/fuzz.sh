@@ -21,9 +21,9 @@ say "building the fuzzer"
 RUSTFLAGS="-Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
 -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing -Ccodegen-units=1" \
-    cargo build --locked --release --manifest-path fuzz/Cargo.toml --target "$host" \
+    cargo build --locked --profile fuzz --package kvraft-fuzz --features link --target "$host" \
     --target-dir "$build"
-fuzz=$build/$host/release/fuzz
+fuzz=$build/$host/fuzz/fuzz
 
 status=0
 for target in ${TARGETS:-$all}; do

@@ -6,7 +6,21 @@
 need_namespaces
 have curl || apt_install curl
 have tmux || apt_install tmux
-compgen -G '/usr/lib/*/faketime' >/dev/null || apt_install libfaketime
+has_faketime || apt_install libfaketime
 build_debug
-# shellcheck disable=SC2086
-test_on_hosts python3 test_hosts test_bad_input test_commands ${TESTS:-}
+
+# The tests mostly wait, so several run at once, each in namespaces of its own.
+run_one() {
+    local output began=$SECONDS
+    if output=$(test_on_hosts python3 "$1" 2>&1); then
+        echo "ok ($((SECONDS - began)) s) $1"
+    else
+        printf 'FAILED %s\n%s\n' "$1" "$output"
+        return 1
+    fi
+}
+export -f run_one test_on_hosts
+export bin
+# shellcheck disable=SC2016,SC2086
+python3 -B tests/hosts/list_tests.py test_hosts test_bad_input test_commands ${TESTS:-} |
+    xargs -r -n 1 -P "${THREADS:-$(($(nproc) + 4))}" bash -c 'run_one "$0"'

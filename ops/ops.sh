@@ -5,5 +5,5 @@
 . "$(dirname "$0")/common.sh"
 
 need_prometheus
-build_release
+build_quick
 "$bin/kvctl" ops up --name "${NAME:-default}" "$@"

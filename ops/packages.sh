@@ -8,14 +8,13 @@ need_build_tools
 have umoci || apt_install umoci
 have strip || apt_install binutils
 profile=${PROFILE:-release}
-target=$(mkdir -p "${CARGO_TARGET_DIR:-target}" && cd "${CARGO_TARGET_DIR:-target}" && pwd)
 version=$(cargo pkgid --locked kvraft | sed 's/.*[#@]//')
 name=kvraft-$version-$(uname -m)
 out=$target/packages
 stage=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-packages.XXXXXX")
 trap 'rm -rf "$stage"' EXIT
 rm -rf "$out"
-mkdir "$out"
+mkdir -p "$out"
 umask 022
 
 say "static programs"
@@ -62,7 +61,8 @@ umoci gc --layout "$stage/image"
 tar -C "$stage/image" --owner=0 --group=0 -cf "$out/$name.oci.tar" .
 
 say "crates"
-cargo package --locked --workspace --exclude kvraft-bench --no-verify --allow-dirty --quiet
+cargo package --locked --workspace --no-verify --allow-dirty --quiet \
+    --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen
 mkdir "$out/crates"
 cp "$target"/package/*-"$version".crate "$out/crates"
 ls "$out"

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# make schemas: compiles schema/*.capnp into schema/compiled/, from which build.rs generates code.
+# make schemas: compiles the Cap'n Proto and protobuf files of schema/ into schema/compiled/.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
+need_build_tools
 have capnp || apt_install capnproto
+cargo run --locked --package kvraft-protogen --features generator
 cd schema
-mkdir -p compiled
 capnp compile --output=- ./*.capnp >compiled/request.new
 mv compiled/request.new compiled/request.bin
-sha256sum -- *.capnp >compiled/sources.sha256
+sha256sum -- *.capnp */*.proto >compiled/sources.sha256

@@ -5,7 +5,7 @@
 
 name=${NAME:-default}
 nodes=${N:-5}
-build_release
+build_quick
 kvctl() { "$bin/kvctl" "$@" --name "$name"; }
 
 say "starting $nodes nodes"

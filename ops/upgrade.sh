@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # make upgrade: a running cluster of a released version is upgraded to this one, node by node, while
-# clients of both versions work and their histories are checked. RELEASE=030d7f8 names the release;
-# RELEASE_PROGRAMS=DIR takes its programs from there instead of building them.
+# clients of both versions work and their histories are checked. RELEASE is 808c060 (the default) or
+# 030d7f8; RELEASE_PROGRAMS=DIR takes its programs from there instead of building them.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
-release=${RELEASE:-030d7f8}
+release=${RELEASE:-808c060}
+case $release in
+030d7f8*) RELEASED_VERSION=4 ;;
+808c060*) RELEASED_VERSION=6 ;;
+*) die "$release is not a release: set RELEASE to 808c060 or 030d7f8" ;;
+esac
+LATEST_VERSION=$(sed -n 's/^pub const LATEST_VERSION: u16 = \(.*\);/\1/p' src/engine/kv/version.rs)
+export RELEASED_VERSION LATEST_VERSION
 need_build_tools
 place=$(mktemp -d "${TMPDIR:-/tmp}/kvraft-upgrade.XXXXXX")
 old=$place/old new=$place/new used=$place/programs
@@ -19,28 +26,24 @@ finish() {
 }
 trap finish EXIT
 
-programs="kvctl kvnode kvsupd"
-target=$(mkdir -p "${CARGO_TARGET_DIR:-target}" && cd "${CARGO_TARGET_DIR:-target}" && pwd)
-take() { for program in $programs; do cp "$1/$program" "$2/"; done; }
-
 if [ -n "${RELEASE_PROGRAMS:-}" ]; then
-    take "$RELEASE_PROGRAMS" "$old"
+    install_programs "$RELEASE_PROGRAMS" "$old"
 else
     say "building $release"
-    have capnp || apt_install capnproto
+    [[ $release != 030d7f8* ]] || have capnp || apt_install capnproto
     git worktree add --quiet --detach "$place/source" "$release" ||
         die "the commit $release is not in this clone: fetch the whole history"
     # A directory of its own: in a common one, cargo takes one version's programs for the other's.
-    (cd "$place/source" && CARGO_TARGET_DIR=$target/released cargo build --locked --bins)
-    take "$target/released/debug" "$old"
+    (cd "$place/source" && CARGO_TARGET_DIR=$target/released/$release cargo build --locked --bins)
+    install_programs "$target/released/$release/debug" "$old"
 fi
 say "building this version"
 build_debug
-take "$bin" "$new"
+install_programs "$bin" "$new"
 cmp -s "$old/kvnode" "$new/kvnode" && die "both versions have the same programs"
 
 say "a cluster of $release"
-take "$old" "$used"
+install_programs "$old" "$used"
 "$used/kvctl" cluster up -n 3
 "$used/kvctl" put before "written by $release"
 
@@ -55,11 +58,7 @@ works "$new" 2 &
 second=$!
 
 say "the nodes, one after the other"
-# As an installation does it: programs that run keep their old file.
-for program in $programs; do
-    cp "$new/$program" "$used/$program.new"
-    mv "$used/$program.new" "$used/$program"
-done
+install_programs "$new" "$used"
 for node in 1 2 3; do
     "$new/kvctl" node restart "$node"
     "$new/kvctl" cluster wait

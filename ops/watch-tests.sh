@@ -9,7 +9,7 @@ cargo nextest --version >/dev/null 2>&1 && runner="nextest run"
 if have bacon; then
     job="test"
     [ "$runner" = test ] || job=nextest
-    exec bacon "$job" -- --workspace
+    exec bacon "$job" -- --workspace "${without_jemalloc[@]}"
 fi
 have watchexec || {
     say "installing watchexec (once; some minutes)"
@@ -17,4 +17,5 @@ have watchexec || {
 }
 # shellcheck disable=SC2086 # two words are meant
 exec watchexec --restart --clear --watch src --watch bin --watch tests --watch schema \
-    --watch Cargo.toml --exts rs,capnp,toml,golden -- cargo $runner --workspace
+    --watch Cargo.toml --exts rs,capnp,toml,golden -- \
+    cargo $runner --workspace "${without_jemalloc[@]}"

@@ -11,8 +11,8 @@
 //! | [`consensus`] | the Raft core (crate `kvraft-consensus`), written as a course | no |
 //! | [`verify`] | the history checker (crate `kvraft-checker`) | no |
 //!
-//! The default feature `programs` adds `kvctl`, `kvnode` and `kvsupd`. The modules above do not
-//! need it: with `default-features = false`, no terminal crates and no allocator are compiled.
+//! The default features add `kvctl`, `kvnode` and `kvsupd`. The modules above do not need them:
+//! with `default-features = false`, no terminal crates and no allocator are compiled.
 //!
 //! # Example
 //! Both clients against a temporary cluster (`cargo build && cargo run --example clients`):
@@ -51,17 +51,23 @@
 //!   and never acknowledged. **Corruption**: damage to durable data.
 
 #[cfg(not(doc))]
-mod compat;
+mod exports;
 pub mod testing;
 
 #[cfg(not(doc))]
-pub use compat::*;
+pub use exports::{
+    chaos, client, codec, config, connection_limit, consensus, control, etcd_client, grpc,
+    known_bugs as museum, known_bugs, kv, link, observe, quota, record, replica, retention, rpc,
+    schema, storage, supervisor, text, tls, types, units, verify,
+};
+#[cfg(all(not(doc), feature = "programs"))]
+pub use exports::{cli, node, scenario, sim, trial};
 #[doc(inline)]
-pub use kvraft_api::{KeyValueClient, Login, tls};
+pub use kvraft_api::{KeyValueClient, Login};
 // The documentation shows these modules without their former names, and omits the others.
 #[cfg(doc)]
 #[doc(inline)]
 pub use {
-    kvraft_api::{client, etcd_client},
+    kvraft_api::{client, etcd_client, tls},
     kvraft_checker as verify, kvraft_consensus as consensus,
 };

@@ -12,9 +12,7 @@
 //!
 //! The test does not see what dependencies do, or what their macros expand to.
 
-#[path = "layering/cores.rs"]
 mod cores;
-#[path = "layering/scan.rs"]
 mod scan;
 
 use std::fs;
@@ -163,7 +161,8 @@ fn no_node_can_be_given_a_bug() {
 
 #[test]
 fn log_statements_name_their_target() {
-    let statement = regex::Regex::new(r"\b(error|warn|info|debug|trace)!\(\s*(target:)?").unwrap();
+    let statement =
+        regex::Regex::new(r"(?-u)\b(error|warn|info|debug|trace)!\(\s*(target:)?").unwrap();
     let mut count = 0;
     for (name, text) in sources(&["src"]).iter().filter(|(name, _)| !name.ends_with("tests.rs")) {
         for found in statement.captures_iter(text) {
@@ -201,12 +200,15 @@ fn files_and_lines_keep_their_size() {
     assert!(broken.is_empty(), "too long:\n{}", broken.join("\n"));
 }
 
-/// Every Rust file under `roots`, as its path from the package's root and its text.
+/// Every Rust file under `roots` except generated ones, as its path in the package and its text.
 fn sources(roots: &[&str]) -> Vec<(String, String)> {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut waiting: Vec<PathBuf> = roots.iter().map(|root| package.join(root)).collect();
     let mut files = Vec::new();
     while let Some(path) = waiting.pop() {
+        if path.ends_with("schema/compiled") || is_released_api(&path) {
+            continue;
+        }
         if path.is_dir() {
             let entries = fs::read_dir(&path).unwrap_or_else(|e| panic!("{path:?}: {e}"));
             waiting.extend(entries.map(|entry| entry.expect("a directory's entry").path()));
@@ -218,6 +220,10 @@ fn sources(roots: &[&str]) -> Vec<(String, String)> {
     }
     files.sort();
     files
+}
+
+fn is_released_api(path: &Path) -> bool {
+    path.ends_with("api.rs") && path.ancestors().any(|it| it.ends_with("tests/released"))
 }
 
 /// Returns the crate and module path of a file: `src/engine/kv/mod.rs` is `[kv]` in `engine`.

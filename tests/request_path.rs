@@ -1,8 +1,8 @@
 //! Request traces, as an OpenTelemetry collector receives them: `make otel`.
 
-#![cfg(feature = "otel")]
-
+#[allow(dead_code, reason = "these tests use only a part of it")]
 mod kvctl_home;
+mod test_directory;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -52,6 +52,7 @@ use crate::report::{Report, Times};
 use crate::system::System;
 
 /// The nodes' allocator. The generator competes with the servers for CPU time.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -2,10 +2,14 @@
 
 #![no_main]
 
-#[path = "../../tests/spec/disk.rs"]
-mod disk;
-#[path = "../../tests/raft/log.rs"]
-mod log;
+#[path = "../../tests/raft"]
+mod raft {
+    pub mod log;
+}
+#[path = "../../tests/spec"]
+mod spec {
+    pub mod disk;
+}
 #[path = "../../tests/fuzz/targets/mod.rs"]
 mod targets;
 

@@ -13,6 +13,7 @@ use super::units::{self, short_duration};
 use kvraft_api::client::load_generator::{self, Mix, Report, Workload};
 use kvraft_api::client::{Client, Options};
 use kvraft_api::control::State;
+use kvraft_api::observe::build_info;
 
 /// Measure the cluster with a closed loop of clients
 ///
@@ -30,8 +31,8 @@ Examples:
 JSON fields: schema_version, op, clients, connections, value_bytes, keys, seconds, operations,
 ops_per_second, errors, first_error, latency_seconds: p50 p90 p99 p999 max mean; gap_seconds (time
 between consecutive responses, across all clients): p99 p999 max; cluster: name, nodes, running,
-durability, transport, build (null if unknown); build (of kvctl); clean_up (the command that deletes
-the benchmark's keys)")]
+durability, transport, build (null if unknown); build and profile (of kvctl: full, quick or debug);
+clean_up (the command that deletes the benchmark's keys)")]
 pub struct Bench {
     /// Operation that the clients repeat; `mixed` is half puts, half gets
     #[arg(long, value_enum, default_value_t = Op::Put)]
@@ -111,6 +112,7 @@ struct BenchOutput {
     gap_seconds: Gaps,
     cluster: MeasuredCluster,
     build: &'static str,
+    profile: &'static str,
     /// Command that deletes the keys written by the benchmark.
     clean_up: String,
 }
@@ -243,7 +245,7 @@ async fn describe_cluster(cluster: &ClusterConnection<'_>) -> MeasuredCluster {
         measured.running = running.count();
         measured.name = Some(status.name);
         measured.transport = Some(status.transport.as_str().to_owned());
-        measured.build = Some(status.build);
+        measured.build.get_or_insert(status.build);
     }
     measured
 }
@@ -284,6 +286,7 @@ fn print(
             },
             cluster,
             build: env!("CARGO_PKG_VERSION"),
+            profile: build_info::profile(),
             clean_up: cleanup_command(global),
         });
     }
@@ -307,7 +310,7 @@ fn print(
     let unknown = || "unknown".to_owned();
     output::line(format!(
         "{} B values, {} keys, {connections} connections, {}; {} of {} nodes, durability {}, \
-         transport {}, build {}",
+         transport {}, build {}; kvctl is a {} build",
         command.value_size,
         command.keys,
         short_duration(report.duration),
@@ -316,6 +319,7 @@ fn print(
         cluster.durability.unwrap_or_else(unknown),
         cluster.transport.unwrap_or_else(unknown),
         cluster.build.unwrap_or_else(unknown),
+        build_info::profile(),
     ))?;
     if let Some(error) = &report.first_error {
         output::warn(format!("{} operations failed; first error: {error}", report.errors));

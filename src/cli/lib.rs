@@ -82,6 +82,7 @@ use tls_options::TlsOptions;
 #[command(
     name = "kvctl",
     version,
+    long_version = kvraft_api::observe::build_info::long_version(),
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = true,

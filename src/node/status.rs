@@ -8,7 +8,7 @@ use super::clock::Clock;
 use super::faults::Faults;
 use super::hosting::NodeState;
 use kvraft_api::control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
-use kvraft_api::observe::VERSION;
+use kvraft_api::observe::build_info;
 use kvraft_api::rpc::client_messages::Hello;
 use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::Instant;
@@ -146,7 +146,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             term: status.consensus.term,
             applied_index: status.consensus.applied_index,
             revision: status.revision,
-            build: VERSION.to_owned(),
+            build: build_info::node_version().to_owned(),
         }
     }
 
@@ -192,7 +192,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             snapshot_bytes: status.log.snapshot_bytes,
             transfer_target: core.transfer_to,
             durability: self.config.durability,
-            build: VERSION.to_owned(),
+            build: build_info::node_version().to_owned(),
             faults: self.faults.active_count().try_into().unwrap_or(u32::MAX),
             faults_version: self.faults.version(),
             last_member: status.last_member,

@@ -1,4 +1,4 @@
-//! Code generated from the files under `schema/` by the top-level `build.rs`.
+//! Code generated from the files under `schema/` by `make schemas` and the top-level `build.rs`.
 
 #![allow(clippy::all, clippy::pedantic, rustdoc::all, missing_docs, unused_qualifications)]
 
@@ -10,8 +10,8 @@ capnp::generated_code!(pub mod control_capnp);
 
 /// Messages of etcd's API and of gRPC's health and reflection services.
 pub mod pb {
-    include!(concat!(env!("OUT_DIR"), "/etcd.rs"));
+    include!("schema/compiled/etcd.rs");
 }
 
 /// Encoded `FileDescriptorSet` of [`pb`], for the JSON gateway and for reflection.
-pub static DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/etcd.descriptors"));
+pub static DESCRIPTORS: &[u8] = include_bytes!("schema/compiled/etcd.descriptors");

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::monitored_cluster::MonitoredCluster;
+use crate::alerts::monitored_cluster::MonitoredCluster;
 
 /// Ends the client's loop when the test's thread stops waiting, even by a panic.
 struct StopOnDrop<'a>(&'a AtomicBool);
@@ -14,6 +14,7 @@ impl Drop for StopOnDrop<'_> {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn wrong_passwords_and_an_unwritable_audit_log_fire_alerts() {
     let it = MonitoredCluster::of(1);
     let audit = it.home.path().join("default/nodes/1/audit");

@@ -1,9 +1,10 @@
 //! Alerts about certificates.
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::Home;
-use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_short_lived_certificate_and_a_damaged_key_fire_alerts_until_a_rotation() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "1", "--tls"]);

@@ -6,10 +6,11 @@ use std::time::Duration;
 use kvraft::client::{Client, Options};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::{Home, decode_output};
-use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn pending_requests_fire_an_alert() {
     // A single node cannot lose its leadership, which would end the requests.
     let it = MonitoredCluster::of(1);
@@ -44,6 +45,7 @@ fn pending_requests_fire_an_alert() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn running_out_of_file_descriptors_fires_an_alert() {
     let home = Home::new();
     let up = home.command(&["cluster", "up", "-n", "1"]);

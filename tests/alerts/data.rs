@@ -1,8 +1,9 @@
 //! Alerts about corrupt or inconsistent data.
 
-use crate::monitored_cluster::MonitoredCluster;
+use crate::alerts::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_corrupt_log_fires_alerts() {
     let it = MonitoredCluster::of(3);
     it.ok("bench --clients 4 --duration 1s --warm-up 0s");
@@ -20,6 +21,7 @@ fn a_corrupt_log_fires_alerts() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_violation_in_a_trial_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     let tried = (1..=5).any(|seed| {
@@ -34,6 +36,7 @@ fn a_violation_in_a_trial_fires_an_alert() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_convicted_liar_fires_an_alert() {
     let it = MonitoredCluster::cluster(crate::kvctl_home::Home::byzantine(), 4);
     it.home.convict(3);

@@ -1,7 +1,7 @@
 //! Alerts about slow or full disks, and about the quota.
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::{Home, wait_until};
-use crate::monitored_cluster::MonitoredCluster;
 
 /// etcd's alert `etcdDatabaseQuotaLowSpace`, without its ten-minute delay and with a threshold of
 /// 80 instead of 95.
@@ -9,6 +9,7 @@ const ETCD_QUOTA_LOW: &str = "(last_over_time(etcd_mvcc_db_total_size_in_bytes[5
      / last_over_time(etcd_server_quota_backend_bytes[5m])) * 100 > 80";
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn slow_disks_fire_alerts() {
     let it = MonitoredCluster::of(3);
     let _load = it.load(4);
@@ -19,6 +20,7 @@ fn slow_disks_fire_alerts() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_full_disk_fires_alerts() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
@@ -34,6 +36,7 @@ fn a_full_disk_fires_alerts() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_nearly_exhausted_quota_fires_an_alert() {
     let home = Home::new();
     home.up_with(1, &["quota = \"1MiB\""]);

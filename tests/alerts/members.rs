@@ -3,10 +3,11 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::wait_until;
-use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
@@ -27,6 +28,7 @@ fn a_crash_loop_fires_alerts_until_the_node_is_started_manually() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_dead_supervisor_fires_an_alert() {
     let it = MonitoredCluster::of(1);
     let status = it.home.json(&["cluster", "status"]);

@@ -1,9 +1,10 @@
 //! Alerts about leaders and quorums.
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::wait_until;
-use crate::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn losing_members_one_by_one_fires_quorum_alerts() {
     let it = MonitoredCluster::of(3);
     let first = it.follower();
@@ -18,6 +19,7 @@ fn losing_members_one_by_one_fires_quorum_alerts() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn repeated_elections_fire_an_alert() {
     let it = MonitoredCluster::of(3);
     // Pause each leader until another one is elected.

@@ -5,9 +5,10 @@ use kvraft::rpc::{Connection, Limits, connect, peer_messages};
 use kvraft::schema::peer_capnp;
 use kvraft::types::{ClusterId, NodeId};
 
-use crate::monitored_cluster::MonitoredCluster;
+use crate::alerts::monitored_cluster::MonitoredCluster;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn an_isolated_follower_fires_alerts() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
@@ -25,6 +26,7 @@ fn an_isolated_follower_fires_alerts() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_missing_peer_socket_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     let victim = it.follower();
@@ -38,6 +40,7 @@ fn a_missing_peer_socket_fires_an_alert() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_message_from_another_cluster_fires_an_alert() {
     let it = MonitoredCluster::of(1);
     let address = Address::Unix(it.home.path().join("default/nodes/1/peer.sock"));

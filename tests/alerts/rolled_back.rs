@@ -12,8 +12,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::alerts::monitored_cluster::MonitoredCluster;
 use crate::kvctl_home::{Home, wait_until};
-use crate::monitored_cluster::MonitoredCluster;
 
 /// Election timeouts with which node 1 is slow to step down, and node 2 campaigns before node 3.
 const TIMEOUTS: &str = "
@@ -31,6 +31,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn rolled_back_disks_cause_two_leaders_and_diverged_replicas() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3"]);

@@ -23,6 +23,8 @@ use kvraft::supervisor::process::{self, Identity};
 use kvraft::supervisor::state::{Retirement, StateFile};
 use kvraft::types::NodeId;
 
+use crate::test_directory::TestDirectory;
+
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Fake node, controlled by files in its directory: `exit` (exit at once with this code),
@@ -49,13 +51,13 @@ struct Cluster {
     directory: ClusterDirectory,
     programs: PathBuf,
     supervisor: Option<Child>,
-    _temporary: tempfile::TempDir,
+    _temporary: TestDirectory,
 }
 
 impl Cluster {
     /// Creates a cluster and starts nothing.
     fn create(nodes: u32) -> Cluster {
-        let temporary = tempfile::tempdir().unwrap();
+        let temporary = TestDirectory::new();
         let programs = temporary.path().join("bin");
         fs::create_dir(&programs).unwrap();
         fs::write(programs.join("kvnode"), FAKE_NODE).unwrap();

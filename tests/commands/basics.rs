@@ -325,3 +325,13 @@ fn a_lock_is_acquired_while_the_first_node_is_paused() {
     home.ok(&["cluster", "wait", "--leader"]);
     home.ok(&["lock", "door", "--", "true"]);
 }
+
+#[test]
+fn the_version_and_a_benchmark_name_the_build() {
+    let profile = env!("KVRAFT_PROFILE");
+    let home = Home::with(1);
+    let version = home.ok(&["--version"]);
+    assert!(version.contains(&format!("({profile} build, commit ")), "{version}");
+    let report = home.json(&["bench", "--duration", "100ms", "--warm-up", "0s", "--clients", "1"]);
+    assert_eq!(report["profile"], profile);
+}

@@ -154,6 +154,7 @@ fn has_data(prometheus: &Prometheus, expression: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn every_expression_of_every_panel_finds_its_data() {
     let (home, prometheus) = monitored_cluster();
     generate_activity(&home);
@@ -179,6 +180,7 @@ fn every_expression_of_every_panel_finds_its_data() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn every_variable_has_values_and_every_annotation_is_valid() {
     let (home, prometheus) = monitored_cluster();
     home.ok(&["put", "k", "v"]);
@@ -201,6 +203,7 @@ fn every_variable_has_values_and_every_annotation_is_valid() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn every_rule_and_alert_evaluates_without_an_error() {
     let (home, prometheus) = monitored_cluster();
     generate_activity(&home);
@@ -220,6 +223,7 @@ fn every_rule_and_alert_evaluates_without_an_error() {
 
 /// promtool's unit tests: each alert fires when it must, and not in the nearest harmless case.
 #[test]
+#[ignore = "needs promtool"]
 fn alerts_fire_when_they_must_and_only_then() {
     let promtool = std::env::var_os("PROMTOOL").unwrap_or_else(|| "promtool".into());
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/ops/prometheus");

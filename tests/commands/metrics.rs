@@ -135,6 +135,7 @@ fn all_metrics_of_the_etcd_mixin_exist() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn metrics_pass_promtool_lint() {
     let home = Home::with(3);
     generate_activity(&home);

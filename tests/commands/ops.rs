@@ -36,6 +36,7 @@ fn is_back(home: &Home, old: i64) -> bool {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn prometheus_scrapes_all_targets_across_membership_changes() {
     let home = Home::with(1);
     home.ok(&["ops", "up", "--no-grafana"]);
@@ -56,6 +57,7 @@ fn prometheus_scrapes_all_targets_across_membership_changes() {
 /// Paths need escaping: Prometheus reads them as patterns, and Grafana's files have comments and
 /// variables.
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_directory_of_any_name_is_monitored() {
     let directory = tempfile::Builder::new().prefix("it's [a] *\"b\" #1;").tempdir().unwrap();
     let home = Home::within(directory);
@@ -76,6 +78,7 @@ fn a_directory_of_any_name_is_monitored() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn an_alert_that_fires_is_shown() {
     let home = Home::with(3);
     home.ok(&["ops", "up", "--no-grafana", "--windows", "short"]);
@@ -94,6 +97,7 @@ fn an_alert_that_fires_is_shown() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn sidecars_start_and_stop_with_the_cluster() {
     let home = Home::with(1);
     assert!(home.run(&["ops", "status"]).err.contains("kvctl ops up"));
@@ -124,6 +128,7 @@ fn sidecars_start_and_stop_with_the_cluster() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn a_missing_or_failing_program_is_reported_with_a_hint() {
     let home = Home::with(1);
     let mut command = home.command(&["ops", "up"]);
@@ -172,6 +177,7 @@ while (my $guest = $door->accept) {
 "#;
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
     use std::io::Write;
     let home = Home::with(1);
@@ -195,6 +201,7 @@ fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
 
 /// Since version 13, Grafana is one program with subcommands. Its assets are next to its `bin`.
 #[test]
+#[ignore = "needs Prometheus"]
 fn grafana_is_found_and_started_under_either_name() {
     let home = Home::with(1);
     let grafana_dir = home.path().join("grafana-13");
@@ -216,6 +223,7 @@ fn grafana_is_found_and_started_under_either_name() {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn grafana_is_restarted_adopted_and_stopped_with_the_cluster() {
     let home = Home::with(1);
     let program = home.path().join("grafana-server");

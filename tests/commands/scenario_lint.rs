@@ -30,7 +30,8 @@ fn lint(path: &Path) -> String {
     }
 }
 
-/// To update the expected output: `UPDATE_GOLDENFILES=1 cargo test --test commands scenario_lint`.
+/// To update the expected output:
+/// `UPDATE_GOLDENFILES=1 cargo test --test live commands::scenario_lint`.
 #[test]
 fn each_invalid_file_gets_the_expected_diagnostics() {
     let files = files("tests/golden/lint");

@@ -12,6 +12,7 @@ fn line(screen: &str, node: u64) -> &str {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn the_leader_is_paused_by_a_key_and_another_one_leads() {
     let home = Home::with(3);
     let leader = home.leader();
@@ -55,6 +56,7 @@ fn the_leader_is_paused_by_a_key_and_another_one_leads() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn the_last_two_minutes_are_shown_from_the_start() {
     let home = Home::with(1);
     home.ok(&["bench", "--duration", "2s", "--clients", "4"]);
@@ -66,6 +68,7 @@ fn the_last_two_minutes_are_shown_from_the_start() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn ascii_mode_without_colours_shows_the_same_information() {
     let home = Home::with(1);
     let terminal = Terminal::run(&home, "top --ascii", "NO_COLOR=1 TERM=vt100");
@@ -80,6 +83,7 @@ fn ascii_mode_without_colours_shows_the_same_information() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
     let home = Home::with(1);
     let pid = home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap();
@@ -102,6 +106,7 @@ fn an_unresponsive_supervisor_is_reported_and_keys_still_work() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     let home = Home::new();
     home.up_with(1, &["protected = true"]);

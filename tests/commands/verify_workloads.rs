@@ -1,8 +1,10 @@
 //! Transactions, leases, locks and watches under faults, through etcd's API on a running cluster.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use crate::kvctl_home::{Home, decode_output, wait_until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 
 /// Starts a cluster that keeps very short logs, so that a node that misses a few seconds needs a
@@ -103,8 +105,7 @@ fn a_follower_installs_a_snapshot_while_watches_go_on() {
         home.ok(&["chaos", "heal"]);
         wait_until("it has caught up", || index(behind, "applied_index") >= last);
     }
-    let interrupted = Command::new("kill").args(["-INT", &verify.id().to_string()]).status();
-    assert!(interrupted.unwrap().success());
+    kill(Pid::from_raw(verify.id() as i32), Signal::SIGINT).unwrap();
     let ended = decode_output(verify.wait_with_output().unwrap());
     assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
     let json: Value = serde_json::from_str(&ended.out).unwrap();

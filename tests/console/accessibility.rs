@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
+use crate::console::browser::Browser;
 use crate::kvctl_home::Home;
 
 fn open(home: &Home, size: (u32, u32)) -> Browser {
@@ -41,6 +41,7 @@ fn focused(page: &mut Browser) -> (String, bool) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_screen_reader_gets_roles_states_and_the_leader() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));
@@ -94,6 +95,7 @@ fn a_screen_reader_gets_roles_states_and_the_leader() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_keyboard_reaches_everything_with_visible_focus() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));
@@ -171,6 +173,7 @@ const TOO_SMALL: &str = "(() => { \
     return found; })()";
 
 #[test]
+#[ignore = "needs Chromium"]
 fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
     let home = Home::with(5);
     let mut page = open(&home, (390, 844));
@@ -196,6 +199,7 @@ fn on_a_phone_nothing_is_too_small_to_read_or_to_touch() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn reduced_motion_disables_all_animations() {
     let home = Home::with(3);
     let mut page = open(&home, (1400, 900));

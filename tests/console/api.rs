@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::http::{Console, Stream};
+use crate::console::http::{Console, Stream};
 use crate::kvctl_home::Home;
 
 fn leader(stream: &Stream) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! Access to the console.
 
-use crate::http::Console;
+use crate::console::http::Console;
 use crate::kvctl_home::Home;
 
 /// Expected status, description of the caller, and headers.

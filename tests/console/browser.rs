@@ -7,8 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tungstenite::{Message, WebSocket};
+
+use crate::test_directory::TestDirectory;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -17,7 +18,7 @@ pub struct Browser {
     socket: WebSocket<TcpStream>,
     last: u64,
     /// Profile directory, removed with the browser.
-    _profile: TempDir,
+    _profile: TestDirectory,
 }
 
 /// Process that is killed when dropped, also by a panic before there is a page.
@@ -33,7 +34,7 @@ impl Drop for Process {
 impl Browser {
     /// Opens `url` in a window of this size.
     pub fn open(url: &str, (width, height): (u32, u32)) -> Browser {
-        let profile = TempDir::new().unwrap();
+        let profile = TestDirectory::new();
         let program = std::env::var_os("CHROMIUM").unwrap_or_else(|| "chromium".into());
         let process = Command::new(program)
             .args(["--headless=new", "--no-sandbox", "--disable-gpu", "--no-first-run"])

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tempfile::TempDir;
 
-use crate::http::Console;
+use crate::console::http::Console;
 use crate::kvctl_home::{Home, wait_until};
 use crate::terminal::Terminal;
 
@@ -21,6 +21,7 @@ fn opener(directory: &Path, then: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn the_page_is_opened_without_the_token_in_process_arguments() {
     let home = Home::with(1);
     let console = Console::of(&home);
@@ -42,6 +43,7 @@ fn the_page_is_opened_without_the_token_in_process_arguments() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn a_failure_to_open_the_browser_is_reported_with_a_hint() {
     let home = Home::with(1);
     let directory = TempDir::new().unwrap();

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::time::Instant;
 
-use crate::browser::Browser;
-use crate::http::Console;
+use crate::console::browser::Browser;
+use crate::console::http::Console;
 use crate::kvctl_home::Home;
 
 fn url(home: &Home) -> String {
@@ -13,6 +13,7 @@ fn url(home: &Home) -> String {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_leader_is_paused_by_a_click_and_another_one_leads() {
     let home = Home::with(5);
     let mut page = Browser::open(&url(&home), (1400, 900));
@@ -47,6 +48,7 @@ fn the_leader_is_paused_by_a_click_and_another_one_leads() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn an_isolated_former_leader_keeps_its_commit_index() {
     let home = Home::with(3);
     home.ok(&["put", "k", "v"]);
@@ -61,6 +63,7 @@ fn an_isolated_former_leader_keeps_its_commit_index() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
     let home = Home::new();
     home.ok(&["cluster", "up", "-n", "3", "--tls"]);
@@ -77,6 +80,7 @@ fn the_page_shows_the_cluster_and_acts_on_it_with_tls_and_users() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_charts_of_a_new_page_include_earlier_samples() {
     let home = Home::with(3);
     home.ok(&["bench", "--duration", "3s", "--clients", "4"]);
@@ -87,6 +91,7 @@ fn the_charts_of_a_new_page_include_earlier_samples() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_fault_is_drawn_and_summarised_when_it_ends() {
     let home = Home::with(3);
     let mut page = Browser::open(&url(&home), (1400, 900));
@@ -110,6 +115,7 @@ fn a_fault_is_drawn_and_summarised_when_it_ends() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_flapping_fault_is_drawn_in_its_current_state() {
     let home = Home::with(3);
     let mut page = Browser::open(&url(&home), (1400, 900));
@@ -132,6 +138,7 @@ fn a_flapping_fault_is_drawn_in_its_current_state() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn only_refusals_by_the_quorum_guard_can_be_overridden() {
     let home = Home::new();
     home.up_with(1, &["protected = true"]);
@@ -163,6 +170,7 @@ fn only_refusals_by_the_quorum_guard_can_be_overridden() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
     let home = Home::with(1);
     let url = url(&home);
@@ -183,6 +191,7 @@ fn without_its_token_or_its_supervisor_nothing_looks_healthy() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
     let home = Home::with(1);
     let console = Console::of(&home);
@@ -212,6 +221,7 @@ fn a_program_that_takes_the_supervisors_port_does_not_get_the_token() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
     let home = Home::byzantine();
     let mut page = Browser::open(&url(&home), (1400, 900));

@@ -1,11 +1,11 @@
-//! Page cost: `cargo test --release --test console performance -- --ignored --nocapture`.
+//! Page cost: `cargo test --release --test live console::performance -- --ignored --nocapture`.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
+use crate::console::browser::Browser;
 use crate::kvctl_home::Home;
 
 /// Number of times the page is opened.

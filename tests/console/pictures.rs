@@ -1,4 +1,4 @@
-//! Pictures for the tour: `cargo test --test console pictures -- --ignored`.
+//! Pictures for the tour: `cargo test --test live console::pictures -- --ignored`.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use crate::browser::Browser;
+use crate::console::browser::Browser;
+use crate::console::slow_motion::slow_page;
 use crate::kvctl_home::Home;
-use crate::slow_motion::slow_page;
 
 const OUTPUT_DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/dashboards/console");
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::browser::Browser;
+use crate::console::browser::Browser;
 use crate::kvctl_home::Home;
 
 /// Starts a cluster in slow motion, and opens its page once there is a leader.
@@ -34,6 +34,7 @@ fn chapters(page: &mut Browser, step: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn an_election_and_a_write_are_explained_step_by_step() {
     let (home, mut page) = slow_page(3);
     page.until("document.querySelector('#slow').textContent === 'slow motion 20x'");
@@ -70,6 +71,7 @@ fn an_election_and_a_write_are_explained_step_by_step() {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn real_time_has_one_caption_and_no_list_of_steps() {
     let home = Home::with(1);
     let url = home.json(&["console"])["url"].as_str().unwrap().to_owned();

@@ -1,12 +1,17 @@
-//! etcdctl's performance check, against both clusters. It takes a minute but little CPU time. Tests
-//! start in alphabetical order, so this one is among the first and runs beside the others. Its
-//! measurements are therefore meaningless; the test only requires that it reaches a verdict.
+//! etcdctl's performance check. It always takes a minute, so it runs against one node, beside other
+//! tests. Its timings therefore mean nothing here.
 
-use crate::etcdctl::both;
+use crate::etcd::reference::etcdctl;
+use crate::etcd_client;
+use crate::kvctl_home::decode_output;
 
 #[test]
-fn performance_is_checked() {
-    let (_etcd, _home, both) = both(1);
-    let ends = both.outputs_of_each(&["check", "perf", "--load=s"]);
-    assert!(ends.iter().all(|end| end.contains(": Throughput ")), "{ends:?}");
+#[ignore = "needs etcdctl"]
+fn the_performance_check_writes_without_errors_and_deletes_its_keys() {
+    let (home, addresses) = etcd_client::cluster(1);
+    let output = etcdctl(&addresses[0]).args(["check", "perf", "--load=s"]).output().unwrap();
+    let report = decode_output(output).out;
+    assert!(report.contains(": Throughput ") && !report.contains("too many errors"), "{report}");
+    assert_eq!(home.ok(&["export"]), "");
+    assert!(home.json(&["put", "key", "value"])["revision"].as_u64().unwrap() > 100);
 }

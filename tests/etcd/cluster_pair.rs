@@ -2,12 +2,12 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, mpsc};
+use std::sync::{LazyLock, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use regex::Regex;
 
-use crate::reference::etcdctl;
+use crate::etcd::reference::etcdctl;
 
 /// Maximum time to wait for an expected line.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -117,14 +117,6 @@ impl ClusterPair {
             }
         });
         self.alias(name, ids);
-    }
-
-    /// Returns the whole output of each side.
-    pub fn outputs_of_each(&self, arguments: &[&str]) -> [String; 2] {
-        self.each(|side| {
-            let output = side.run(arguments, "");
-            String::from_utf8_lossy(&output.stdout).into_owned()
-        })
     }
 
     /// Returns the id of a follower on each side.
@@ -258,23 +250,27 @@ impl Side {
                 line = line.replace(id.as_str(), name);
             }
         }
-        for (pattern, name) in [
-            (r"took = [0-9.]+[a-zµ]+", "took = <time>"),
-            (r"remaining\([0-9]+s\)", "remaining(<time>)"),
-            (r"\b[0-9.]+ [kM]?B\b", "<size>"),
-            (r#""(cluster_id|member_id|raft_term|lease)":[0-9]+"#, r#""$1":<number>"#),
-            (r#""(ClusterID|MemberID|RaftTerm)" : [0-9]+"#, r#""$1" : <number>"#),
-        ] {
-            line = Regex::new(pattern).unwrap().replace_all(&line, name).into_owned();
+        static VOLATILE: LazyLock<[(Regex, &str); 5]> = LazyLock::new(|| {
+            [
+                (r"took = [0-9.]+[a-zµ]+", "took = <time>"),
+                (r"remaining\([0-9]+s\)", "remaining(<time>)"),
+                (r"\b[0-9.]+ [kM]?B\b", "<size>"),
+                (r#""(cluster_id|member_id|raft_term|lease)":[0-9]+"#, r#""$1":<number>"#),
+                (r#""(ClusterID|MemberID|RaftTerm)" : [0-9]+"#, r#""$1" : <number>"#),
+            ]
+            .map(|(pattern, name)| (Regex::new(pattern).unwrap(), name))
+        });
+        for (pattern, name) in &*VOLATILE {
+            line = pattern.replace_all(&line, *name).into_owned();
         }
         // The keys of a lease come in any order.
-        let keys = Regex::new(r"keys\(\[(.*)\]\)").unwrap();
+        static KEYS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"keys\(\[(.*)\]\)").unwrap());
         let sorted = |found: &regex::Captures<'_>| {
             let mut keys: Vec<_> = found[1].split(' ').collect();
             keys.sort_unstable();
             format!("keys([{}])", keys.join(" "))
         };
-        keys.replace(&line, sorted).into_owned()
+        KEYS.replace(&line, sorted).into_owned()
     }
 }
 

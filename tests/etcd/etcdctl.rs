@@ -1,9 +1,9 @@
 //! Debian's etcdctl, command by command, against five kvraft nodes and a real etcd.
 
-use crate::cluster_pair::{ClusterPair, NormalizedOutput};
+use crate::etcd::cluster_pair::{ClusterPair, NormalizedOutput};
+use crate::etcd::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
 use crate::etcd_client::addresses;
 use crate::kvctl_home::Home;
-use crate::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
 
 /// Starts five kvraft nodes, and an etcd with this number of members.
 pub fn both(members: usize) -> (ReferenceEtcd, Home, ClusterPair) {
@@ -15,6 +15,7 @@ pub fn both(members: usize) -> (ReferenceEtcd, Home, ClusterPair) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn keys() {
     let (_etcd, _home, both) = both(1);
     let same = |arguments: &[&str]| both.same(arguments);
@@ -63,6 +64,7 @@ fn keys() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn transactions_and_compaction() {
     let (_etcd, _home, both) = both(1);
     both.same(&["put", "a", "1"]);
@@ -91,6 +93,7 @@ fn transactions_and_compaction() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watches() {
     let (_etcd, _home, both) = both(1);
     let put = |key: &str, value: &str| drop(both.same(&["put", key, value]));
@@ -129,6 +132,7 @@ fn watches() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn leases() {
     let (_etcd, _home, both) = both(1);
     let granted = r"lease ([0-9a-f]+) granted";
@@ -168,6 +172,7 @@ fn leases() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn locks_and_elections() {
     let (_etcd, _home, both) = both(1);
     let output = both.same(&["lock", "m", "--", "echo", "within"]);
@@ -219,6 +224,7 @@ fn members(both: &ClusterPair) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn members_are_added_updated_and_removed() {
     let (_etcd, _home, both) = both(5);
     let all_started = |output: &NormalizedOutput| {
@@ -265,6 +271,7 @@ fn mask_ids(line: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn maintenance() {
     let (_etcd, home, both) = both(5);
     for number in 0..10 {

@@ -3,12 +3,13 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::net::TcpListener;
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+
+use crate::test_directory::TestDirectory;
 
 /// Settings for a kvraft cluster compared with etcd. Its leader must keep its role while other
 /// tests keep the machine busy, because these tests compare only answers.
@@ -20,7 +21,7 @@ pub const LONG_ELECTION_TIMEOUTS: [&str; 2] =
 pub struct ReferenceEtcd {
     members: Vec<Child>,
     pub addresses: Vec<String>,
-    directory: TempDir,
+    directory: TestDirectory,
 }
 
 impl Drop for ReferenceEtcd {
@@ -40,7 +41,7 @@ impl Drop for ReferenceEtcd {
 
 impl ReferenceEtcd {
     pub fn start(members: usize, more: &[&str]) -> ReferenceEtcd {
-        let directory = in_memory("etcd-");
+        let directory = TestDirectory::from(in_memory("etcd-"));
         let ports = free_ports(2 * members);
         let (peers, clients) = ports.split_at(members);
         let url = |port: u16| format!("http://127.0.0.1:{port}");
@@ -93,7 +94,7 @@ pub fn etcdctl(endpoints: &str) -> Command {
     command
 }
 
-/// Returns the program that `variable` names, as `make test` sets it, or the default.
+/// Returns the program that `variable` names, as `make test-system` sets it, or the default.
 fn program_from_env(variable: &str, otherwise: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| otherwise.into())
 }
@@ -112,7 +113,7 @@ fn free_ports(count: usize) -> Vec<u16> {
     listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect()
 }
 
-/// Starts a member. It is killed when this thread ends, for whatever reason.
+/// Starts a member.
 fn start(command: &mut Command, log: &Path) -> Child {
     let log = File::create(log).unwrap();
     command
@@ -123,12 +124,5 @@ fn start(command: &mut Command, log: &Path) -> Child {
         .stdin(Stdio::null())
         .stdout(log.try_clone().unwrap())
         .stderr(log);
-    // SAFETY: prctl is a plain system call, allowed between fork and exec.
-    unsafe {
-        command.pre_exec(|| {
-            let signal = Some(rustix::process::Signal::KILL);
-            Ok(rustix::process::set_parent_process_death_signal(signal)?)
-        });
-    }
-    command.spawn().expect("an etcd (`make test` fetches one, or name it: ETCD)")
+    command.spawn().expect("an etcd (`make test-system` fetches one, or name it: ETCD)")
 }

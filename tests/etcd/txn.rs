@@ -5,8 +5,8 @@ use std::process::Stdio;
 
 use kvraft::types::Random;
 
+use crate::etcd::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, etcdctl, in_memory};
 use crate::kvctl_home::Home;
-use crate::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, etcdctl, in_memory};
 
 /// Real etcd with its own client, and a kvraft node with kvctl.
 struct Pair {
@@ -76,6 +76,7 @@ fn hex_line(item: &serde_json::Value, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn scripts_store_what_etcdctl_stores() {
     let pair = Pair::start();
     for script in [
@@ -138,6 +139,7 @@ fn scripts_store_what_etcdctl_stores() {
 
 /// Values consist of random pieces, many of which have a meaning in a shell or in Go.
 #[test]
+#[ignore = "needs etcd"]
 fn random_values_are_stored_alike() {
     const PIECES: &[&str] = &[
         "a", "b c", "\"", "\"", "\\", "\\\\", "\\n", "\\\"", "\\x41", "\\u00fc", "\\777", "#", "{",

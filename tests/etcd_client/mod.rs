@@ -1,8 +1,5 @@
 //! Low-level client of etcd's API, and helpers that start clusters for it.
 
-// Each test binary uses only a part of this module.
-#![allow(dead_code)]
-
 pub mod watch_stream;
 
 use std::time::{Duration, Instant};

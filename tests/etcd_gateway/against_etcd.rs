@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::cases::{CASES, MustMatch};
 use super::client::{HttpClient, HttpResponse};
-use super::reference::ReferenceEtcd;
+use crate::etcd::reference::ReferenceEtcd;
 
 /// Returns the store's revision.
 fn revision(web: &HttpClient) -> u64 {
@@ -52,6 +52,7 @@ const HEADERS: [&str; 5] = [
 ];
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_node_answers_as_etcd_does() {
     let etcd = ReferenceEtcd::start(1, &[]);
     let (_home, nodes) = super::cluster(1);

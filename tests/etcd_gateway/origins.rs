@@ -2,7 +2,7 @@
 
 use http::Method;
 
-use crate::client::HttpClient;
+use crate::etcd_gateway::client::HttpClient;
 use crate::kvctl_home::Home;
 
 const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::process::{Command, Output, Stdio};
 
-/// Returns the program that `variable` names, as `make test` sets it, or the default.
+/// Returns the program that `variable` names, as `make test-system` sets it, or the default.
 pub fn program_from_env(variable: &str, otherwise: &str) -> OsString {
     std::env::var_os(variable).unwrap_or_else(|| otherwise.into())
 }
@@ -11,5 +11,5 @@ pub fn program_from_env(variable: &str, otherwise: &str) -> OsString {
 pub fn etcdctl_at(endpoint: &str, arguments: &[&str]) -> Output {
     let mut command = Command::new(program_from_env("ETCDCTL", "etcdctl"));
     command.env("ETCDCTL_API", "3").args(["--endpoints", endpoint]).args(arguments);
-    command.stdin(Stdio::null()).output().expect("etcdctl (`make test` fetches one)")
+    command.stdin(Stdio::null()).output().expect("etcdctl (`make test-system` fetches one)")
 }

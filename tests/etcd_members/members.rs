@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::client::{Client, cluster, leader_index};
 use crate::etcd_client::{addresses, assert_error};
+use crate::etcd_members::client::{Client, cluster, leader_index};
 use crate::kvctl_home::{Home, wait_until};
 
 #[test]

@@ -1,12 +1,13 @@
 //! Peer URLs from etcdctl: host names, and several URLs for one member.
 
-use crate::client::cluster;
 use crate::etcd_client::addresses;
-use crate::etcdctl::etcdctl_at;
+use crate::etcd_members::client::cluster;
+use crate::etcd_members::etcdctl::etcdctl_at;
+use crate::etcd_members::members::{Process, free_port, kvnode, node_toml};
 use crate::kvctl_home::wait_until;
-use crate::members::{Process, free_port, kvnode, node_toml};
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn a_member_is_reached_at_one_of_the_urls_that_etcdctl_gave() {
     let (home, clients) = cluster(3);
     let address = addresses(&home).remove(0);

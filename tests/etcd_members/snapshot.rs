@@ -5,10 +5,10 @@ use std::process::{Child, Command, Stdio};
 use kvraft::grpc::pb::etcdserverpb as pb;
 use serde_json::Value;
 
-use crate::client::{Client, cluster};
-use crate::etcdctl::{etcdctl_at, program_from_env};
+use crate::etcd_members::client::{Client, cluster};
+use crate::etcd_members::etcdctl::{etcdctl_at, program_from_env};
+use crate::etcd_members::members::{Process, free_port};
 use crate::kvctl_home::{Home, wait_until};
-use crate::members::{Process, free_port};
 
 /// Starts an etcd of one member with the data of a snapshot.
 fn restored(home: &Home, snapshot: &str) -> (Process, String) {
@@ -33,11 +33,12 @@ fn restored(home: &Home, snapshot: &str) -> (Process, String) {
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
-        .expect("an etcd (`make test` fetches one)");
+        .expect("an etcd (`make test-system` fetches one)");
     (Process(child), client)
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn etcd_starts_from_a_converted_snapshot() {
     let (home, clients) = cluster(1);
     let lease = home.ok(&["lease", "grant", "1h", "-o", "name"]);

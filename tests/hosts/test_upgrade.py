@@ -8,8 +8,9 @@ from network import HostsTest, Monitor, Process, http_get, run, wait_until
 
 RELEASED = Path(os.environ["RELEASE_PROGRAMS"]) / "kvnode"
 
-# Newest version of the state machine that the released program supports.
-RELEASED_VERSION = 4
+# Newest versions of the state machine that the released and the current program support.
+RELEASED_VERSION = int(os.environ["RELEASED_VERSION"])
+LATEST_VERSION = int(os.environ["LATEST_VERSION"])
 
 
 class Upgrade(HostsTest):
@@ -18,7 +19,7 @@ class Upgrade(HostsTest):
         self.scheme, addresses = "http", self.network.addresses
         for variable in "KVRAFT_CACERT", "KVRAFT_CERT", "KVRAFT_KEY":
             del self.environment[variable]
-        # That version reaches peers by address, and serves other hosts only its native API.
+        # 030d7f8 reaches peers by address, and serves other hosts only its native API.
         self.environment["KVRAFT_ENDPOINTS"] = ",".join(
             f"tcp:{it}:2379" for it in addresses.values()
         )
@@ -73,9 +74,12 @@ class Upgrade(HostsTest):
             self.assertEqual(self.version("h1"), RELEASED_VERSION)
             self.roll(self.start_released)
             self.roll(self.start)
-            wait_until("the new version is enabled", lambda: self.version("h1") > RELEASED_VERSION)
+            wait_until("the new version is enabled", lambda: self.version("h1") == LATEST_VERSION)
         self.assertEqual(max(unready), 1)
         self.assertEqual(self.get("greeting"), "hello")
         self.stop("h1")
         self.start_released("h1")
-        self.assert_refuses("h1")
+        if LATEST_VERSION > RELEASED_VERSION:
+            self.assert_refuses("h1")
+        else:
+            self.wait_ready("h1")

@@ -5,10 +5,10 @@ use kvraft::etcd_client::{Client, Options, pb};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::kvctl_etcd::process::BackgroundCommand;
+use crate::kvctl_etcd::proxy::Proxy;
+use crate::kvctl_etcd::server::{TestServer, at_each};
 use crate::kvctl_home::{Home, wait_until};
-use crate::process::BackgroundCommand;
-use crate::proxy::Proxy;
-use crate::server::{TestServer, at_each};
 
 at_each! {
     a_watch_prints_one_line_per_event_until_ctrl_c,
@@ -215,7 +215,7 @@ fn defrag_and_alarm_commands_work(server: &TestServer) {
     assert!(err.err.contains("error: 1 of 2 nodes were not defragmented"), "{}", err.err);
     assert_eq!(server.json(&["alarm", "list"])["alarms"], Value::Array(Vec::new()));
     // etcd raises this alarm on request.
-    let raised = crate::block_on(async {
+    let raised = crate::kvctl_etcd::block_on(async {
         let client = Client::new([server.address()], Options::default()).unwrap();
         let member_id = client.status().await.unwrap().header.unwrap().member_id;
         let (action, alarm) = (AlarmAction::Activate as i32, pb::AlarmType::Nospace as i32);
@@ -245,16 +245,16 @@ fn errors_name_unreachable_and_invalid_endpoints() {
 fn the_local_cluster_is_found_and_reported_when_down() {
     let home = Home::with(3);
     let served = home.ok(&["env", "-o", "name"]);
-    crate::block_on(async {
+    crate::kvctl_etcd::block_on(async {
         let client = Client::new(served.lines(), Options::default()).unwrap();
         let mut revisions = Vec::new();
         for node in client.each() {
-            let done = node.put(crate::client::put("k", "v")).await.unwrap();
+            let done = node.put(crate::kvctl_etcd::client::put("k", "v")).await.unwrap();
             revisions.push(done.header.unwrap().revision);
         }
         assert_eq!(revisions, [2, 3, 4]);
         assert_eq!(client.member_list(false).await.unwrap().len(), 3);
-        let refused = client.put(crate::client::put("", "v")).await.unwrap_err();
+        let refused = client.put(crate::kvctl_etcd::client::put("", "v")).await.unwrap_err();
         assert_eq!(refused.text, "etcdserver: key is not provided");
     });
     home.ok(&["cluster", "down"]);

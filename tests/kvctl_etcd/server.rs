@@ -4,10 +4,10 @@ use std::process::Command;
 
 use serde_json::Value;
 
+use crate::etcd::reference::{ReferenceEtcd, etcdctl};
 use crate::etcd_client;
+use crate::kvctl_etcd::process::BackgroundCommand;
 use crate::kvctl_home::Home;
-use crate::process::BackgroundCommand;
-use crate::reference::{ReferenceEtcd, etcdctl};
 
 /// Server of etcd's API, and a kvctl that connects to it.
 pub struct TestServer {
@@ -21,10 +21,16 @@ pub struct TestServer {
 macro_rules! at_each {
     ($($test:ident),* $(,)?) => {
         mod at_an_etcd {
-            $(#[test] fn $test() { super::$test(&crate::server::TestServer::of_etcd()) })*
+            use crate::kvctl_etcd::server::TestServer;
+            $(#[test] #[ignore = "needs etcd"] fn $test() { super::$test(&TestServer::of_etcd()) })*
         }
         mod at_our_nodes {
-            $(#[test] fn $test() { super::$test(&crate::server::TestServer::of_kvraft()) })*
+            use crate::kvctl_etcd::server::TestServer;
+            $(
+                #[test]
+                #[ignore = "needs etcdctl"]
+                fn $test() { super::$test(&TestServer::of_kvraft()) }
+            )*
         }
     };
 }

@@ -8,10 +8,10 @@ use kvraft::etcd_client::{
 };
 use kvraft::types::Revision;
 
-use crate::block_on;
-use crate::client::put;
-use crate::proxy::Proxy;
-use crate::reference::ReferenceEtcd;
+use crate::etcd::reference::ReferenceEtcd;
+use crate::kvctl_etcd::block_on;
+use crate::kvctl_etcd::client::put;
+use crate::kvctl_etcd::proxy::Proxy;
 
 fn client(endpoints: &[&str]) -> Client {
     Client::new(endpoints, Options::default()).unwrap()
@@ -36,6 +36,7 @@ async fn wait_until_established(watcher: &mut Watcher) -> Revision {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn reconnects_neither_skip_nor_repeat_events() {
     const WRITES: u64 = 600;
     let etcd = ReferenceEtcd::start(1, &[]);
@@ -92,6 +93,7 @@ fn reconnects_neither_skip_nor_repeat_events() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_watch_fails_over_from_a_stalled_server() {
     let etcd = ReferenceEtcd::start(1, &[]);
     let (first, second) = (Proxy::to(&etcd.addresses[0]), Proxy::to(&etcd.addresses[0]));
@@ -112,6 +114,7 @@ fn a_watch_fails_over_from_a_stalled_server() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_compaction_during_a_disconnect_is_reported() {
     let etcd = ReferenceEtcd::start(1, &[]);
     let proxy = Proxy::to(&etcd.addresses[0]);

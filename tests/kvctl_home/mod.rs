@@ -1,8 +1,5 @@
 //! Temporary `KVRAFT_HOME`, and helpers that run kvctl in it.
 
-// Each test binary uses only a part of this module.
-#![allow(dead_code)]
-
 use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -11,9 +8,11 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::test_directory::TestDirectory;
+
 /// Home directory for clusters. Dropping it stops them all.
 pub struct Home {
-    directory: TempDir,
+    directory: TestDirectory,
 }
 
 /// Exit code and output of a command.
@@ -25,12 +24,12 @@ pub struct CommandOutput {
 
 impl Home {
     pub fn new() -> Home {
-        Home { directory: TempDir::new().unwrap() }
+        Home { directory: TestDirectory::new() }
     }
 
     /// Creates a home in the given directory.
     pub fn within(directory: TempDir) -> Home {
-        Home { directory }
+        Home { directory: directory.into() }
     }
 
     /// Creates a home with a running cluster of `nodes` nodes.

@@ -13,7 +13,7 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/sim/core_choice.rs", "chooses the core"),
     ("src/supervisor/core_choice.rs", "chooses the core"),
-    ("src/compat.rs", "keeps released paths"),
+    ("src/exports/", "keeps released paths"),
     ("src/node/deprecated.rs", "keeps released methods"),
     ("src/sim/deprecated.rs", "keeps released methods"),
 ];

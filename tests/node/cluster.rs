@@ -16,7 +16,8 @@ use kvraft::schema::{client_capnp, control_capnp};
 use kvraft::types::{ClusterId, NodeId};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use tempfile::TempDir;
+
+use crate::test_directory::TestDirectory;
 
 /// Timeout that is long enough on any machine. Only a failing test reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +34,7 @@ pub fn local<F: Future>(test: F) -> F::Output {
 
 /// Temporary node directories and their processes. Dropping it removes both.
 pub struct Cluster {
-    pub root: TempDir,
+    pub root: TestDirectory,
     nodes: Vec<Option<Child>>,
 }
 
@@ -57,7 +58,7 @@ impl Cluster {
 
     /// Writes only the configuration files of `count` nodes.
     pub fn configured(count: u64) -> Cluster {
-        let root = tempfile::tempdir().unwrap();
+        let root = TestDirectory::new();
         let members = Members {
             member: (1..=count)
                 .map(|id| Member { id: NodeId(id), address: unix(root.path(), id, "peer") })

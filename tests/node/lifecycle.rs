@@ -8,7 +8,7 @@ use kvraft::replica::Response;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cluster::{CLUSTER, Cluster, eventually, local, put};
+use crate::node::cluster::{CLUSTER, Cluster, eventually, local, put};
 
 const ALL: [u64; 3] = [1, 2, 3];
 

@@ -5,7 +5,7 @@ use kvraft::schema::peer_capnp;
 use kvraft::types::{ClusterId, NodeId, Random};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cluster::{CLUSTER, Cluster, local};
+use crate::node::cluster::{CLUSTER, Cluster, local};
 
 #[test]
 fn random_bytes_on_every_socket() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kvraft::replica::{RefusalReason, Request, Response};
 use kvraft_node::StartRecord;
 
-use crate::cluster::{Cluster, KVNODE, local};
+use crate::node::cluster::{Cluster, KVNODE, local};
 
 /// Asserts an exit code, and that standard error contains `words`.
 fn assert_refused(output: &std::process::Output, code: i32, words: &str) {
@@ -109,7 +109,8 @@ fn a_misspelt_key_is_named_with_its_line() {
 
 #[test]
 fn wrong_usage_is_exit_code_two() {
-    let output = std::process::Command::new(crate::cluster::KVNODE).arg("walk").output().unwrap();
+    let output =
+        std::process::Command::new(crate::node::cluster::KVNODE).arg("walk").output().unwrap();
     assert_eq!(output.status.code(), Some(2));
 }
 
@@ -136,7 +137,7 @@ fn without_a_majority_a_write_is_not_acknowledged() {
     cluster.start(1);
     local(async {
         let client = cluster.client(1).await;
-        let request = crate::cluster::put("k", "v");
+        let request = crate::node::cluster::put("k", "v");
         let response = client.execute(&request, Duration::from_millis(300)).await.unwrap();
         let refused =
             matches!(response, Response::Refused { why: RefusalReason::NoLeader { .. }, .. })

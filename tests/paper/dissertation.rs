@@ -6,7 +6,7 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Config, Lease, MembershipChange, Refusal, Role};
 use kvraft::types::{LogIndex, NodeId, Term};
 
-use crate::server::{
+use crate::paper::server::{
     Server, append, configuration, confirmed, entry, grants_vote, is_match, matched, pre_vote,
     recipients, request_vote, server, voters,
 };
@@ -40,7 +40,7 @@ fn the_target_campaigns_at_once_and_is_not_ignored() {
     let asks = |m: &Message| matches!(m, Message::RequestVote { transfer: true, .. });
     assert_eq!((recipients(&sent, asks), server.role()), (vec![2, 3], Role::Candidate));
 
-    let mut voter = crate::server::server();
+    let mut voter = crate::paper::server::server();
     voter.receive(2, append(2, (1, 1), vec![entry(2, 2)], 2));
     let (term, last_log_index, last_log_term) = (Term(3), LogIndex(2), Term(2));
     let request = Message::RequestVote { term, last_log_index, last_log_term, transfer: true };

@@ -4,7 +4,7 @@ use kvraft::consensus::Role;
 use kvraft::consensus::raft::{Message, SnapshotResult};
 use kvraft::types::{LogIndex, NodeId, Term};
 
-use crate::server::{append, entry, request_vote, server, vote};
+use crate::paper::server::{append, entry, request_vote, server, vote};
 
 /// §5.1: "each server stores a current term number, which increases monotonically". It is stored on
 /// disk.

@@ -6,7 +6,7 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Config, Consensus, Role};
 use kvraft::types::{Instant, NodeId};
 
-use crate::server::{
+use crate::paper::server::{
     Server, append, entry, granted_pre_vote, grants_vote, recipients, request_vote, server, vote,
 };
 
@@ -23,7 +23,7 @@ fn a_leader_sends_heartbeats_to_all() {
     let mut server = Server::new(5, &[]);
     server.win();
     for id in 2..=5 {
-        server.receive(id, crate::server::matched(server.term(), 2));
+        server.receive(id, crate::paper::server::matched(server.term(), 2));
     }
     let sent = server.elapse(50);
     let heartbeat =
@@ -121,7 +121,8 @@ fn a_split_vote_leads_to_a_new_election() {
 #[test]
 fn timeouts_are_random_within_the_interval() {
     let deadline = |seed| {
-        let log = vec![crate::server::configuration(1, 1, crate::server::voters(1..=3))];
+        let log =
+            vec![crate::paper::server::configuration(1, 1, crate::paper::server::voters(1..=3))];
         let config = Config::new(NodeId(1), seed);
         let server = Server::start(config, Instant::default(), log, Default::default());
         server.raft.next_deadline().expect("a voter has a deadline").0.as_millis()

@@ -4,7 +4,7 @@ use kvraft::consensus::Payload;
 use kvraft::consensus::raft::{AppendResult, Message};
 use kvraft::types::{LogIndex, Term};
 
-use crate::server::{
+use crate::paper::server::{
     Server, append, entries_to, entry, is_conflict, is_match, matched, recipients, server,
 };
 

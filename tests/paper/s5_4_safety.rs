@@ -1,6 +1,6 @@
 //! Section 5.4: safety.
 
-use crate::server::{Server, append, entry, grants_vote, matched, request_vote};
+use crate::paper::server::{Server, append, entry, grants_vote, matched, request_vote};
 
 /// §5.4.1: "the voter denies its vote if its own log is more up-to-date than that of the
 /// candidate": "the log with the later term is more up-to-date"; "if the logs end with the same

@@ -4,7 +4,9 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Config, Role};
 use kvraft::types::{NodeId, Term};
 
-use crate::server::{append, entry, grants_vote, is_match, recipients, request_vote, server};
+use crate::paper::server::{
+    append, entry, grants_vote, is_match, recipients, request_vote, server,
+};
 
 /// "Raft RPCs are idempotent, so this causes no harm": a request may arrive twice.
 #[test]
@@ -21,9 +23,9 @@ fn the_same_request_twice_does_no_harm() {
 /// will fail. Raft handles these failures by retrying indefinitely."
 #[test]
 fn a_candidate_retries_unanswered_requests() {
-    let mut server = crate::server::Server::new(5, &[]);
+    let mut server = crate::paper::server::Server::new(5, &[]);
     server.campaign();
-    server.receive(2, crate::server::vote(server.term()));
+    server.receive(2, crate::paper::server::vote(server.term()));
     let sent = server.elapse(50);
     assert_eq!(recipients(&sent, |m| matches!(m, Message::RequestVote { .. })), [3, 4, 5]);
 }

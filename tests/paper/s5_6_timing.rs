@@ -3,7 +3,7 @@
 use kvraft::consensus::{Config, Role};
 use kvraft::types::NodeId;
 
-use crate::server::{append, server};
+use crate::paper::server::{append, server};
 
 /// "broadcastTime ≪ electionTimeout": the shortest election timeout is several heartbeats long.
 #[test]

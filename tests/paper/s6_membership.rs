@@ -4,7 +4,7 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Configuration, MembershipChange, Payload, Refusal, Role};
 use kvraft::types::NodeId;
 
-use crate::server::{
+use crate::paper::server::{
     Server, append, configuration, entry, grants_vote, matched, recipients, request_vote, server,
     vote, voters,
 };
@@ -81,7 +81,7 @@ fn a_learner_gets_entries_but_does_not_count_for_a_majority() {
     server.change(&[MembershipChange::AddLearner { node: NodeId(4), address: "unix:/4".into() }]);
     let sent = server.receive(4, matched(term, 2));
     assert_eq!(
-        crate::server::entries_to(&sent, 4).len(),
+        crate::paper::server::entries_to(&sent, 4).len(),
         1,
         "the leader sends the missing entries"
     );

@@ -5,7 +5,7 @@ use kvraft::consensus::raft::{Message, SnapshotResult};
 use kvraft::consensus::{Effect, Input, SnapshotChunk, SnapshotMetadata};
 use kvraft::types::{LogIndex, NodeId, Term};
 
-use crate::server::{Server, append, entry, is_match, matched, voters};
+use crate::paper::server::{Server, append, entry, is_match, matched, voters};
 
 fn part(term: u64, position: (u64, u64), offset: u64, data: &[u8], done: bool) -> Message {
     Message::InstallSnapshot {

@@ -4,7 +4,7 @@ use kvraft::consensus::raft::Message;
 use kvraft::consensus::{Payload, Refusal};
 use kvraft::types::{LogIndex, NodeId};
 
-use crate::server::{append, confirmed, entries_to, matched, recipients, server};
+use crate::paper::server::{append, confirmed, entries_to, matched, recipients, server};
 
 /// "If the client's first choice is not the leader, that server will reject the client's request
 /// and supply information about the most recent leader it has heard from."
@@ -48,7 +48,7 @@ fn a_read_waits_for_the_no_op() {
 /// to the log.
 #[test]
 fn a_read_asks_a_majority_and_writes_nothing() {
-    let mut server = crate::server::Server::new(5, &[]);
+    let mut server = crate::paper::server::Server::new(5, &[]);
     server.win();
     let term = server.term();
     (2..=5).for_each(|id| drop(server.receive(id, matched(term, 2))));

@@ -1,8 +1,5 @@
 //! Client for the HTTP API of a cluster's Prometheus.
 
-// Each test binary uses only a part of this module.
-#![allow(dead_code)]
-
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;

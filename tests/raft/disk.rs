@@ -6,7 +6,7 @@ use kvraft::consensus::raft::{HardState, Raft};
 use kvraft::consensus::{Persist, PersistedState, SnapshotChunk, SnapshotMetadata};
 use kvraft::types::{LogIndex, WriteId};
 
-use crate::log::Log;
+use crate::raft::log::Log;
 
 #[derive(Clone, Default)]
 pub struct Disk {

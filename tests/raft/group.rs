@@ -19,8 +19,8 @@ use kvraft::known_bugs::EnabledBug;
 use kvraft::sim::raft::RaftPrinter;
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-use crate::disk::{Disk, Received};
-use crate::log::Log;
+use crate::raft::disk::{Disk, Received};
+use crate::raft::log::Log;
 
 type Outcome = Result<(), Box<dyn Error>>;
 

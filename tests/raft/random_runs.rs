@@ -2,7 +2,7 @@
 //! crash. The properties of figure 3 must hold after every step, and no read may be stale. Once the
 //! faults end, the group must make progress.
 //!
-//! `RAFT_SEED=7 cargo test --test raft random_runs` replays a single run.
+//! `RAFT_SEED=7 cargo test --test deterministic raft::random_runs` replays a single run.
 
 use std::error::Error;
 
@@ -10,7 +10,7 @@ use kvraft::consensus::MembershipChange;
 use kvraft::known_bugs::{Bug, EnabledBug};
 use kvraft::types::{NodeId, Random, RequestId};
 
-use crate::group::{Group, Setup};
+use crate::raft::group::{Group, Setup};
 
 const STEPS: u64 = 600;
 

@@ -6,7 +6,7 @@ use clap::{CommandFactory, Parser};
 use kvraft::cli::Arguments;
 use serde::Deserialize;
 
-use crate::fixture;
+use crate::released::{RELEASES, fixture};
 
 #[derive(Deserialize)]
 struct Released {
@@ -27,9 +27,11 @@ struct Usage {
 
 #[test]
 fn every_released_command_still_takes_its_flags_and_arguments() {
-    let released: BTreeMap<String, Released> =
-        serde_json::from_str(&fixture("commands.json")).unwrap();
-    assert!(released.len() > 100, "{}", released.len());
+    let commands = |release| -> BTreeMap<String, Released> {
+        serde_json::from_str(&fixture(release, "commands.json")).unwrap()
+    };
+    let released: Vec<_> = RELEASES.into_iter().flat_map(commands).collect();
+    assert!(released.len() > 200, "{}", released.len());
     let mut root = Arguments::command();
     root.build();
     for (words, Released { flags, usage }) in &released {
@@ -120,7 +122,7 @@ fn tokens(text: &str) -> Vec<String> {
 
 #[test]
 fn every_released_example_is_accepted() {
-    let examples = fixture("examples.txt");
+    let examples = RELEASES.map(|release| fixture(release, "examples.txt")).concat();
     assert!(examples.lines().count() > 200);
     let refused: Vec<_> = examples
         .lines()

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::kvctl_home::{Home, wait_until};
-use crate::{fixture, fixture_path};
+use crate::released::{RELEASES, fixture, fixture_path};
 
 /// Commands in an order in which all succeed, on a new cluster of three nodes.
 const COMMANDS: &[&str] = &[
@@ -71,13 +71,14 @@ fn every_released_field_is_still_printed() {
         collect(&json, "", &mut fields);
         found.insert(line.replace(home.path().to_str().unwrap(), "HOME"), fields);
     }
-    if std::env::var_os("RECORD_RELEASE").is_some() {
+    if let Ok(release) = std::env::var("RECORD_RELEASE") {
         let text = serde_json::to_string_pretty(&found).unwrap();
-        return std::fs::write(fixture_path("json_fields.json"), text + "\n").unwrap();
+        return std::fs::write(fixture_path(&release, "json_fields.json"), text + "\n").unwrap();
     }
-    let released: BTreeMap<String, BTreeSet<String>> =
-        serde_json::from_str(&fixture("json_fields.json")).unwrap();
-    for (line, fields) in released {
+    let fields_of = |release| -> BTreeMap<String, BTreeSet<String>> {
+        serde_json::from_str(&fixture(release, "json_fields.json")).unwrap()
+    };
+    for (line, fields) in RELEASES.into_iter().flat_map(fields_of) {
         let gone: Vec<_> = fields.difference(&found[&line]).collect();
         assert!(gone.is_empty(), "`kvctl {line} -o json` no longer prints {gone:?}");
     }

@@ -4,7 +4,7 @@ use kvraft::replica::{AdminRequest, AdminResult};
 use kvraft::storage::LogStatus;
 use kvraft::types::NodeId;
 
-use crate::world::{TestResult, World};
+use crate::replica::world::{TestResult, World};
 
 /// Bytes of a segment in these tests.
 const SEGMENT: u64 = 8 << 10;

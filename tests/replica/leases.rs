@@ -12,8 +12,8 @@ use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
 use kvraft_engine::kv::auth::Envelope;
 
-use crate::clients::TIMEOUT;
-use crate::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
+use crate::replica::clients::TIMEOUT;
+use crate::replica::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
 
 /// Maximum drift of a node's clock from the simulated time.
 const DRIFT: f64 = 0.05;
@@ -309,7 +309,7 @@ fn live(seed: u64) -> Result<Totals, String> {
 /// `LEASE_SEED=7` replays one run; `1000..3000` runs a range of seeds.
 #[test]
 fn no_lease_expires_early_under_random_faults() {
-    let seeds = crate::seeds("LEASE_SEED").unwrap_or(0..40);
+    let seeds = crate::replica::seeds("LEASE_SEED").unwrap_or(0..40);
     let few = seeds.end - seeds.start < 40;
     let mut sums = Totals::default();
     for seed in seeds {

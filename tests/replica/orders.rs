@@ -7,7 +7,7 @@ use kvraft::kv::{Command, Operation};
 use kvraft::replica::{Event, LeaseRequest, MemberRequest, MemberResult, Request, Response};
 use kvraft::types::{LeaseId, NodeId};
 
-use crate::world::{TestResult, World};
+use crate::replica::world::{TestResult, World};
 
 /// A leader may have been replaced without knowing it. So a majority must confirm even that a
 /// member already has the requested address.

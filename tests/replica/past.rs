@@ -9,8 +9,8 @@ use kvraft::replica::{RefusalReason, Replica, Request, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{LogIndex, NodeId, Revision};
 
-use crate::clients;
-use crate::world::{FOREVER, TestResult, World};
+use crate::replica::clients;
+use crate::replica::world::{FOREVER, TestResult, World};
 
 fn write(operation: Operation) -> Request {
     Request::Write { command: Command { session: None, operation }.encode() }

@@ -8,7 +8,7 @@ use kvraft::replica::AdminRequest;
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::NodeId;
 
-use crate::world::{FOREVER, MILLI, TestResult, World};
+use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
 impl World {
     /// Runs clients and operators for `time`, with frequent crashes and partitions.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvraft::consensus::GroupCommit;
 use kvraft::types::{LogIndex, NodeId};
 
-use crate::world::{TestResult, World};
+use crate::replica::world::{TestResult, World};
 
 fn commit(world: &World, id: NodeId) -> Option<GroupCommit> {
     world.replica(id)?.group_commit()

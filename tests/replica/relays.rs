@@ -8,8 +8,8 @@ use kvraft::replica::{Event, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{NodeId, Revision, Term};
 
-use crate::clients::{TIMEOUT, put};
-use crate::world::{FOREVER, MILLI, TestResult, World};
+use crate::replica::clients::{TIMEOUT, put};
+use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
 /// Timeout that no request should reach.
 const LONG: Duration = Duration::from_secs(10);

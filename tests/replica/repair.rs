@@ -10,8 +10,8 @@ use kvraft::sim::node::CLUSTER;
 use kvraft::storage::{Identity, LogOptions, MemoryDisk, SegmentLog};
 use kvraft::types::{LogIndex, NodeId, Term};
 
-use crate::clients;
-use crate::world::{TestResult, World};
+use crate::replica::clients;
+use crate::replica::world::{TestResult, World};
 
 /// Returns the damaged entries of `node`'s log; `None` if the node would refuse to start.
 fn damaged(disk: &MemoryDisk, node: NodeId) -> Option<BTreeSet<LogIndex>> {

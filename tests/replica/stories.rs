@@ -8,8 +8,8 @@ use kvraft::kv::version::LATEST_VERSION;
 use kvraft::replica::{AdminRequest, AdminResult, Event, RefusalReason, Replica, Response};
 use kvraft::types::{LogIndex, NodeId};
 
-use crate::clients;
-use crate::world::{MILLI, TestResult, World};
+use crate::replica::clients;
+use crate::replica::world::{MILLI, TestResult, World};
 
 fn is_done(result: &AdminResult) -> bool {
     matches!(result, AdminResult::Done(_))

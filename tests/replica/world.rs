@@ -22,9 +22,9 @@ use kvraft::sim::{PropertyViolation, RunSettings, Schedule};
 use kvraft::storage::MemoryDisk;
 use kvraft::types::{Instant, NodeId, Random, RequestId};
 
-use crate::clients::{Clients, TIMEOUT};
-use crate::leases::{Book, is_about_a_lease};
-use crate::relays::is_applied_here;
+use crate::replica::clients::{Clients, TIMEOUT};
+use crate::replica::leases::{Book, is_about_a_lease};
+use crate::replica::relays::is_applied_here;
 
 pub type TestResult<T = ()> = Result<T, String>;
 

@@ -2,8 +2,8 @@
 
 use kvraft::consensus::MembershipChange;
 
-use crate::node::Setup;
-use crate::world::EventBudget;
+use crate::spec::node::Setup;
+use crate::spec::world::EventBudget;
 
 /// Behavior of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

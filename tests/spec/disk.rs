@@ -10,7 +10,7 @@ use kvraft::consensus::raft::{HardState, Raft};
 use kvraft::consensus::{Entry, Persist, PersistedState, SnapshotMetadata};
 use kvraft::types::{LogIndex, WriteId};
 
-use crate::log::Log;
+use crate::raft::log::Log;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::bounds::Bounds;
-use crate::world::{Action, PropertyViolation, StateSpace, World};
+use crate::spec::bounds::Bounds;
+use crate::spec::world::{Action, PropertyViolation, StateSpace, World};
 
 /// Result of an exploration.
 pub struct Report {

@@ -1,7 +1,7 @@
 //! Explorations that take minutes each, as part of `make soak`.
 
-use crate::holds;
-use crate::runs::{
+use crate::spec::holds;
+use crate::spec::runs::{
     crashes, disorder, figure_8, growth, loss, membership, pre_vote, reads, snapshots,
 };
 

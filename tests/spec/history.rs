@@ -8,7 +8,7 @@
 use kvraft::consensus::{Entry, Role};
 use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 
-use crate::node::{NodeFacts, Outcome};
+use crate::spec::node::{NodeFacts, Outcome};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {

@@ -1,14 +1,14 @@
 //! Tests with known bugs enabled. The exploration must find each one, through the property that it
 //! violates.
 //!
-//! `cargo test --release --test spec mutant -- --nocapture` prints the traces.
+//! `cargo test --release --test deterministic spec::mutant -- --nocapture` prints the traces.
 
 use kvraft::known_bugs::{Bug, EnabledBug};
 
-use crate::bounds::Bounds;
-use crate::explore::explore;
-use crate::runs::{crashes, disorder, figure_8, loss, membership, pre_vote, reads};
-use crate::trace;
+use crate::spec::bounds::Bounds;
+use crate::spec::explore::explore;
+use crate::spec::runs::{crashes, disorder, figure_8, loss, membership, pre_vote, reads};
+use crate::spec::trace;
 
 /// Checks that `bug` violates `property` within `bounds`. The core's own invariants are not
 /// checked.

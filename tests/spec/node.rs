@@ -23,8 +23,8 @@ use kvraft::known_bugs::EnabledBug;
 use kvraft::record::panic_message;
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
 
-use crate::disk::{Disk, Snapshot};
-use crate::log::Log;
+use crate::raft::log::Log;
+use crate::spec::disk::{Disk, Snapshot};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {

@@ -3,9 +3,9 @@
 use kvraft::consensus::MembershipChange;
 use kvraft::types::NodeId;
 
-use crate::bounds::{Bounds, Elections, Network};
-use crate::node::Setup;
-use crate::world::EventBudget;
+use crate::spec::bounds::{Bounds, Elections, Network};
+use crate::spec::node::Setup;
+use crate::spec::world::EventBudget;
 
 pub fn crashes(elections: u8, proposals: u8, crashes: u8) -> Bounds {
     Bounds {

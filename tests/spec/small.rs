@@ -1,7 +1,7 @@
 //! Explorations that are short enough for every test run.
 
-use crate::runs::{crashes, disorder, growth, loss, membership, pre_vote, reads, snapshots};
-use crate::{explore, holds};
+use crate::spec::runs::{crashes, disorder, growth, loss, membership, pre_vote, reads, snapshots};
+use crate::spec::{explore, holds};
 
 #[test]
 fn crashes_that_lose_unsynced_writes() {

@@ -3,9 +3,9 @@
 use kvraft::consensus::MembershipChange;
 use kvraft::sim::raft::RaftPrinter;
 
-use crate::explore::Counterexample;
-use crate::node::NodeFacts;
-use crate::world::{Action, StateSpace, World};
+use crate::spec::explore::Counterexample;
+use crate::spec::node::NodeFacts;
+use crate::spec::world::{Action, StateSpace, World};
 
 /// Formats a trace, one step per line, with the property that was violated.
 pub fn render(space: &mut StateSpace, finding: &Counterexample) -> String {

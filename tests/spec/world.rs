@@ -13,13 +13,13 @@ use kvraft::consensus::raft::canonical::{FAR, LATE, NOW};
 use kvraft::consensus::{Configuration, Entry, Payload, Role};
 use kvraft::types::{LogIndex, NodeId, RequestId, Term};
 
-use crate::bounds::{Bounds, Elections, Network};
-use crate::disk::Disk;
-use crate::history::History;
-use crate::interner::Interner;
-use crate::log::Log;
-use crate::node::{Event, Node, NodeFacts, Outcome, SnapshotRegistry, apply_event};
-use crate::properties::{self, State};
+use crate::raft::log::Log;
+use crate::spec::bounds::{Bounds, Elections, Network};
+use crate::spec::disk::Disk;
+use crate::spec::history::History;
+use crate::spec::interner::Interner;
+use crate::spec::node::{Event, Node, NodeFacts, Outcome, SnapshotRegistry, apply_event};
+use crate::spec::properties::{self, State};
 
 /// Number of events of each kind that may still happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

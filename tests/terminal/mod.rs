@@ -3,19 +3,18 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
-
 use crate::kvctl_home::{self, Home};
+use crate::test_directory::TestDirectory;
 
 /// Terminal with its own tmux server, which is stopped on drop.
 pub struct Terminal {
-    directory: TempDir,
+    directory: TestDirectory,
 }
 
 impl Terminal {
     /// Runs `kvctl` in a new terminal, with these `arguments` and `environment` variables.
     pub fn run(home: &Home, arguments: &str, environment: &str) -> Terminal {
-        let terminal = Terminal { directory: TempDir::new().unwrap() };
+        let terminal = Terminal { directory: TestDirectory::new() };
         let kvctl = env!("CARGO_BIN_EXE_kvctl");
         let path = home.path().display();
         let line = format!(
@@ -45,7 +44,6 @@ impl Terminal {
         self.tmux(&["capture-pane", "-p"])
     }
 
-    #[allow(dead_code, reason = "not every test types")]
     pub fn press(&self, key: &str) {
         self.tmux(&["send-keys", key]);
     }

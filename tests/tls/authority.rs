@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::tls_cluster::{TlsCluster, as_holder};
+use crate::tls::tls_cluster::{TlsCluster, as_holder};
 
 /// Creates `NAME.crt` and `NAME.key` with OpenSSL.
 fn generate(it: &TlsCluster, name: &str, more: &str) {
@@ -12,6 +12,7 @@ fn generate(it: &TlsCluster, name: &str, more: &str) {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_cluster_runs_on_certificates_that_openssl_issued() {
     let it = TlsCluster::with("-n 3 --transport tcp");
     generate(&it, "team", "");
@@ -38,6 +39,7 @@ fn a_cluster_runs_on_certificates_that_openssl_issued() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn an_intermediate_authority_of_the_user_signs_and_revokes() {
     let it = TlsCluster::with("-n 1");
     generate(&it, "company", "");
@@ -57,6 +59,7 @@ fn an_intermediate_authority_of_the_user_signs_and_revokes() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn names_are_checked_and_any_script_works() {
     let it = TlsCluster::with("-n 1 --tls");
     let long = "x".repeat(300);

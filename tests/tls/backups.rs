@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::tls_cluster::TlsCluster;
+use crate::tls::tls_cluster::TlsCluster;
 
 #[test]
 fn an_encrypted_backup_hides_the_data_and_needs_its_passphrase() {

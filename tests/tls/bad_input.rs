@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair, date_time_ymd};
 
-use crate::tls_cluster::{TlsCluster, as_holder, serial_of};
+use crate::tls::tls_cluster::{TlsCluster, as_holder, serial_of};
 
 /// Signs a certificate with the cluster's authority, valid from one year to another.
 fn sign(it: &TlsCluster, holder: &str, name: &str, (from, to): (i32, i32)) {
@@ -50,6 +50,7 @@ fn both_sides_say_why_a_certificate_is_refused() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn plain_text_on_a_tls_port_and_the_reverse_are_explained() {
     let (it, plain) = (TlsCluster::of(1), TlsCluster::with("-n 1 --transport tcp"));
     let commands = |cluster: &TlsCluster| {
@@ -94,6 +95,7 @@ fn unfinished_handshakes_end_at_a_deadline_and_do_not_block_others() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn files_are_read_as_windows_saves_them() {
     let it = TlsCluster::of(1);
     it.ok("certs issue other");
@@ -125,6 +127,7 @@ fn files_are_read_as_windows_saves_them() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn unusable_files_are_named_with_the_reason() {
     let it = TlsCluster::of(1);
     it.openssl("pkey -in root/tls.key -aes128 -passout pass:secret -out encrypted.key");
@@ -147,6 +150,7 @@ fn unusable_files_are_named_with_the_reason() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_running_node_keeps_its_certificate_if_the_new_files_are_wrong() {
     let it = TlsCluster::of(1);
     let (grpc, serial) = (it.address(1, "grpc"), serial_of(&it.tls().join("node-1/tls.crt")));

@@ -6,9 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use kvraft::testing::{Cluster, Transport};
 
 use crate::kvctl_home::Home;
-use crate::tls_cluster::{PUT, TlsCluster, as_holder};
+use crate::tls::tls_cluster::{PUT, TlsCluster, as_holder};
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn every_port_has_a_certificate_that_openssl_verifies() {
     let it = TlsCluster::of(1);
     let supervisor = it.json("cluster status")["http_address"].as_str().unwrap().to_owned();
@@ -37,6 +38,7 @@ fn every_port_has_a_certificate_that_openssl_verifies() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_store_needs_a_client_certificate_on_every_port_and_metrics_do_not() {
     let it = TlsCluster::of(1);
     let [native, grpc, http] = ["client", "grpc", "http"].map(|port| it.address(1, port));
@@ -69,6 +71,7 @@ fn the_store_needs_a_client_certificate_on_every_port_and_metrics_do_not() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn client_certificates_can_be_turned_off() {
     let it = TlsCluster { home: Home::new() };
     it.home.up_with(1, &["mode = 'require'", "client_certificates = false"]);
@@ -79,6 +82,7 @@ fn client_certificates_can_be_turned_off() {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn etcdctl_and_kvctl_work_with_the_environment_of_a_cluster() {
     let home = Home::within(tempfile::Builder::new().prefix("a b'").tempdir().unwrap());
     let script = r#"set -e; etcdctl=${ETCDCTL:-etcdctl}; "$0" put a 1; "$etcdctl" get a
@@ -93,6 +97,7 @@ fn etcdctl_and_kvctl_work_with_the_environment_of_a_cluster() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
     let (it, other) = (TlsCluster::with("-n 1 --tls"), TlsCluster::with("-n 1 --tls"));
     fs::rename(other.tls().join("root"), it.tls().join("stranger")).unwrap();
@@ -134,6 +139,7 @@ fn etcdctl_succeeds_and_fails_as_it_does_against_etcd() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_console_is_served_over_tls_and_checks_its_origin() {
     let it = TlsCluster::with("-n 1 --tls");
     let console = it.json("console");

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::kvctl_home::wait_until;
-use crate::tls_cluster::TlsCluster;
+use crate::tls::tls_cluster::TlsCluster;
 
 /// Restarts node 3 with another identity, and checks that it receives nothing.
 fn assert_never_joins(it: &TlsCluster, identity: &Path, logged: &[&[&str]]) {

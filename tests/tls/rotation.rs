@@ -3,9 +3,10 @@
 use std::fs;
 
 use crate::kvctl_home::wait_until;
-use crate::tls_cluster::{TlsCluster, as_holder, serial_of};
+use crate::tls::tls_cluster::{TlsCluster, as_holder, serial_of};
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_authority_and_all_certificates_change_under_load_without_an_error() {
     let it = TlsCluster::of(3);
     let (pids, grpc) = (it.pids(), it.address(2, "grpc"));
@@ -31,6 +32,7 @@ fn the_authority_and_all_certificates_change_under_load_without_an_error() {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn revocation_ends_open_watches_and_refuses_new_connections_on_every_port() {
     let it = TlsCluster::of(1);
     it.ok("certs issue alice");
@@ -67,6 +69,7 @@ fn revocation_ends_open_watches_and_refuses_new_connections_on_every_port() {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn a_connection_ends_when_its_certificate_expires() {
     let it = TlsCluster::of(1);
     let grpc = it.address(1, "grpc");

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::kvctl_home::wait_until;
-use crate::tls_cluster::{PUT, TlsCluster};
+use crate::tls::tls_cluster::{PUT, TlsCluster};
 
 fn serves_plain_text(it: &TlsCluster) -> bool {
     let grpc = it.address(1, "grpc");
@@ -11,6 +11,7 @@ fn serves_plain_text(it: &TlsCluster) -> bool {
 }
 
 #[test]
+#[ignore = "needs Prometheus"]
 fn writes_continue_while_tls_is_turned_on_and_off() {
     let it = TlsCluster::with("-n 3 --transport tcp");
     it.ok("ops up --no-grafana");
@@ -35,6 +36,7 @@ fn writes_continue_while_tls_is_turned_on_and_off() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn an_interrupted_switch_can_be_finished() {
     let it = TlsCluster::with("-n 3 --transport tcp");
     let switch = it.spawn(it.kvctl("cluster tls require"));
@@ -47,6 +49,7 @@ fn an_interrupted_switch_can_be_finished() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn an_edit_that_skips_modes_does_not_cut_off_a_restarted_node() {
     let it = TlsCluster::with("-n 3 --transport tcp");
     let path = it.home.path().join("default/cluster.toml");

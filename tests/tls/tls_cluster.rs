@@ -1,8 +1,5 @@
 //! Cluster with TLS on every port, and third-party clients for it.
 
-// Each test binary uses only a part of this module.
-#![allow(dead_code)]
-
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::kvctl_home::wait_until;
-use crate::user_cluster::{DENIED, NO_USER, UserCluster, files_with};
+use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, files_with};
 
 fn records(it: &UserCluster, options: &str) -> Vec<Value> {
     let lines = it.ok(&format!("audit -n 1000 -o json {options}"));
@@ -19,6 +19,7 @@ fn summaries(records: &[Value]) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_audit_log_says_who_did_what_from_where_and_never_a_value() {
     let it = UserCluster::of(3);
     it.ok_as("alice", "put app/k Wertsache");

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use crate::kvctl_home::{Home, decode_output};
 use crate::terminal::Terminal;
-use crate::tls_cluster::{TlsCluster, words};
-use crate::user_cluster::{DENIED, NO_USER, UserCluster, password};
+use crate::tls::tls_cluster::{TlsCluster, words};
+use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 
 #[test]
 fn users_and_roles_are_managed_and_shown() {
@@ -83,6 +83,7 @@ fn the_largest_request_still_fits_with_its_caller() {
 }
 
 #[test]
+#[ignore = "needs tmux"]
 fn a_password_is_typed_unseen() {
     let home = Home::with(1);
     let type_line = |terminal: &Terminal, prompt: &str, text: &str| {
@@ -107,6 +108,7 @@ fn a_password_is_typed_unseen() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn names_may_use_any_script_but_no_control_characters() {
     let it = UserCluster::of(1);
     it.add_user("利用者");
@@ -125,6 +127,7 @@ fn names_may_use_any_script_but_no_control_characters() {
 }
 
 #[test]
+#[ignore = "needs etcdctl"]
 fn etcdctl_manages_users_unchanged() {
     let it = TlsCluster::with("-n 1");
     let endpoint = it.address(1, "grpc");

@@ -6,8 +6,10 @@ use tonic::Code;
 
 use crate::etcd_client::{assert_error, get, put, watch_stream};
 use crate::kvctl_home::wait_until;
-use crate::tls_cluster::{PUT, TlsCluster, as_holder};
-use crate::user_cluster::{DENIED, INVALID_TOKEN, NO_USER, UserCluster, files_with, password};
+use crate::tls::tls_cluster::{PUT, TlsCluster, as_holder};
+use crate::users::user_cluster::{
+    DENIED, INVALID_TOKEN, NO_USER, UserCluster, files_with, password,
+};
 
 const DENIED_BY_ETCD: &str = "etcdserver: permission denied";
 
@@ -16,6 +18,7 @@ fn transaction(request: Request) -> pb::TxnRequest {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn bug_1_a_certificate_names_its_own_user_on_every_port() {
     let it = UserCluster::new(TlsCluster::of(1));
     it.ok("certs issue backup");
@@ -112,6 +115,7 @@ fn bug_6_a_full_quota_does_not_remove_the_check() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn bug_9_a_token_survives_changes_of_other_users() {
     let it = UserCluster::of(1);
     let token = it.token("alice");
@@ -147,6 +151,7 @@ fn bugs_10_13_a_watch_tells_its_client_to_log_in_again() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn bug_11_rights_survive_a_kill_of_all_nodes_and_a_restore() {
     let it = UserCluster::of(3);
     it.ok("snapshot now");
@@ -173,6 +178,7 @@ fn bug_11_rights_survive_a_kill_of_all_nodes_and_a_restore() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn bugs_12_18_a_token_works_through_every_node_even_a_new_one() {
     let it = UserCluster::of(2);
     let token = it.token("alice");
@@ -190,6 +196,7 @@ fn bugs_12_18_a_token_works_through_every_node_even_a_new_one() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn bug_14_no_file_contains_a_password_or_a_token() {
     let it = UserCluster::of(1);
     it.edit_settings(&[

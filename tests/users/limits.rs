@@ -5,7 +5,7 @@ use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
 use tonic::Code;
 
 use crate::etcd_client::{get, put, until, watch_stream};
-use crate::user_cluster::UserCluster;
+use crate::users::user_cluster::UserCluster;
 
 #[test]
 fn a_user_at_its_limits_is_refused_and_others_are_not() {

@@ -8,8 +8,8 @@ use kvraft::schema::client_capnp;
 use kvraft_engine::kv::auth::Caller;
 
 use crate::kvctl_home::wait_until;
-use crate::tls_cluster::TlsCluster;
-use crate::user_cluster::{DENIED, NO_USER, UserCluster, password};
+use crate::tls::tls_cluster::TlsCluster;
+use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 
 #[test]
 fn a_watch_delivers_nothing_after_its_role_is_revoked() {
@@ -41,6 +41,7 @@ fn enabling_authentication_ends_anonymous_watches_and_observers() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_restart_without_a_leader_does_not_bring_old_rights_back() {
     let it = UserCluster::of(3);
     it.ok_as("root", "auth disable");
@@ -70,6 +71,7 @@ fn a_restart_without_a_leader_does_not_bring_old_rights_back() {
 
 /// The requests reach the node before the entries that it has missed.
 #[test]
+#[ignore = "needs curl"]
 fn a_node_that_lags_neither_leaks_nor_refuses_wrongly() {
     let it = UserCluster::of(3);
     it.ok_as("root", "auth disable");

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::kvctl_home::wait_until;
-use crate::user_cluster::{INVALID_TOKEN, UserCluster, files_with};
+use crate::users::user_cluster::{INVALID_TOKEN, UserCluster, files_with};
 
 const NO_KEY: &str = "# jwt_key = \"/path/to/key.pem\"";
 
@@ -17,6 +17,7 @@ fn issue_jwts(it: &UserCluster) {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_token_is_worthless_in_another_cluster_even_with_the_same_key() {
     let both = [UserCluster::of(1), UserCluster::of(1)];
     let [own, other] = &both;
@@ -36,6 +37,7 @@ fn a_token_is_worthless_in_another_cluster_even_with_the_same_key() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn openssl_verifies_a_jwt_and_an_unusable_key_is_named() {
     let it = UserCluster::of(1);
     issue_jwts(&it);
@@ -67,6 +69,7 @@ fn openssl_verifies_a_jwt_and_an_unusable_key_is_named() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn an_unused_token_expires_while_a_used_one_and_an_open_watch_last() {
     let it = UserCluster::with_settings(1, &[("ttl_seconds = 300", "ttl_seconds = 4")]);
     let watch = it.watch_as_alice();

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::etcd_client::{self, Client};
 use crate::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
-use crate::tls_cluster::{Background, TlsCluster, words};
+use crate::tls::tls_cluster::{Background, TlsCluster, words};
 
 pub const DENIED: &str = "permission denied";
 pub const NO_USER: &str = "user name is empty";

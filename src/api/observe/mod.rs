@@ -19,6 +19,7 @@
 //! Values that are already kept elsewhere, such as a replica's status, are not updated on every
 //! change. They are copied into gauges before each scrape: see [`ProbeSource::refresh`].
 
+pub mod build_info;
 mod histogram_alias;
 mod http;
 pub mod log;
@@ -41,9 +42,3 @@ pub use tls_metrics::TlsMetrics;
 
 /// Version of this build, from the package.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-
-/// Commit of this build, or "unknown" if the build did not set KVRAFT_COMMIT (`make` sets it).
-pub const COMMIT: &str = match option_env!("KVRAFT_COMMIT") {
-    Some(commit) => commit,
-    None => "unknown",
-};

@@ -17,7 +17,7 @@ use prometheus::{
 
 use super::histogram_alias::RenamedHistogram;
 use super::process::ProcessStats;
-use super::{COMMIT, StaticCounters, StaticHistograms, VERSION};
+use super::{StaticCounters, StaticHistograms, VERSION, build_info};
 
 const LOG_TARGET: &str = "kvraft::observe::registry";
 
@@ -92,7 +92,7 @@ impl Registry {
                 "Always 1; the labels identify the program and its build.",
                 &["program", "version", "commit"],
             )?
-            .with_label_values(&[program, VERSION, COMMIT])
+            .with_label_values(&[program, VERSION, build_info::commit()])
             .set(1);
         Ok(registry)
     }

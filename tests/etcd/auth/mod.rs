@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use super::etcd_client::{self, Client, addresses, connect};
-use super::kvctl_home::Home;
 use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
+use crate::etcd_client::{self, Client, addresses, connect};
+use crate::kvctl_home::Home;
 
 /// Each line is one or more callers, a colon, and a request that each of them sends.
 const SCRIPT: &str = include_str!("script.txt");
@@ -81,6 +81,7 @@ async fn play(nodes: &[Client], shift: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn every_node_decides_on_users_and_rights_as_etcd_does() {
     let Differences { difference: known } =
         toml::from_str(include_str!("differences.toml")).unwrap();

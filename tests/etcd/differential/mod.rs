@@ -8,20 +8,22 @@ mod answer;
 mod generate;
 mod request;
 
-use super::etcd_client::{self, Client, addresses, connect};
-use super::kvctl_home::Home;
 use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
+use crate::etcd_client::{self, Client, addresses, connect};
+use crate::kvctl_home::Home;
 use generate::Generator;
 
 /// Number of requests of each sequence. `KVRAFT_DIFFERENTIAL` sets another.
 const REQUESTS: usize = 5_000;
 
 #[test]
+#[ignore = "needs etcd"]
 fn one_node_answers_as_etcd_does() {
     compare(1, 1);
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn each_of_three_nodes_answers_as_etcd_does() {
     compare(3, 2);
 }

@@ -19,8 +19,8 @@ use kvraft::consensus::{
 use kvraft::types::{Instant, LogIndex, NodeId, RequestId, Term};
 
 use super::script::Script;
-use crate::disk::{Disk, Snapshot};
-use crate::log::Log;
+use crate::raft::log::Log;
+use crate::spec::disk::{Disk, Snapshot};
 
 pub fn run(data: &[u8]) {
     run_script(data);

@@ -6,7 +6,7 @@ use kvraft::consensus::{Configuration, Payload};
 use kvraft::types::{LogIndex, NodeId};
 
 use super::Group;
-use crate::log::Log;
+use crate::raft::log::Log;
 
 impl Group {
     /// Checks that two logs with an entry of the same index and term are identical up to it

@@ -11,7 +11,7 @@
 use kvraft::consensus::Role;
 
 use super::Property;
-use crate::node::NodeFacts;
+use crate::spec::node::NodeFacts;
 
 pub const PROPERTY: Property = Property::of_steps("Leader Append-Only", "§5.3", check);
 

@@ -12,7 +12,7 @@
 //! Safety](super::state_machine_safety) checks those.
 
 use super::{Property, State};
-use crate::log::Log;
+use crate::raft::log::Log;
 
 pub const PROPERTY: Property = Property::of_states("Log Matching", "§5.3", check);
 

@@ -14,8 +14,8 @@ mod log_matching;
 mod no_stale_read;
 mod state_machine_safety;
 
-use crate::history::History;
-use crate::node::NodeFacts;
+use crate::spec::history::History;
+use crate::spec::node::NodeFacts;
 
 /// All nodes at one time, and the history.
 pub struct State<'a> {

@@ -1,6 +1,7 @@
 //! Calls on behalf of a user: the client logs in first, and again when its token is refused.
 
 use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 
 use super::{Attempts, ClientError, Denied, EndpointChoice, Message, Reply};
 use crate::client::Client;
@@ -16,7 +17,18 @@ impl Client {
         *self.inner.login.borrow_mut() = login;
     }
 
-    pub(in crate::client) async fn execute(
+    /// The box makes this crate compile the call. A plain `async fn` is compiled again in each
+    /// crate that awaits it, and the quick build does not optimise those crates.
+    pub(in crate::client) fn execute<'a>(
+        &'a self,
+        request: &'a Request,
+        choice: EndpointChoice,
+        attempts: &'a mut Attempts,
+    ) -> LocalBoxFuture<'a, Result<Reply, ClientError>> {
+        Box::pin(self.execute_as_user(request, choice, attempts))
+    }
+
+    async fn execute_as_user(
         &self,
         request: &Request,
         choice: EndpointChoice,

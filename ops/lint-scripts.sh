@@ -1,0 +1,34 @@
+#!/usr/bin/env bash
+# Part of make lint: ruff, mypy, ShellCheck and ESLint, on all files that ops/lint/exempt.txt does
+# not list. That list holds the files of the release 808c060, and never grows.
+# shellcheck source=ops/common.sh
+. "$(dirname "$0")/common.sh"
+
+have shellcheck || apt_install shellcheck
+pip_install "$target/lint/python" ops/lint/requirements.txt
+npm_install "$target/lint/node" ops/lint
+PATH="$target/lint/python/bin:$target/lint/node/node_modules/.bin:$PATH"
+
+python=() typed=() shell=() javascript=()
+while IFS= read -r file; do
+    first_line=
+    [[ ${file##*/} = *.* ]] || read -r first_line <"$file" || true
+    case $file:$first_line in
+    *.py: | *:#!*python*)
+        python+=("$file")
+        [[ $file = tests/* ]] || typed+=("$file")
+        ;;
+    *.sh: | *:#!*sh) shell+=("$file") ;;
+    *.js: | *.[cm]js:) javascript+=("$file") ;;
+    esac
+done < <(
+    find . \( -name .git -o -name target -o -name node_modules -o -name corpus \
+        -o -samefile "$target" \) -prune -o -type f -printf '%P\n' | grep -vxFf ops/lint/exempt.txt
+)
+
+ruff check --no-cache --config ops/lint/ruff.toml "${python[@]}"
+ruff format --no-cache --config ops/lint/ruff.toml --check "${python[@]}"
+mypy --strict --scripts-are-modules --cache-dir "$target/lint/mypy" "${typed[@]}"
+shellcheck --external-sources "${shell[@]}"
+NODE_PATH=$target/lint/node/node_modules \
+    eslint --config ops/lint/eslint.config.cjs --max-warnings 0 "${javascript[@]}"

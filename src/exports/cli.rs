@@ -1,0 +1,1 @@
+pub use kvraft_cli::{Arguments, Command, Global, GlobalArguments, main};

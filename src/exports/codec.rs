@@ -1,0 +1,3 @@
+pub use kvraft_engine::codec::{
+    CodecError, decode_configuration, decode_payload, encode_configuration, encode_payload,
+};

@@ -1,0 +1,58 @@
+pub use kvraft_api::control::{
+    Action, AlertWindows as Windows, AlertWindows, ClusterStatus, ControlError,
+    ControlRefusal as Refusal, ControlRefusal, Event, FiringAlert, HealResult as Receipt,
+    HealResult, Health, HeldNode, IN_FLIGHT_FILE, InjectionResult as Injected, InjectionResult,
+    LeaderTransfer as Handover, LeaderTransfer, LinkTraffic, MAX_CHANGES, MAX_CHUNK, MAX_GRACE,
+    MemberAddress, MembershipIntent as Standing, MembershipIntent, MonitoringRequest as OpsOrder,
+    MonitoringRequest, MonitoringStatus as OpsStatus, MonitoringStatus, NOT_ALLOWED, NodeClient,
+    NodeState, NodeStatus, PeerStatus, Retired, Role, ServedRequests as Served, ServedRequests,
+    SidecarState as SideCarState, SidecarState, SidecarStatus as SideCarStatus, SidecarStatus,
+    SnapshotClient, SnapshotDescription as SnapshotFacts, SnapshotDescription,
+    SnapshotResult as Taken, SnapshotResult, State, Stopped, SupervisorClient, Throughput,
+    VerdictReport as Judged, VerdictReport, admin_timeout as order_timeout, admin_timeout,
+    read_changes, saved_messages_file, unix_millis, write_outcome,
+};
+
+pub mod payload {
+    pub use kvraft_api::control::payload::InvalidPayload;
+
+    pub mod active_faults {
+        pub use kvraft_api::control::payload::active_faults::{read, write};
+    }
+
+    pub mod event_fault {
+        pub use kvraft_api::control::payload::event_fault::{read, write};
+    }
+
+    pub mod fault_table {
+        pub use kvraft_api::control::payload::fault_table::{read, write};
+    }
+
+    pub mod healed {
+        pub use kvraft_api::control::payload::healed::{read, write};
+    }
+
+    pub mod injected_fault {
+        pub use kvraft_api::control::payload::injected_fault::{read, write};
+    }
+
+    pub mod injection {
+        pub use kvraft_api::control::payload::injection::{read, write};
+    }
+
+    pub mod monitoring_request {
+        pub use kvraft_api::control::payload::monitoring_request::{read, write};
+    }
+
+    pub mod monitoring_status {
+        pub use kvraft_api::control::payload::monitoring_status::{read, write};
+    }
+
+    pub mod throughput {
+        pub use kvraft_api::control::payload::throughput::{read, write};
+    }
+
+    pub mod verdict {
+        pub use kvraft_api::control::payload::verdict::{read, write};
+    }
+}

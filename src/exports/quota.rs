@@ -1,0 +1,1 @@
+pub use kvraft_engine::quota::{DEFAULT_BYTES, Quota};

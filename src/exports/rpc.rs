@@ -1,0 +1,42 @@
+pub use self::client_messages as client;
+pub use self::peer_messages as peer;
+pub use kvraft_api::rpc::{
+    Connection, ConnectionDriver as Served, ConnectionDriver, Limits, Listener,
+    LogThrottle as Seldom, LogThrottle, Server, ServerCounters, ServerOptions, Socket, Stream,
+    TransportError, connect, dial, listen, listen_within, resolve, serve,
+};
+
+pub mod client_messages {
+    pub use kvraft_api::rpc::client_messages::{
+        DEFAULT_TIMEOUT, Hello, MAX_REQUEST_BYTES, MAX_TIMEOUT, ReceivedRequest as Asked,
+        ReceivedRequest, read_request, read_response, request_size, response_size, timeout_of,
+        write_request, write_response,
+    };
+}
+
+pub mod peer_messages {
+    use crate::consensus::raft::{Message, Raft};
+    use crate::types::{ClusterId, NodeId};
+    use kvraft_api::rpc::peer_messages as generic;
+    pub use kvraft_api::rpc::peer_messages::{MAX_ENTRIES, MAX_MESSAGES, MAX_NUMBER, WireFormat};
+    use kvraft_engine::codec::CodecError;
+    use kvraft_engine::replica::PeerMessage;
+    use kvraft_schema::peer_capnp::batch;
+    pub type Batch = generic::Batch<Raft>;
+
+    pub fn size(message: &PeerMessage<Message>) -> usize {
+        generic::size::<Raft>(message)
+    }
+
+    pub fn write_batch<'m>(
+        route: (ClusterId, NodeId, NodeId),
+        messages: impl ExactSizeIterator<Item = &'m PeerMessage<Message>>,
+        batch: batch::Builder<'_>,
+    ) {
+        generic::write_batch::<Raft>(route, messages, batch);
+    }
+
+    pub fn read_batch(batch: batch::Reader<'_>) -> Result<Batch, CodecError> {
+        generic::read_batch(batch)
+    }
+}

@@ -1,0 +1,4 @@
+pub use kvraft_consensus::types::{
+    ClusterId, Instant, LeaseId, LogIndex, NodeId, Random, RequestId as Ticket, RequestId,
+    Revision, Term, TraceContext, WriteId as Seq, WriteId,
+};

@@ -1,0 +1,9 @@
+//! Drives real clusters through the library.
+
+mod byzantine;
+mod durability;
+mod interrupted_test;
+mod library;
+mod lifecycle;
+mod membership;
+mod supervisor;

@@ -1,0 +1,13 @@
+//! The live console: its display, its actions, and access to it.
+
+mod accessibility;
+mod browser;
+mod http;
+mod page;
+
+mod api;
+mod auth;
+mod open_browser;
+mod performance;
+mod pictures;
+mod slow_motion;

@@ -1,0 +1,11 @@
+//! Tests that start no process and never wait. They share one binary, because each binary compiles
+//! and links much of the same code again.
+
+mod fuzz;
+mod layering;
+mod paper;
+mod raft;
+mod replica;
+mod scenario_sim;
+mod sim;
+mod spec;

@@ -1,0 +1,7 @@
+//! Calls etcd's API on real clusters.
+
+mod kv;
+mod lease;
+mod many_watchers;
+mod reads;
+mod watch;

@@ -1,0 +1,9 @@
+//! Membership, maintenance and the rest of etcd's API on running clusters, including etcd's error
+//! messages.
+
+mod client;
+mod etcdctl;
+mod maintenance;
+mod members;
+mod peer_urls;
+mod snapshot;

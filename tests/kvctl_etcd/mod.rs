@@ -1,0 +1,19 @@
+//! kvctl's commands for ranges, history and transactions, and those that use etcd's API, with its
+//! client.
+//!
+//! The tests of etcd's API run against kvraft nodes and against a real etcd, which implements all
+//! of it and knows nothing of kvraft. `make test-system` fetches one.
+
+mod client;
+mod commands;
+mod native;
+mod process;
+mod proxy;
+mod server;
+mod watching;
+
+/// Runs a future on a single thread, as kvctl and the nodes do, with what the client needs.
+fn block_on<T>(future: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, future)
+}

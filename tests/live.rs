@@ -1,0 +1,27 @@
+//! Tests of the programs as real processes. They share one binary, because each binary compiles
+//! and links much of the same code again.
+//!
+//! A test that needs another program, such as etcd or a browser, is marked `#[ignore = "needs …"]`.
+//! `make test-system` provides those programs and runs those tests.
+
+// Helpers.
+mod etcd_client;
+mod kvctl_home;
+mod prometheus_api;
+mod terminal;
+mod test_directory;
+
+mod alerts;
+mod chaos;
+mod cluster;
+mod commands;
+mod console;
+mod etcd;
+mod etcd_api;
+mod etcd_gateway;
+mod etcd_members;
+mod kvctl_etcd;
+mod node;
+mod released;
+mod tls;
+mod users;

@@ -1,0 +1,64 @@
+//! A temporary directory that takes its processes with it, even if the test is killed.
+//!
+//! A signal ends a test without running `Drop`, and supervisors, nodes and tmux servers outlive the
+//! program that started them. So each directory has a guard process, which waits for the end of a
+//! pipe that only the test holds open.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+
+/// Kills each process that has the directory in its arguments or environment, and removes it. The
+/// path travels through pipes, because the guard and `grep` would otherwise find themselves. The
+/// search repeats, because a supervisor may start a node in its last moment.
+const GUARD: &str = r#"
+IFS= read -r directory || exit
+read -r nothing
+for attempt in 1 2 3 4 5 6 7 8 9 10; do
+    found=$(printf '%s\n' "$directory" | grep -lsF -f - /proc/[0-9]*/cmdline /proc/[0-9]*/environ)
+    [ -n "$found" ] || break
+    kill -KILL $(echo "$found" | cut -d/ -f3)
+done
+rm -rf "$directory"
+"#;
+
+pub struct TestDirectory {
+    directory: TempDir,
+    guard: Child,
+}
+
+impl TestDirectory {
+    pub fn new() -> TestDirectory {
+        TempDir::new().unwrap().into()
+    }
+
+    pub fn path(&self) -> &Path {
+        self.directory.path()
+    }
+}
+
+impl From<TempDir> for TestDirectory {
+    fn from(directory: TempDir) -> TestDirectory {
+        let guard = Command::new("sh")
+            .args(["-c", GUARD])
+            // Ctrl-C goes to the test's process group.
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        writeln!(guard.stdin.as_ref().unwrap(), "{}", directory.path().display()).unwrap();
+        TestDirectory { directory, guard }
+    }
+}
+
+impl Drop for TestDirectory {
+    fn drop(&mut self) {
+        // This closes the pipe.
+        let _ = self.guard.wait();
+    }
+}
