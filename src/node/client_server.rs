@@ -103,14 +103,14 @@ impl ClientServer {
         drop(params);
         let kind = RequestKind::of(&request);
         let served = async {
-            let access = match token.is_empty() && !self.access.has_outdated_rights() {
+            let access = match token.is_empty() && self.access.may_serve() {
                 true => self.access.without_token(),
                 false => {
-                    // The request may have to wait for the rights, or for an unknown token.
+                    // The request may have to wait for the replica, or for an unknown token.
                     let size = client_messages::request_size(&request) + token.len();
                     let reserved = self.services.in_flight.reserve(&self.share, size);
                     let _reserved = reserved.map_err(AccessError::Replica)?;
-                    self.access.update_rights(timeout).await?;
+                    self.access.wait_to_serve(timeout).await?;
                     self.access.identify(&token, timeout).await?
                 }
             };

@@ -73,7 +73,6 @@ pub mod recorder;
 mod remote_control;
 #[cfg(feature = "otel")]
 pub mod request_tracing;
-mod rights_index;
 mod rotating_file;
 mod run;
 pub mod sandbox;

@@ -36,7 +36,7 @@ impl RemoteControl {
     async fn require_root(&self, name: &str, target: Option<&str>) -> Result<(), capnp::Error> {
         let action = Action::Admin(name, target);
         self.access.admit(action).map_err(denied)?;
-        self.access.connection.update_rights(ACCESS_TIMEOUT).await.map_err(denied)?;
+        self.access.connection.wait_to_serve(ACCESS_TIMEOUT).await.map_err(denied)?;
         self.access.require(Requirement::Root, action, ACCESS_TIMEOUT).await.map_err(denied)
     }
 }

@@ -30,7 +30,7 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
-use super::{DirectoryLock, LogFile, NodeError, core_choice, rights_index, sandbox};
+use super::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
 use kvraft_api::access::AccessControl;
 use kvraft_api::control::unix_millis;
 use kvraft_api::grpc::CallMetrics;
@@ -45,7 +45,7 @@ use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_engine::config::{LogFormat, NodeConfig};
 use kvraft_engine::kv::Announcement;
-use kvraft_engine::replica::{Options, Replica};
+use kvraft_engine::replica::{Options, Replica, start_barrier};
 use kvraft_engine::storage::{FileDisk, LogOptions};
 
 const LOG_TARGET: &str = "kvraft::node::run";
@@ -195,8 +195,6 @@ pub(super) async fn run_node<C: WireFormat>(
         tracing::info!(target: LOG_TARGET, "the state machine is held at version {version}");
         node.view.replica.borrow_mut().hold_version(version);
     }
-    let saved = node.access.rights_index.get();
-    let _rights = spawn(rights_index::save_changes(node.view.clone(), node.hub.clone(), saved));
     deliver_saved_messages(&node.config, &node.inbox);
     let services = host.map(|host| (host.start)(node.handle()));
     let (_servers, http) = serve(&node, services.as_ref()).await?;
@@ -250,7 +248,7 @@ fn open<C: WireFormat>(
         .for_each(Credentials::name_peers_by_host);
     let audit = Rc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
-    let access = Rc::new(access.map_err(|error| unusable_file(&config, "issue tokens at", error))?);
+    let mut access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;
     let metrics_token = MetricsToken::read(&config.clients)
         .map_err(|error| unusable_file(&config, "serve metrics at", error))?;
     let clock = Clock::start();
@@ -269,7 +267,6 @@ fn open<C: WireFormat>(
     let consensus = options.consensus.clone();
     let (mut replica, report) = Replica::<C, _>::open(clock.now(), options, disk)
         .map_err(|source| NodeError::Log { directory, source })?;
-    access.rights_index.set(rights_index::read(&config.directory, report.last_index));
     if let Some(keys) = &keys {
         keys.check(&config, &replica.status().consensus.configuration)?;
     }
@@ -317,7 +314,8 @@ fn open<C: WireFormat>(
     let faults = Faults::new(table, peers.clone(), clock.clone(), injector, inbox.clone());
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
-    let signing = replica.clone();
+    let (signing, serving) = (replica.clone(), replica.clone());
+    access.may_serve = Box::new(move || start_barrier::is_passed(&serving.borrow()));
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
@@ -328,7 +326,7 @@ fn open<C: WireFormat>(
         config,
         client_url,
         security,
-        access,
+        access: Rc::new(access),
         audit,
         metrics_token,
         in_flight: Rc::new(InFlightRequests::new(inbox.clone(), InFlightLimits::default())),

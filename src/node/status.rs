@@ -15,7 +15,7 @@ use kvraft_consensus::types::Instant;
 use kvraft_consensus::{FaultModel, GroupCommit};
 use kvraft_engine::config::NodeConfig;
 use kvraft_engine::kv::{Answer, Query};
-use kvraft_engine::replica::{Replica, ReplicaStatus};
+use kvraft_engine::replica::{Replica, ReplicaStatus, start_barrier};
 use kvraft_engine::storage::Disk;
 
 /// Maximum number of committed entries that a ready node may lack.
@@ -101,7 +101,11 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
             FaultModel::Crash => check_readiness,
             FaultModel::Byzantine => check_readiness_among_peers,
         };
-        check(status, commit, self.clock.now(), heartbeat)
+        check(status, commit, self.clock.now(), heartbeat)?;
+        match start_barrier::is_passed(&self.replica.borrow()) {
+            true => Ok(()),
+            false => Err("this node is catching up".to_owned()),
+        }
     }
 
     /// Answers a valid query from the local state. Returns `None` if there is no state, and

@@ -66,6 +66,8 @@ pub struct Node<C: SimulatedCore> {
     /// Time at which another node began to lead a newer term, if this one still believes that it
     /// leads.
     pub superseded: Option<Instant>,
+    /// Last entry that was committed when the node started.
+    pub(crate) committed_at_start: LogIndex,
     random: Random,
 }
 
@@ -91,6 +93,7 @@ impl<C: SimulatedCore> Node<C> {
             asked: BTreeSet::new(),
             leads: false,
             superseded: None,
+            committed_at_start: LogIndex(0),
             random,
             born: false,
             damaged: false,

@@ -5,13 +5,15 @@ use std::time::Duration;
 use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::format;
-use super::properties::{PropertyResult, PropertyViolation};
+use super::properties::{PropertyResult, PropertyViolation, freshness};
 use super::schedule::CrashLoss;
 use super::script::ScriptEvent;
 use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
 use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{NodeId, RequestId};
-use kvraft_engine::replica::{Event, Fatal, Observation, Output, PeerMessage, Request};
+use kvraft_engine::replica::{
+    Event, Fatal, Observation, Output, PeerMessage, Request, start_barrier,
+};
 use kvraft_engine::storage::{DiskErrorKind, LogError};
 
 /// Event processing of the nodes.
@@ -24,6 +26,7 @@ impl<C: SimulatedCore> Simulation<C> {
             return Ok(());
         }
         let id = node.id;
+        node.committed_at_start = self.properties.committed();
         let opened = node.open_with(now, setting, self.script.as_ref());
         if let Some(replica) = &mut node.replica {
             replica.set_signer(C::signer(&self.schedule, id));
@@ -158,6 +161,9 @@ impl<C: SimulatedCore> Simulation<C> {
         replica.handle(local, event);
         let outputs = replica.finish_turn(local);
         let observations = replica.take_observations();
+        if self.properties.strict && start_barrier::is_passed(replica) {
+            freshness::check(id, replica.machine().applied_index(), node.committed_at_start)?;
+        }
         let repair_done = node.repairing && !replica.is_repairing() && outputs.is_ok();
         self.mix(id.0);
         if repair_done {

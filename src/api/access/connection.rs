@@ -166,23 +166,21 @@ impl ConnectionAccess {
         self.replica.catch_up(timeout).await.map_err(AccessError::Replica)
     }
 
-    /// True if the local state lacks a change of rights that this node applied before it restarted.
-    pub fn has_outdated_rights(&self) -> bool {
-        let Some(needed) = self.control.rights_index.get() else { return false };
-        let is_current = self.inspect(|it| it.applied_index() >= needed).unwrap_or(false);
-        if is_current {
-            self.control.rights_index.set(None);
-        }
-        !is_current
+    /// True once the replica has caught up after its start.
+    pub fn may_serve(&self) -> bool {
+        (self.control.may_serve)()
     }
 
-    /// Catches up with the leader if the rights are [outdated](Self::has_outdated_rights).
-    pub async fn update_rights(&self, timeout: Duration) -> Result<(), AccessError> {
-        if self.has_outdated_rights() {
-            self.catch_up(timeout).await?;
-            self.control.rights_index.set(None);
+    /// Waits until the node [may serve](Self::may_serve).
+    pub async fn wait_to_serve(&self, timeout: Duration) -> Result<(), AccessError> {
+        if self.may_serve() {
+            return Ok(());
         }
-        Ok(())
+        let mut result = self.replica.catch_up(timeout).await;
+        if let Err(Response::Refused { message, .. }) = &mut result {
+            message.push_str("; this node has not caught up since its start");
+        }
+        result.map_err(AccessError::Replica)
     }
 
     /// Calls `look` with the current state. Fails while the node repairs its log.

@@ -16,8 +16,8 @@
 //! - A read is checked against the state that answers it.
 //! - A node may lag behind a login or a grant. So it catches up with the leader before it refuses
 //!   an unknown token or any other request.
-//! - A restart takes the state back to the last snapshot. If rights have changed since then, the
-//!   node catches up with the leader before it serves anything but its status and members.
+//! - A node serves only its status and members until it has caught up after its start: see
+//!   [`start_barrier`](kvraft_engine::replica::start_barrier).
 //!
 //! While authentication is disabled, a request without a token costs one look at the state.
 
@@ -44,7 +44,7 @@ pub use connection::{ConnectionAccess, Remote};
 pub use limits::{LimitExceeded, Meter, WatchPermit};
 
 use crate::tls::TlsError;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId};
+use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::{AuditLevel, NodeConfig, TokenSettings};
 use kvraft_engine::kv::StateMachine;
 use kvraft_engine::kv::auth::AuthError;
@@ -130,9 +130,8 @@ pub struct AccessControl {
     audit_level: AuditLevel,
     audit: Option<Rc<dyn AuditSink>>,
     pub counters: AccessCounters,
-    /// Index that the state must reach to contain the rights that this node knew before it
-    /// restarted. `None` once it has.
-    pub rights_index: Cell<Option<LogIndex>>,
+    /// Returns false until the replica has caught up after its start.
+    pub may_serve: Box<dyn Fn() -> bool>,
 }
 
 impl AccessControl {
@@ -162,7 +161,7 @@ impl Default for AccessControl {
             audit_level: AuditLevel::Off,
             audit: None,
             counters: AccessCounters::default(),
-            rights_index: Cell::new(None),
+            may_serve: Box::new(|| true),
         }
     }
 }

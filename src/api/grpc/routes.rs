@@ -118,7 +118,7 @@ impl Routes {
         }
         // An operator needs these two most when there is no leader.
         if !matches!(method, "Status" | "MemberList") {
-            self.access.update_rights(call.timeout()).await?;
+            self.access.wait_to_serve(call.timeout()).await?;
         }
         let access = match call.token() {
             [] => self.access.without_token(),

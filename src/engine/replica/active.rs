@@ -17,6 +17,7 @@ use super::relay::Relays;
 use super::repair_responder::{ReadRecipient, SnapshotReads};
 use super::snapshot_install::SnapshotInstall;
 use super::snapshots::Snapshots;
+use super::start_barrier::StartBarrier;
 use super::status::{CorePosition, Counters, TracedRequest};
 use super::upgrade::Upgrade;
 use super::{
@@ -42,6 +43,7 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
     pub(super) log_reserve: u64,
     pub(super) keep_log_bytes: u64,
     pub(super) stopping: bool,
+    pub(super) barrier: StartBarrier,
     pub(super) pending: PendingRequests,
     /// Request IDs that each node has recently relayed here.
     pub(super) relay_filters: BTreeMap<NodeId, RelayFilter>,
@@ -130,6 +132,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             log_reserve: options.log_reserve,
             keep_log_bytes: options.keep_log_bytes,
             stopping: false,
+            barrier: StartBarrier::Unknown,
             pending: PendingRequests::starting_from(seed),
             relay_filters: BTreeMap::new(),
             first_led: None,
@@ -201,6 +204,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.maintain_leases(now);
         self.probe_for_restarts();
         self.handle_leader_change(now);
+        self.request_barrier(now);
         self.maintain_upgrade(now);
         self.compact_history(now);
         self.maintain_quota_alarm(now);

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::byzantine::{is_byzantine, unsigned};
 use super::repair_responder::ReadRecipient;
+use super::start_barrier::StartBarrier;
 use super::{ActiveReplica, Observation, Output, pending};
 use crate::kv::auth::EntryResult;
 use crate::kv::{self, version::CLUSTER_INFO_VERSION};
@@ -133,6 +134,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.pending.advance(ticket, pending::Stage::Proposed { index, term });
             }
             Effect::ServeRead { ticket, at } => self.read_confirmed(now, ticket, at),
+            Effect::Refuse { ticket, .. } if self.barrier == StartBarrier::Requested(ticket) => {
+                self.barrier = StartBarrier::Unknown;
+            }
             Effect::Refuse { ticket, why } if self.admin.knows(ticket) => {
                 self.admin_refused(now, ticket, why);
             }

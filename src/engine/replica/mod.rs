@@ -53,6 +53,7 @@ mod serve;
 pub mod snapshot_fetch;
 pub mod snapshot_install;
 pub mod snapshots;
+pub mod start_barrier;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ pub enum Consistency {
     /// The read sees every write that was acknowledged before the read began.
     Linearizable,
     /// The read sees this replica's current state. It may be old, but it is always a state that the
-    /// cluster has had.
+    /// cluster has had since the replica started.
     Stale,
 }
 

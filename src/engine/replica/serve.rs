@@ -44,7 +44,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 return;
             }
         };
-        if let Request::Read { query, consistency: Consistency::Stale } = &request {
+        if let Request::Read { query, consistency: Consistency::Stale } = &request
+            && self.has_passed_barrier()
+        {
             let response = self.query(query);
             self.answer(origin, response);
             return;
@@ -279,6 +281,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 
     /// Allows a read to be answered once `at` is applied.
     pub(super) fn read_confirmed(&mut self, now: Instant, ticket: RequestId, at: LogIndex) {
+        self.barrier.confirm(at);
         if self.expiry_confirmed(ticket, at) {
             return;
         }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::HostError;
 use super::description::Founder;
-use crate::{faults, rights_index, saved_faults};
+use crate::{faults, saved_faults};
 use kvraft_api::control::unix_millis;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::{Address, HostPort, replace_file};
@@ -147,12 +147,10 @@ impl DataDirectory {
         self.write(&HostRecord::Empty { disk }).map(|()| disk)
     }
 
-    /// Renames the log if it contains anything, and returns its new path. Removes injected faults
-    /// and the index of rights, because they belong to the log's owner.
+    /// Renames the log if it contains anything, and returns its new path. Removes injected faults,
+    /// because they belong to the log's owner.
     pub(super) fn set_log_aside(&self) -> Result<Option<PathBuf>, HostError> {
-        for name in
-            [faults::FAULTS_FILE, saved_faults::LEDGER_FILE, rights_index::RIGHTS_INDEX_FILE]
-        {
+        for name in [faults::FAULTS_FILE, saved_faults::LEDGER_FILE] {
             let _ = fs::remove_file(self.0.join(name));
         }
         if !fs::read_dir(self.log()).is_ok_and(|mut entries| entries.next().is_some()) {

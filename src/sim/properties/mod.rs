@@ -24,6 +24,7 @@ pub mod access_control;
 pub mod durability;
 pub mod exactly_once;
 pub mod expectation;
+pub mod freshness;
 pub mod linearizability;
 pub mod log_matching;
 pub mod log_model;
