@@ -23,7 +23,7 @@ pub struct Config {
     pub lease: Option<Lease>,
     /// Maximum bytes of entries in a message, unless a single entry is larger.
     pub max_message_bytes: usize,
-    /// Maximum number of messages with entries in flight to a follower. The limit is low on
+    /// Maximum number of small messages with entries in flight to a follower. The limit is low on
     /// purpose: new commands then collect for the next message, so under load messages become
     /// larger instead of more numerous (with 2 instead of 64, five nodes on two cores handle two
     /// thirds more writes per second). Must be at least 2; otherwise a follower's disk would wait

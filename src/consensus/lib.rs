@@ -61,16 +61,18 @@ pub mod raft;
 mod role;
 mod signed_command;
 mod signer;
+mod to_bytes;
 pub mod types;
 
 pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
 pub use fault_model::FaultModel;
 pub use lie::Lie;
-pub use message_summary::MessageSummary;
+pub use message_summary::{EntrySpan, MessageSummary};
 pub use role::Role;
 pub use signed_command::SignedCommand;
 pub use signer::{CommandCheck, Signer};
+pub use to_bytes::ToBytes;
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
 pub type TermAndVote = raft::HardState;
@@ -115,6 +117,15 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
             _ => MessageSummary::Bulk,
         }
     }
+
+    /// Returns the entries of a message whose first entries a transport may omit, if the receiver
+    /// gets them from an earlier message. By default, there is no such message.
+    fn entry_span(_: &Self::Message) -> Option<EntrySpan> {
+        None
+    }
+
+    /// Removes the entries before `first`, which is within the message's [span](Self::entry_span).
+    fn skip_entries(_: &mut Self::Message, _first: LogIndex) {}
 
     /// Returns the term and the vote in a hard state, as [`Status`] shows them after a restart. By
     /// default, there are none.
@@ -165,14 +176,6 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
     /// Panics if the core's state, or the step from `before` to it, violates an invariant of the
     /// algorithm. The node then stops, because it cannot continue safely.
     fn assert_invariants(&self, before: &Checkpoint);
-}
-
-/// Value with a stable binary encoding, for the log on disk.
-pub trait ToBytes: Sized {
-    /// Encodes the value.
-    fn to_bytes(&self) -> Vec<u8>;
-    /// Decodes a value; returns `None` if `bytes` are invalid.
-    fn from_bytes(bytes: &[u8]) -> Option<Self>;
 }
 
 /// Event for a core.

@@ -1,5 +1,12 @@
 //! Summary of a core's message, for the layers that carry it.
 
+use std::ops::Range;
+
+use crate::types::{LogIndex, Term};
+
+/// Term of a message's sender, and the indexes of the entries in the message.
+pub type EntrySpan = (Term, Range<LogIndex>);
+
 /// Properties of a message that matter to queues and metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -17,3 +17,4 @@ pub mod record;
 pub mod replica;
 pub mod retention;
 pub mod storage;
+pub mod transport;

@@ -35,6 +35,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// may have a new address, and only a new connection looks it up.
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The same for a connection that can fill its link, and then needs long to recover from losses.
+const BULK_ACK_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Connector for one peer.
 #[derive(Debug)]
 pub struct PeerConnector {
@@ -43,6 +46,7 @@ pub struct PeerConnector {
     /// Number of URLs that have failed since one worked, or since all had failed.
     failed: usize,
     local_only: bool,
+    ack_timeout: Duration,
 }
 
 /// One URL of the peer.
@@ -57,7 +61,7 @@ impl PeerConnector {
     pub fn new(urls: &PeerUrls, local_only: bool) -> PeerConnector {
         let route = |endpoint: &PeerEndpoint| Route { endpoint: endpoint.clone(), lookup: None };
         let routes = urls.iter().map(|url| route(&url.place)).collect();
-        PeerConnector { routes, current: 0, failed: 0, local_only }
+        PeerConnector { routes, current: 0, failed: 0, local_only, ack_timeout: ACK_TIMEOUT }
     }
 
     /// Connects to the current URL, or returns the reason for the failure. With TLS, the server
@@ -90,6 +94,21 @@ impl PeerConnector {
         }
     }
 
+    /// Opens the main connection, and one for urgent messages unless the URL is a Unix socket.
+    pub(crate) async fn connect_both(
+        &mut self,
+        cluster: ClusterId,
+        tls: Option<&Credentials>,
+    ) -> Result<(Socket, Option<Socket>), String> {
+        self.ack_timeout = BULK_ACK_TIMEOUT;
+        let main = self.connect_as_peer(cluster, tls).await;
+        self.ack_timeout = ACK_TIMEOUT;
+        match self.routes[self.current].endpoint {
+            PeerEndpoint::Address(Address::Unix(_)) => Ok((main?, None)),
+            _ => Ok((main?, Some(self.connect_as_peer(cluster, tls).await?))),
+        }
+    }
+
     async fn connect(&mut self) -> Result<Stream, String> {
         let mut last_error = String::new();
         for address in self.routes[self.current].addresses().await? {
@@ -104,7 +123,7 @@ impl PeerConnector {
                 Ok(Ok(stream)) => {
                     if let (Stream::Tcp(socket), false) = (&stream, is_local(&address)) {
                         // Without it, the sender's own timeout still ends the connection.
-                        let _ = SockRef::from(socket).set_tcp_user_timeout(Some(ACK_TIMEOUT));
+                        let _ = SockRef::from(socket).set_tcp_user_timeout(Some(self.ack_timeout));
                     }
                     return Ok(stream);
                 }

@@ -27,13 +27,14 @@ use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
 use kvraft_api::control::LinkTraffic;
 use kvraft_api::keys::split_key;
-use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_api::rpc::peer_messages::{WireFormat, size};
 use kvraft_api::tls::{CertificateInfo, Credentials};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
 use kvraft_engine::config::{Address, HostPort, PeerUrls};
-use kvraft_engine::link::{Counters, Link, Policy};
+use kvraft_engine::link::{Class, Counters, Link, Policy, delayed_bulk};
 use kvraft_engine::replica::PeerMessage;
+use kvraft_engine::transport::ResendFilter;
 use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::peers";
@@ -42,6 +43,7 @@ const LOG_TARGET: &str = "kvraft::node::peers";
 #[derive(Debug)]
 struct Peer<C: WireFormat> {
     urls: PeerUrls,
+    resends: ResendFilter<C>,
     faults: Link<QueuedMessage<C>>,
     /// Delay in slow motion.
     delay_link: Option<Link<QueuedMessage<C>>>,
@@ -50,6 +52,15 @@ struct Peer<C: WireFormat> {
 }
 
 impl<C: WireFormat> Peer<C> {
+    fn without_resends(&mut self, queued: QueuedMessage<C>) -> Option<QueuedMessage<C>> {
+        if queued.class() == Class::Control {
+            return Some(queued);
+        }
+        let delayed: usize = self.delay_link.iter().chain([&self.faults]).map(delayed_bulk).sum();
+        let message = self.resends.admit(queued.message, delayed + self.link.undelivered_bulk())?;
+        Some(QueuedMessage { size: size::<C>(&message), since: queued.since, message })
+    }
+
     /// Forwards a message that has passed the fault policy.
     fn forward(&mut self, message: QueuedMessage<C>, now: Instant) {
         let (class, size) = (message.class(), message.size);
@@ -275,7 +286,7 @@ impl<C: WireFormat> Peers<C> {
             );
         }
         let delay = (!self.delay.is_zero()).then(|| self.delay_link(to));
-        Peer { urls, faults, delay_link: delay, link, task }
+        Peer { urls, resends: ResendFilter::default(), faults, delay_link: delay, link, task }
     }
 
     fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage<C>> {
@@ -304,7 +315,7 @@ impl<C: WireFormat> Peers<C> {
             self.unroutable += 1;
             return;
         };
-        let message = QueuedMessage::from(message);
+        let Some(message) = peer.without_resends(message.into()) else { return };
         let (class, size) = (message.class(), message.size);
         if let Some(message) = peer.faults.admit(message, class, size, now) {
             peer.forward(message, now);

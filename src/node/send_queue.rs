@@ -189,6 +189,10 @@ impl<C: WireFormat> SendQueue<C> {
         self.bytes
     }
 
+    pub(crate) fn bulk_messages(&self) -> usize {
+        self.bulk.len()
+    }
+
     /// Number of waiting messages.
     pub fn len(&self) -> usize {
         self.urgent.len() + self.bulk.len()

@@ -11,6 +11,12 @@
 //! returns nothing. Then the window fills up, the queue fills up and drops messages, and memory use
 //! stays constant.
 //!
+//! # Slow links
+//!
+//! Over TCP, a second connection carries the urgent messages while the main one has a backlog
+//! ([`transport`](kvraft_engine::transport)). It also shows whether the peer is alive while a long
+//! transfer is under way. The two connections begin and end together.
+//!
 //! # Connecting
 //!
 //! While the peer is unreachable, the sender tries again after 10 ms, then after twice as long each
@@ -25,38 +31,45 @@
 //! ([`peer_connector`](super::peer_connector)) before it pauses.
 
 use std::cell::{Cell, RefCell};
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use futures::future::{LocalBoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use prometheus::Histogram;
 use tokio::sync::Notify;
+use tokio::time::MissedTickBehavior;
 
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
 use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_api::rpc::{Connection, Limits, LogThrottle, peer_messages};
+use kvraft_api::rpc::{Connection, Limits, LogThrottle, Socket, peer_messages};
 use kvraft_api::tls::{Credentials, until_rejected};
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::PeerUrls;
 use kvraft_engine::replica::PeerMessage;
+use kvraft_engine::transport::{delivery_timeout, is_congested};
 use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::sender";
 
 /// Maximum size of a batch in bytes, unless a single message is larger.
-const MAX_BATCH_BYTES: usize = 1 << 20;
+const MAX_BATCH_BYTES: usize = 512 << 10;
 
 /// Maximum number of `deliver` calls in flight that contain bulk messages.
-const WINDOW: usize = 16;
+const WINDOW: usize = 32;
 
 /// Maximum number of bytes in flight.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// Time after which an unreturned `deliver` call ends the connection.
-const DELIVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between two checks of the urgent connection while the main one has calls in flight.
+const PING_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Number of such intervals after which it is checked in any case, so that no firewall forgets it.
+const IDLE_INTERVALS: u64 = 60;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
@@ -72,6 +85,8 @@ pub const PEER_LIMITS: Limits = Limits { max_message_bytes: 16 << 20, max_outbox
 #[derive(Debug)]
 pub struct PeerLink<C: WireFormat> {
     queue: RefCell<SendQueue<C>>,
+    /// Number of bulk messages that have left the queue, and that the peer has not accepted yet.
+    bulk_in_flight: Cell<usize>,
     /// Signals that the queue has a new message.
     filled: Notify,
     /// Signals that the peer is running, so that the sender connects without further delay.
@@ -95,6 +110,7 @@ impl<C: WireFormat> PeerLink<C> {
     pub fn with_queue(queue: SendQueue<C>) -> PeerLink<C> {
         PeerLink {
             queue: RefCell::new(queue),
+            bulk_in_flight: Cell::new(0),
             filled: Notify::new(),
             reconnect: Notify::new(),
             connected: Cell::new(false),
@@ -133,6 +149,10 @@ impl<C: WireFormat> PeerLink<C> {
         self.queue.borrow().messages().map(|queued| queued.message.clone()).collect()
     }
 
+    pub(crate) fn undelivered_bulk(&self) -> usize {
+        self.queue.borrow().bulk_messages() + self.bulk_in_flight.get()
+    }
+
     /// Size of the waiting messages in bytes.
     pub fn queued_bytes(&self) -> usize {
         self.queue.borrow().bytes()
@@ -162,18 +182,18 @@ impl<C: WireFormat> PeerSender<C> {
         let mut connector = PeerConnector::new(&self.urls, self.local_only);
         let mut backoff = MIN_BACKOFF;
         loop {
-            let ended = match connector.connect_as_peer(self.cluster, self.tls.as_ref()).await {
-                Ok(socket) => {
-                    let rejected = until_rejected(socket.remote());
-                    let (client, mut connection) = Connection::open(socket, PEER_LIMITS);
+            let ended = match connector.connect_both(self.cluster, self.tls.as_ref()).await {
+                Ok((main, urgent)) => {
+                    let rejected = until_rejected(main.remote());
                     tokio::select! {
                         biased;
                         why = rejected => why,
-                        why = PeerConnection::new(&self, client).run(&mut connection) => why,
+                        Err(why) = self.send_over(main, urgent) => why,
                     }
                 }
                 Err(error) => error,
             };
+            self.link.bulk_in_flight.set(0);
             let should_wait = if self.link.connected.replace(false) {
                 connector.works();
                 backoff = MIN_BACKOFF;
@@ -197,57 +217,80 @@ impl<C: WireFormat> PeerSender<C> {
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
+
+    /// Sends messages until a connection ends. Returns the reason for the end.
+    async fn send_over(&self, main: Socket, urgent: Option<Socket>) -> Result<Infallible, String> {
+        let mut main = PeerConnection::open(self, main).await?;
+        let urgent = urgent.map(|socket| PeerConnection::open(self, socket));
+        let mut urgent = OptionFuture::from(urgent).await.transpose()?;
+        let has_urgent = urgent.is_some();
+        main.may_be_slow = has_urgent;
+        let (mut pings, mut intervals) = (tokio::time::interval(PING_INTERVAL), 0_u64);
+        pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            if let Some(urgent) = &mut urgent
+                && is_congested(main.bytes_in_flight + self.link.queued_bytes())
+            {
+                urgent.send_waiting(true);
+            }
+            main.send_waiting(false);
+            tokio::select! {
+                returned = main.returned() => returned?,
+                Some(returned) = OptionFuture::from(urgent.as_mut().map(|it| it.returned())) => {
+                    returned?;
+                }
+                () = self.link.filled.notified() => {}
+                _ = pings.tick(), if has_urgent => {
+                    intervals += 1;
+                    let is_due = !main.calls.is_empty() || intervals.is_multiple_of(IDLE_INTERVALS);
+                    if let Some(urgent) = urgent.as_mut().filter(|it| is_due && it.calls.is_empty())
+                    {
+                        urgent.deliver(OutgoingBatch::default(), 0);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Batch that the peer has accepted.
+struct Delivered {
+    bytes: usize,
+    bulk_messages: usize,
+    since: Option<Instant>,
 }
 
 /// State of one connection.
 struct PeerConnection<'s, C: WireFormat> {
     sender: &'s PeerSender<C>,
     client: schema::Client,
+    connection: Connection,
+    calls: FuturesUnordered<LocalBoxFuture<'static, Result<Delivered, String>>>,
     window: usize,
     bytes_in_flight: usize,
+    /// True if another connection checks that the peer is alive.
+    may_be_slow: bool,
 }
 
 impl<'s, C: WireFormat> PeerConnection<'s, C> {
-    fn new(sender: &'s PeerSender<C>, client: schema::Client) -> PeerConnection<'s, C> {
-        PeerConnection { sender, client, window: 1, bytes_in_flight: 0 }
-    }
-
-    /// Sends messages until the connection ends. Returns the reason for the end.
-    async fn run(mut self, connection: &mut Connection) -> String {
-        let introduction = tokio::time::timeout(DELIVER_TIMEOUT, self.introduce());
-        tokio::select! {
-            introduced = introduction => match introduced {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => return error.to_string(),
-                Err(_) => return format!("no answer to the introduction in {DELIVER_TIMEOUT:?}"),
-            },
-            why = connection.closed() => return why,
-        }
-        let link = &self.sender.link;
-        let mut in_flight = FuturesUnordered::from_iter([self.deliver(OutgoingBatch::default())]);
-        loop {
-            while let Some(batch) = self.next_batch(in_flight.len()) {
-                self.bytes_in_flight += batch.bytes;
-                in_flight.push(self.deliver(batch));
-            }
-            tokio::select! {
-                Some(returned) = in_flight.next() => match returned {
-                    Ok((bytes, since)) => {
-                        self.bytes_in_flight -= bytes;
-                        if let (Some(since), Some(delivery)) = (since, &link.delivery) {
-                            delivery.observe(since.elapsed().as_secs_f64());
-                        }
-                        self.window = WINDOW;
-                        if !link.connected.replace(true) {
-                            tracing::info!(target: LOG_TARGET, peer = %self.sender.to, "connected");
-                        }
-                    }
-                    Err(why) => return why,
-                },
-                () = link.filled.notified() => {}
-                why = connection.closed() => return why,
-            }
-        }
+    async fn open(sender: &'s PeerSender<C>, socket: Socket) -> Result<Self, String> {
+        let (client, connection) = Connection::open(socket, PEER_LIMITS);
+        let (calls, limit) = (FuturesUnordered::new(), delivery_timeout(0));
+        let mut opened = PeerConnection {
+            sender,
+            client,
+            connection,
+            calls,
+            window: 1,
+            bytes_in_flight: 0,
+            may_be_slow: false,
+        };
+        tokio::time::timeout(limit, opened.introduce())
+            .await
+            .map_err(|_| format!("no answer to the introduction in {limit:?}"))?
+            .map_err(|error| error.to_string())?;
+        opened.deliver(OutgoingBatch::default(), 0);
+        Ok(opened)
     }
 
     /// Proves to the peer who this node is, if it has keys.
@@ -263,40 +306,63 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         request.send().promise.await.map(drop)
     }
 
-    /// Returns the next batch if messages wait and the window allows it.
-    fn next_batch(&self, in_flight: usize) -> Option<OutgoingBatch<C>> {
-        if in_flight > self.window {
-            return None;
-        }
-        let urgent_only = in_flight == self.window || self.bytes_in_flight >= WINDOW_BYTES;
-        let limit = BatchLimits {
-            messages: peer_messages::MAX_MESSAGES,
-            bytes: MAX_BATCH_BYTES,
-            urgent_only,
+    /// Waits until the peer returns a call. Fails if the connection ends.
+    async fn returned(&mut self) -> Result<(), String> {
+        let Delivered { bytes, bulk_messages, since } = tokio::select! {
+            biased;
+            Some(returned) = self.calls.next() => returned?,
+            why = self.connection.closed() => return Err(why),
         };
-        let batch = self.sender.link.queue.borrow_mut().take(limit);
-        (!batch.messages.is_empty()).then_some(batch)
+        let link = &self.sender.link;
+        self.bytes_in_flight -= bytes;
+        link.bulk_in_flight.update(|count| count - bulk_messages);
+        if let (Some(since), Some(delivery)) = (since, &link.delivery) {
+            delivery.observe(since.elapsed().as_secs_f64());
+        }
+        self.window = WINDOW;
+        if !link.connected.replace(true) {
+            tracing::info!(target: LOG_TARGET, peer = %self.sender.to, "connected");
+        }
+        Ok(())
     }
 
-    /// Sends a batch at once. The returned future resolves when the peer returns the call.
-    fn deliver(
-        &self,
-        OutgoingBatch { bytes, since, messages }: OutgoingBatch<C>,
-    ) -> impl Future<Output = Result<(usize, Option<Instant>), String>> + use<C> {
+    /// Sends as many of the waiting messages as the window allows.
+    fn send_waiting(&mut self, urgent_only: bool) {
+        let mut queue = self.sender.link.queue.borrow_mut();
+        while self.calls.len() <= self.window {
+            let is_full = self.calls.len() == self.window || self.bytes_in_flight >= WINDOW_BYTES;
+            let bulk_before = queue.bulk_messages();
+            let batch = queue.take(BatchLimits {
+                messages: peer_messages::MAX_MESSAGES,
+                bytes: MAX_BATCH_BYTES,
+                urgent_only: urgent_only || is_full,
+            });
+            if batch.messages.is_empty() {
+                return;
+            }
+            self.deliver(batch, bulk_before - queue.bulk_messages());
+        }
+    }
+
+    fn deliver(&mut self, batch: OutgoingBatch<C>, bulk_messages: usize) {
+        let OutgoingBatch { bytes, since, messages } = batch;
         let PeerSender { link, cluster, from, to, .. } = self.sender;
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
         peer_messages::write_batch::<C>(route, messages.iter(), request.get().init_batch());
         link.sent_messages.set(link.sent_messages.get() + messages.len() as u64);
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
-        let returned = tokio::time::timeout(DELIVER_TIMEOUT, request.send().promise);
-        async move {
+        link.bulk_in_flight.update(|count| count + bulk_messages);
+        self.bytes_in_flight += bytes;
+        let limit = delivery_timeout(if self.may_be_slow { self.bytes_in_flight } else { 0 });
+        let returned = tokio::time::timeout(limit, request.send().promise);
+        self.calls.push(Box::pin(async move {
             match returned.await {
-                Ok(Ok(_)) => Ok((bytes, since)),
+                Ok(Ok(_)) => Ok(Delivered { bytes, bulk_messages, since }),
                 Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err(format!("a message was not accepted within {DELIVER_TIMEOUT:?}")),
+                Err(_) => Err(format!("a message was not accepted within {limit:?}")),
             }
-        }
+        }));
     }
 }
 

@@ -59,7 +59,7 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum numbers of open connections, by socket.
 const MAX_CLIENTS: usize = 1024;
-const MAX_PEERS: usize = 64;
+const MAX_PEERS: usize = 128;
 const MAX_OPERATORS: usize = 32;
 
 /// Components that the parts of a node share.

@@ -31,7 +31,7 @@ use kvraft_consensus::{Effect, PersistedState, SnapshotChunk, SnapshotMetadata};
 use serde::{Deserialize, Serialize};
 
 use crate::{Block, Digest, Message, Simplex, View};
-use download::Download;
+use download::{Download, Pace};
 
 /// Number of the longest election timeouts after which a transfer without progress ends.
 const TRANSFER_TIMEOUTS: u32 = 4;
@@ -79,6 +79,7 @@ pub(crate) struct Snapshots {
     /// Last offer of each peer.
     offers: BTreeMap<NodeId, SnapshotOffer>,
     download: Option<Download>,
+    pace: Pace,
     /// Number of downloads since the start, which chooses the peer of the next.
     downloads: usize,
 }

@@ -10,9 +10,10 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::HardState;
+use super::state::{HardState, Raft};
 use crate::ToBytes;
 use crate::types::{LogIndex, NodeId, Term, WriteId};
+use crate::{Effect, Persist};
 
 /// Durable state and pending writes. See the [module](self).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -92,5 +93,39 @@ impl ToBytes for HardState {
         let vote = u64::from_le_bytes(vote.try_into().ok()?);
         let voted_for = (vote != 0).then_some(NodeId(vote));
         Some(HardState { term: Term(u64::from_le_bytes(*term)), voted_for })
+    }
+}
+
+impl Raft {
+    /// Returns the disk write of the current step, and creates it if there is none.
+    pub(super) fn draft(&mut self) -> &mut Persist<HardState> {
+        self.draft.get_or_insert_with(|| {
+            self.durability.asked = self.durability.asked.next();
+            Persist {
+                seq: self.durability.asked,
+                snapshot: None,
+                discard_log: false,
+                truncate_from: None,
+                entries: Vec::new(),
+                hard_state: None,
+            }
+        })
+    }
+
+    /// Returns the effects of the current step: the disk write first, then those that may depend on
+    /// it.
+    pub(super) fn take_effects(&mut self) -> Vec<Effect<Raft>> {
+        let Some(draft) = self.draft.take() else {
+            return std::mem::take(&mut self.effects);
+        };
+        if let Some(last) = draft.entries.last() {
+            self.durability.add_pending(draft.seq, last.index);
+        } else if let Some(snapshot) = draft.snapshot.as_ref().filter(|_| draft.discard_log) {
+            self.durability.add_pending(draft.seq, snapshot.index);
+        }
+        let mut effects = Vec::with_capacity(1 + self.effects.len());
+        effects.push(Effect::Persist(draft));
+        effects.append(&mut self.effects);
+        effects
     }
 }

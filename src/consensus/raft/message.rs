@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::types::{LogIndex, Term};
-use crate::{Entry, MessageSummary};
+use crate::{Entry, EntrySpan, MessageSummary};
 
 /// Message from one server to another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -175,6 +175,20 @@ impl Message {
                 MessageSummary::SnapshotChunk { bytes: data.len(), is_last: *done }
             }
             _ => MessageSummary::Urgent,
+        }
+    }
+
+    pub(super) fn entry_span(&self) -> Option<EntrySpan> {
+        let Message::AppendEntries { term, entries, .. } = self else { return None };
+        Some((*term, entries.first()?.index..entries.last()?.index.next()))
+    }
+
+    pub(super) fn skip_entries(&mut self, first: LogIndex) {
+        if let Message::AppendEntries { prev_log_index, prev_log_term, entries, .. } = self {
+            let count = entries.partition_point(|entry| entry.index < first);
+            if let Some(last) = entries.drain(..count).next_back() {
+                (*prev_log_index, *prev_log_term) = (last.index, last.term);
+            }
         }
     }
 

@@ -16,8 +16,8 @@
 //! - **replicate**: the last common entry is known. The leader sends requests without waiting for
 //!   responses, and advances `next_index` with each. A bounded window limits the requests in
 //!   flight.
-//! - **snapshot**: the leader has discarded the next entry. It sends its snapshot, one bounded
-//!   chunk at a time, and no entries meanwhile ([`snapshot`](super::snapshot)).
+//! - **snapshot**: the leader has discarded the next entry. It sends its snapshot in bounded
+//!   chunks, and no entries meanwhile ([`snapshot`](super::snapshot)).
 //!
 //! ```text
 //!             matched                        conflict, or response overdue
@@ -92,6 +92,9 @@ pub struct Progress {
     pub catching_up: CatchUpRound,
 }
 
+/// Size from which a request gains nothing from being combined with others.
+const LARGE_REQUEST_BYTES: usize = 96 << 10;
+
 /// Longest response timeout, in election timeouts.
 const MAX_TIMEOUT_FACTOR: u32 = 8;
 
@@ -145,9 +148,11 @@ impl InFlight {
         }
     }
 
-    /// Returns true if no further request may be sent.
+    /// Returns true if no further request may be sent. Large requests count only with their bytes:
+    /// the limit on messages exists to make them large, and would leave a long link idle.
     pub fn is_full(&self, max_messages: usize, max_bytes: usize) -> bool {
-        self.messages.len() >= max_messages || self.bytes >= max_bytes
+        let small = self.messages.iter().filter(|(_, bytes)| *bytes < LARGE_REQUEST_BYTES);
+        small.count() >= max_messages || self.bytes >= max_bytes
     }
 
     /// Returns the time that the oldest request has waited for its response; zero if there is none.

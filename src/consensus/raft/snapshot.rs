@@ -18,8 +18,10 @@
 //! ([`Input::Compact`](crate::Input::Compact)).
 //!
 //! The leader sends its snapshot to a follower if it has already discarded the next entry that the
-//! follower needs. The snapshot is sent in chunks of limited size. Each chunk is acknowledged
-//! before the next is sent, so an interrupted transfer resumes where it stopped.
+//! follower needs. The snapshot is sent in chunks of limited size. Each chunk is acknowledged, so
+//! an interrupted transfer resumes where it stopped. At first one chunk is in flight. Each
+//! acknowledgement allows one more, so that a long round trip does not leave the link idle. After a
+//! loss the leader starts with one again, as TCP does.
 //!
 //! ```text
 //!   state machine ──(clone)──► snapshot.tmp ──sync, rename──► mark in the log ──sync──► compaction
@@ -86,7 +88,7 @@ use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
-use crate::{Effect, SnapshotChunk, SnapshotMetadata};
+use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -95,19 +97,48 @@ pub struct SnapshotSend {
     term: Term,
     /// Number of bytes that the follower has stored.
     bytes: u64,
-    /// Stage of the chunk that begins at `bytes`.
+    /// Position of the next chunk to send.
+    next: u64,
+    /// Number of chunks that may be in flight.
+    window: u64,
     chunk: ChunkStage,
-    /// Time at which this stage began.
+    /// Start of the timeout for the next response.
     pub(super) since: Instant,
 }
+
+/// Maximum number of chunks in flight. With the default size, they fill a link of 100 Mbit/s with a
+/// round trip of 300 ms.
+const MAX_WINDOW: u64 = 16;
 
 /// Stage of the next chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 enum ChunkStage {
+    /// Waiting for room in the window.
+    Waiting,
     /// Being read from disk.
     Reading,
-    /// Sent to the follower.
-    Sent,
+    /// There is none, because the last chunk was sent.
+    Finished,
+}
+
+impl SnapshotSend {
+    /// Continues with one chunk after the `bytes` that the follower has stored.
+    fn resume(&mut self, now: Instant, bytes: u64) {
+        let chunk = ChunkStage::Waiting;
+        *self = SnapshotSend { bytes, next: bytes, window: 1, chunk, since: now, ..*self };
+    }
+
+    /// Handles the follower's report that it has stored `bytes`.
+    fn acknowledge(&mut self, now: Instant, bytes: u64) {
+        if self.bytes < bytes && bytes <= self.next {
+            (self.bytes, self.since) = (bytes, now);
+            self.window = (self.window + 1).min(MAX_WINDOW);
+        } else if bytes != self.bytes || self.window > 1 {
+            // An unchanged position reports a gap, and only the first such report counts. The
+            // follower may also have more than was sent, from an earlier attempt of this leader.
+            self.resume(now, bytes);
+        }
+    }
 }
 
 /// Snapshot that this server is receiving from a leader.
@@ -116,10 +147,11 @@ pub struct SnapshotReceive {
     from: NodeId,
     index: LogIndex,
     term: Term,
-    /// Number of bytes written.
-    bytes: u64,
-    /// True while a chunk is being written, or the complete snapshot is being verified.
-    busy: bool,
+    /// Number of chunks that are being written, and the position after the last of them.
+    writing: u64,
+    next: u64,
+    /// True while the complete snapshot is being written and verified.
+    is_complete: bool,
 }
 
 /// Snapshots of this server, and compaction.
@@ -177,26 +209,31 @@ impl Raft {
         if progress.last_heard.is_none_or(|heard| now.since(heard) > response_timeout) {
             return;
         }
-        let chunk = ChunkStage::Reading;
-        progress.state = State::Snapshot(SnapshotSend { index, term, bytes: 0, chunk, since: now });
+        let chunk = ChunkStage::Waiting;
+        let sending = SnapshotSend { index, term, bytes: 0, next: 0, window: 1, chunk, since: now };
+        progress.state = State::Snapshot(sending);
         self.read_chunk(id);
     }
 
-    /// Reads the next chunk for follower `to` from disk.
+    /// Reads the next chunk for follower `to` from disk, if the window has room.
     fn read_chunk(&mut self, to: NodeId) {
-        let max_bytes = self.config.snapshot_chunk_bytes;
-        if let Some((_, sending)) = self.sending(to) {
-            let (index, offset) = (sending.index, sending.bytes);
+        let Config { snapshot_chunk_bytes: max_bytes, max_in_flight_bytes, .. } = self.config;
+        let Some(sending) = self.sending(to) else { return };
+        let in_flight = sending.next - sending.bytes;
+        let has_room = in_flight.div_ceil(max_bytes.max(1) as u64) < sending.window
+            && in_flight < max_in_flight_bytes.max(1) as u64;
+        if has_room && sending.chunk == ChunkStage::Waiting {
+            sending.chunk = ChunkStage::Reading;
+            let (index, offset) = (sending.index, sending.next);
             self.effect(Effect::ReadSnapshot { to, index, offset, max_bytes });
         }
     }
 
-    fn sending(&mut self, to: NodeId) -> Option<(&mut LogIndex, &mut SnapshotSend)> {
-        let progress = self.leading_mut()?.progress.get_mut(&to)?;
-        let Progress { state: State::Snapshot(sending), match_index, .. } = progress else {
-            return None;
-        };
-        Some((match_index, sending))
+    fn sending(&mut self, to: NodeId) -> Option<&mut SnapshotSend> {
+        match &mut self.leading_mut()?.progress.get_mut(&to)?.state {
+            State::Snapshot(sending) => Some(sending),
+            State::Probe { .. } | State::Replicate(_) => None,
+        }
     }
 
     /// Sends a chunk that was read from disk.
@@ -208,8 +245,8 @@ impl Raft {
         chunk: Option<SnapshotChunk>,
     ) {
         let term = self.term();
-        let Some((_, sending)) = self.sending(to) else { return };
-        if (sending.index, sending.bytes, sending.chunk) != (index, offset, ChunkStage::Reading) {
+        let Some(sending) = self.sending(to) else { return };
+        if (sending.index, sending.next, sending.chunk) != (index, offset, ChunkStage::Reading) {
             return;
         }
         let Some(SnapshotChunk { data, done }) = chunk else {
@@ -217,7 +254,8 @@ impl Raft {
             self.restart_from_probe(to);
             return;
         };
-        sending.chunk = ChunkStage::Sent;
+        sending.chunk = if done { ChunkStage::Finished } else { ChunkStage::Waiting };
+        sending.next += data.len() as u64;
         sending.since = now;
         let snapshot_term = sending.term;
         let snapshot_index = index;
@@ -225,6 +263,7 @@ impl Raft {
             to,
             Message::InstallSnapshot { term, snapshot_index, snapshot_term, offset, data, done },
         );
+        self.read_chunk(to);
     }
 
     fn restart_from_probe(&mut self, id: NodeId) {
@@ -246,11 +285,10 @@ impl Raft {
             let State::Snapshot(sending) = &mut progress.state else { continue };
             if silent {
                 progress.probe_from(progress.match_index.next());
-            } else if sending.chunk == ChunkStage::Sent
+            } else if sending.chunk != ChunkStage::Reading
                 && now.since(sending.since) > response_timeout
             {
-                sending.chunk = ChunkStage::Reading;
-                sending.since = now;
+                sending.resume(now, sending.bytes);
                 again.push(*id);
             }
         }
@@ -277,15 +315,8 @@ impl Raft {
                 self.replicate_to(now, from);
             }
             SnapshotResult::Received { bytes } => {
-                let Some((_, sending)) = self.sending(from) else { return };
-                // An unchanged position is a delayed response, and the response to the current
-                // chunk is still to come. Any other position is accepted: the follower may have
-                // more than was sent, from an earlier attempt or term of this leader.
-                let answers = sending.index == index && sending.chunk == ChunkStage::Sent;
-                if answers && bytes != sending.bytes {
-                    sending.bytes = bytes;
-                    sending.chunk = ChunkStage::Reading;
-                    sending.since = now;
+                if let Some(sending) = self.sending(from).filter(|it| it.index == index) {
+                    sending.acknowledge(now, bytes);
                     self.read_chunk(from);
                 }
             }
@@ -322,20 +353,32 @@ impl Raft {
             self.reply_installed(from, index);
             return;
         }
-        let known = SnapshotReceive { from, index, term: snapshot_term, bytes: 0, busy: false };
+        let known = SnapshotReceive {
+            from,
+            index,
+            term: snapshot_term,
+            writing: 0,
+            next: 0,
+            is_complete: false,
+        };
         let receiving = match &mut self.receiving {
             Some(it) if (it.from, it.index, it.term) == (from, index, snapshot_term) => it,
             other => other.insert(known),
         };
-        if receiving.busy {
+        if receiving.is_complete || receiving.writing >= MAX_WINDOW {
             return;
         }
-        if offset != receiving.bytes {
-            let bytes = receiving.bytes;
-            self.reply_received(from, index, bytes);
+        if offset != receiving.next {
+            // A pending write causes a response of its own.
+            if receiving.writing == 0 {
+                let bytes = receiving.next;
+                self.reply_received(from, index, bytes);
+            }
             return;
         }
-        receiving.busy = true;
+        receiving.writing += 1;
+        receiving.next += data.len() as u64;
+        receiving.is_complete = done;
         let chunk = SnapshotChunk { data, done };
         self.effect(Effect::WriteSnapshot { index, term: snapshot_term, offset, chunk });
     }
@@ -360,8 +403,11 @@ impl Raft {
         let Some(receiving) = self.receiving.as_mut().filter(|it| it.index == index) else {
             return;
         };
-        receiving.bytes = bytes;
-        receiving.busy = false;
+        receiving.writing = receiving.writing.saturating_sub(1);
+        // The disk knows best: it may have refused a chunk.
+        if receiving.writing == 0 {
+            (receiving.next, receiving.is_complete) = (bytes, false);
+        }
         let from = receiving.from;
         self.reply_received(from, index, bytes);
     }

@@ -68,8 +68,8 @@ use super::transfer::Transfer;
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term, WriteId};
 use crate::{
-    Checkpoint, Config, Consensus, Effect, Entry, GroupCommit, Input, MessageSummary, Persist,
-    PersistedState, Refusal, Role, Status, TermAndVote,
+    Checkpoint, Config, Consensus, Effect, Entry, EntrySpan, GroupCommit, Input, MessageSummary,
+    Persist, PersistedState, Refusal, Role, Status, TermAndVote,
 };
 
 /// Current term and vote: the persistent state besides the log (figure 2).
@@ -228,6 +228,14 @@ impl Consensus for Raft {
 
     fn summarize(message: &Message) -> MessageSummary {
         message.summary()
+    }
+
+    fn entry_span(message: &Message) -> Option<EntrySpan> {
+        message.entry_span()
+    }
+
+    fn skip_entries(message: &mut Message, first: LogIndex) {
+        message.skip_entries(first);
     }
 
     fn term_and_vote(hard_state: &HardState) -> TermAndVote {
@@ -460,37 +468,5 @@ impl Raft {
     pub(super) fn append(&mut self, entry: Entry) {
         self.log.append(entry.clone());
         self.draft().entries.push(entry);
-    }
-
-    /// Returns the disk write of the current step, and creates it if there is none.
-    pub(super) fn draft(&mut self) -> &mut Persist<HardState> {
-        self.draft.get_or_insert_with(|| {
-            self.durability.asked = self.durability.asked.next();
-            Persist {
-                seq: self.durability.asked,
-                snapshot: None,
-                discard_log: false,
-                truncate_from: None,
-                entries: Vec::new(),
-                hard_state: None,
-            }
-        })
-    }
-
-    /// Returns the effects of the current step: the disk write first, then those that may depend on
-    /// it.
-    fn take_effects(&mut self) -> Vec<Effect<Raft>> {
-        let Some(draft) = self.draft.take() else {
-            return std::mem::take(&mut self.effects);
-        };
-        if let Some(last) = draft.entries.last() {
-            self.durability.add_pending(draft.seq, last.index);
-        } else if let Some(snapshot) = draft.snapshot.as_ref().filter(|_| draft.discard_log) {
-            self.durability.add_pending(draft.seq, snapshot.index);
-        }
-        let mut effects = Vec::with_capacity(1 + self.effects.len());
-        effects.push(Effect::Persist(draft));
-        effects.append(&mut self.effects);
-        effects
     }
 }

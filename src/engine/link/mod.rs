@@ -265,3 +265,8 @@ impl<M: Clone> Link<M> {
         self.clear = self.policy.is_empty() && self.queue.next().is_none();
     }
 }
+
+/// Returns the number of bulk messages that `link` holds back.
+pub fn delayed_bulk<M>(link: &Link<M>) -> usize {
+    link.queue.bulk_messages()
+}

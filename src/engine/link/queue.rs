@@ -101,6 +101,10 @@ impl<M> Queue<M> {
         lane.last
     }
 
+    pub fn bulk_messages(&self) -> usize {
+        self.bulk.held.messages
+    }
+
     /// Returns true if one more message may wait.
     pub fn has_room_for(&mut self, class: Class, size: usize) -> bool {
         self.lane(class).has_room_for(size)

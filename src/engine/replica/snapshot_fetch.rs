@@ -31,6 +31,10 @@ pub struct SnapshotFetch {
     download: Option<Download>,
     /// Counter that selects the peer to ask.
     peer_cursor: usize,
+    /// Peer that was last given up.
+    abandoned: Option<NodeId>,
+    /// Number of times that such a peer turned out to be merely slow. Each doubles the retries.
+    doublings: u32,
 }
 
 #[derive(Debug)]
@@ -50,6 +54,8 @@ struct Download {
 /// peer discards the received data.
 const MAX_RETRIES: u32 = 10;
 
+const MAX_DOUBLINGS: u32 = 4;
+
 impl SnapshotFetch {
     /// Returns the next request for a snapshot that covers the entry `covers`. It goes to the
     /// current peer, or to one of the peers in `candidates`.
@@ -60,12 +66,14 @@ impl SnapshotFetch {
     ) -> Option<(NodeId, PeerMessage<M>)> {
         match &mut self.download {
             Some(download) if download.is_complete => None,
-            Some(download) if download.index >= covers && download.retries < MAX_RETRIES => {
+            Some(download)
+                if download.index >= covers && download.retries < MAX_RETRIES << self.doublings =>
+            {
                 download.retries += 1;
                 self.next_request(covers)
             }
             _ => {
-                self.download = None;
+                self.abandoned = self.download.take().map(|it| it.from).or(self.abandoned);
                 self.peer_cursor += 1;
                 let to = *candidates.get(self.peer_cursor % candidates.len().max(1))?;
                 let request = PeerMessage::SnapshotRequest { covers, snapshot: None, offset: 0 };
@@ -89,6 +97,9 @@ impl SnapshotFetch {
         offset: u64,
         chunk: &SnapshotChunk,
     ) -> bool {
+        if offset > 0 && self.abandoned.take_if(|peer| *peer == from).is_some() {
+            self.doublings = (self.doublings + 1).min(MAX_DOUBLINGS);
+        }
         let is_same = |it: &Download| (it.from, it.index, it.term) == (from, index, term);
         if offset == 0 && !self.download.as_ref().is_some_and(is_same) {
             self.download =
@@ -245,5 +256,9 @@ mod tests {
         }
         let (other, offset) = asks(&mut fetch).expect("another");
         assert!(other != from && offset == 0);
+        // The part arrives after all, so the link is slow and the next peer gets more time.
+        assert!(!fetch.takes(from, OF, 4, &chunk(false)));
+        assert!(fetch.takes(other, OF, 0, &chunk(false)));
+        assert!((0..2 * MAX_RETRIES).all(|_| asks(&mut fetch) == Some((other, 4))));
     }
 }

@@ -1,5 +1,10 @@
 //! The download of a snapshot that `f + 1` nodes have offered.
+//!
+//! A source must deliver a fixed number of chunks in each period, or the next one is asked. The
+//! period doubles only when `f + 1` sources have been too slow, because one of them is honest. So a
+//! slow link gets the time that it needs, and a liar cannot be much slower than an honest node.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
@@ -13,7 +18,29 @@ use crate::{Message, Simplex};
 
 /// Size below which a chunk is refused, unless it is the last or the setting is lower. A liar could
 /// otherwise stretch a download by sending single bytes.
-const MIN_CHUNK_BYTES: usize = 64 << 10;
+const MIN_CHUNK_BYTES: usize = 256 << 10;
+
+const CHUNKS_PER_PERIOD: u64 = 4;
+const MAX_DOUBLINGS: u32 = 5;
+
+/// Speed that is required of a source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(super) struct Pace {
+    doublings: u32,
+    /// Sources that were given up at this pace.
+    abandoned: BTreeSet<NodeId>,
+    /// Those of them that answered afterwards.
+    slow: BTreeSet<NodeId>,
+}
+
+impl Pace {
+    fn note_answer(&mut self, from: NodeId, tolerated: usize) {
+        self.slow.extend(self.abandoned.take(&from));
+        if self.slow.len() > tolerated {
+            *self = Pace { doublings: (self.doublings + 1).min(MAX_DOUBLINGS), ..Pace::default() };
+        }
+    }
+}
 
 /// Snapshot that this node is receiving.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -21,8 +48,11 @@ pub(super) struct Download {
     offer: SnapshotOffer,
     from: NodeId,
     received: Content,
-    /// Times of the first and the last request for the next chunk; `None` while the disk writes.
-    asked: Option<(Instant, Instant)>,
+    chunks: u64,
+    /// Start of the current period.
+    since: Instant,
+    /// Time of the last request for the next chunk; `None` while the disk writes.
+    asked: Option<Instant>,
 }
 
 impl Simplex {
@@ -43,8 +73,10 @@ impl Simplex {
         } else if self.needs_snapshot(&offer) {
             self.snapshots.downloads += 1;
             let from = witnesses[self.snapshots.downloads % witnesses.len()];
+            self.snapshots.pace.abandoned.remove(&from);
             let received = Content::default();
-            self.snapshots.download = Some(Download { offer, from, received, asked: None });
+            self.snapshots.download =
+                Some(Download { offer, from, received, chunks: 0, since: now, asked: None });
             self.ask_for_chunk(now);
         }
     }
@@ -65,17 +97,18 @@ impl Simplex {
 
     fn ask_for_chunk(&mut self, now: Instant) {
         let Some(download) = &mut self.snapshots.download else { return };
-        download.asked = Some((download.asked.map_or(now, |(first, _)| first), now));
+        download.asked = Some(now);
         let (to, index, offset) = (download.from, download.offer.index, download.received.bytes);
         self.send(to, Message::FetchSnapshot { index, offset });
     }
 
-    /// Repeats a request that may have been lost, or gives up on the peer after `timeout`.
+    /// Repeats a request that may have been lost, or gives up. `timeout` is the shortest period.
     pub(super) fn retry_download(&mut self, now: Instant, timeout: Duration) {
-        let Some((first, last)) = self.snapshots.download.as_ref().and_then(|it| it.asked) else {
+        let Some(Download { from, since, asked: Some(last), .. }) = self.snapshots.download else {
             return;
         };
-        if now >= first + timeout {
+        if now >= since + timeout * (1 << self.snapshots.pace.doublings) {
+            self.snapshots.pace.abandoned.insert(from);
             self.snapshots.download = None;
         } else if now >= last + self.config.election_timeout.start {
             self.ask_for_chunk(now);
@@ -88,6 +121,7 @@ impl Simplex {
         (index, offset): (LogIndex, u64),
         chunk: SnapshotChunk,
     ) {
+        self.snapshots.pace.note_answer(from, self.voters.tolerated());
         let Some(download) = self.snapshots.download.as_mut().filter(|it| it.asked.is_some())
         else {
             return;
@@ -116,8 +150,12 @@ impl Simplex {
     }
 
     pub(crate) fn snapshot_written(&mut self, now: Instant, index: LogIndex, bytes: u64) {
-        let Some(download) = &self.snapshots.download else { return };
+        let Some(download) = &mut self.snapshots.download else { return };
         if (download.offer.index, download.received.bytes) == (index, bytes) {
+            download.chunks += 1;
+            if download.chunks.is_multiple_of(CHUNKS_PER_PERIOD) {
+                download.since = now;
+            }
             self.ask_for_chunk(now);
         } else {
             self.snapshots.download = None;
@@ -140,9 +178,26 @@ impl Simplex {
         self.applying = ApplyProgress::starting_after(view, index);
         self.snapshots.replace_newest(index, view);
         self.snapshots.compacted = index;
+        self.snapshots.pace = Pace::default();
         self.forget_settled();
         let draft = self.draft();
         (draft.snapshot, draft.discard_log) = (Some(snapshot), true);
         self.effect(Effect::InstallSnapshot { index });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_liar_alone_cannot_extend_the_period() {
+        let mut pace = Pace::default();
+        let doublings = [1, 1, 1, 2].map(|source| {
+            pace.abandoned.insert(NodeId(source));
+            pace.note_answer(NodeId(source), 1);
+            pace.doublings
+        });
+        assert_eq!(doublings, [0, 0, 0, 1]);
     }
 }
