@@ -102,13 +102,16 @@ fn sidecars_start_and_stop_with_the_cluster() {
     let home = Home::with(1);
     assert!(home.run(&["ops", "status"]).err.contains("kvctl ops up"));
     home.ok(&["ops", "up", "--no-grafana"]);
-    let first = sidecar(&home);
-    // Prometheus is restarted after a crash.
-    kill_process(pid(&first));
-    wait_until("it does not come back", || is_back(&home, pid(&first)));
-    let second = sidecar(&home);
-    assert_eq!(second["restarts"], 1);
-    assert_eq!(second["address"], first["address"]);
+    // Prometheus is restarted after a crash. It keeps its port, unless another test has taken it.
+    let restart = |count| {
+        let before = sidecar(&home);
+        kill_process(pid(&before));
+        wait_until("it does not come back", || is_back(&home, pid(&before)));
+        let after = sidecar(&home);
+        assert_eq!(after["restarts"], count);
+        (after["address"] == before["address"]).then_some(after)
+    };
+    let second = (1..=3).find_map(restart).expect("it never keeps its port");
     // A new supervisor adopts it.
     kill_process(home.json(&["cluster", "status"])["supervisor_pid"].as_i64().unwrap());
     wait_until("it is not adopted", || sidecar(&home)["state"] == "running");
