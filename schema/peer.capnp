@@ -32,6 +32,7 @@ struct HostDescription {
   host       @0 :Text;
   peers      @1 :List(Text);      # sorted; includes the host itself
   unixMillis @2 :UInt64;
+  backup     @11 :UInt64;         # hash of the restored state with which its log began; 0: none
   union {
     empty :group {
       disk     @3 :UInt64;        # random, and new whenever the data is lost
@@ -44,10 +45,14 @@ struct HostDescription {
       members    @8 :List(UInt64);   # of the last applied configuration
       lastMember @9 :UInt64;      # highest id in any applied configuration
       founders   @10 :List(Founder); # nodes 1, 2, …; empty if this node joined later
+      ancestors  @12 :List(UInt64);  # clusters that this one replaces, by recovery or restore
+      term       @13 :UInt64;
+      acknowledged @14 :List(Acknowledged);  # of a leader: the last entry of each follower
     }
   }
 
   struct Founder { host @0 :Text; disk @1 :UInt64; }
+  struct Acknowledged { node @0 :UInt64; term @1 :UInt64; index @2 :UInt64; }
 }
 
 struct Batch {

@@ -32,7 +32,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["record"],
             &["chaos"],
             &["replica"],
-            &["deprecated", "transport"],
+            &["deprecated", "hosts", "transport"],
         ],
     ),
     (

@@ -89,6 +89,16 @@ groups:
             {{ $labels.term }}. Raft allows only one, so acknowledged writes may conflict.
           runbook: ops/runbooks/two-leaders.md
 
+      - alert: KvraftHostsDisagree
+        expr: max by (cluster, kind) (kvraft_host_disagreements) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: The hosts of cluster {{ $labels.cluster }} disagree on its history.
+          description: A host reports {{ $labels.kind }} data. Acknowledged writes may be missing.
+          runbook: ops/runbooks/hosts-disagree.md
+
       - alert: KvraftTooManyElections
         expr: cluster:kvraft_elections_started:increase10m > 5
         for: 1m

@@ -33,6 +33,11 @@ impl From<HostError> for Failure {
 }
 
 impl HostData {
+    /// Creates the directory `path` if it is missing.
+    pub fn create(path: &Path) -> Result<(), Failure> {
+        Ok(DataDirectory::at(path)?.create()?)
+    }
+
     /// Suspends the node in `path`, if one runs. Refuses if it is ready, and so serves clients.
     pub async fn take(path: &Path) -> Result<HostData, Failure> {
         let (directory, shown) = (DataDirectory::at(path)?, path.display());

@@ -48,6 +48,7 @@ mod output;
 mod put;
 mod remote;
 mod replay;
+mod revision_bump;
 mod scan;
 mod sim;
 mod snapshot;

@@ -10,6 +10,7 @@ pub mod chaos;
 pub mod codec;
 pub mod config;
 mod deprecated;
+pub mod hosts;
 pub mod kv;
 pub mod link;
 pub mod quota;

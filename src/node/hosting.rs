@@ -1,6 +1,6 @@
 //! Services that a [standalone](super::standalone) node adds to one that a supervisor runs.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -11,9 +11,8 @@ use super::in_flight::InFlightRequests;
 use super::shutdown::Shutdown;
 use kvraft_api::access::Remote;
 use kvraft_consensus::types::NodeId;
-use kvraft_consensus::{Configuration, GroupCommit};
 use kvraft_engine::config::HostPort;
-use kvraft_engine::replica::ReplicaStatus;
+use kvraft_engine::hosts::NodeState;
 use kvraft_schema::peer_capnp::discovery;
 
 /// Returns the discovery service for one connection of a peer.
@@ -36,6 +35,7 @@ pub(crate) struct Hosting {
 pub(crate) struct HostServices {
     pub discovery: DiscoveryFactory,
     pub readiness: ReadinessCheck,
+    pub known: Rc<KnownHosts>,
     /// Task that begins when all sockets are open, and is dropped when the node stops.
     pub task: LocalBoxFuture<'static, ()>,
 }
@@ -47,6 +47,10 @@ pub(crate) struct KnownHosts {
     pub listed: RefCell<Vec<HostPort>>,
     /// Nodes that were last found on them.
     pub found: RefCell<BTreeMap<HostPort, NodeId>>,
+    /// Number of them that last reported the data of another cluster.
+    pub foreign: Cell<usize>,
+    /// True if a later generation has stopped this host while it was serving.
+    pub was_superseded: Cell<bool>,
 }
 
 impl KnownHosts {
@@ -61,16 +65,4 @@ pub(crate) struct NodeHandle {
     pub operators: Rc<InFlightAdminRequests>,
     pub in_flight: Rc<InFlightRequests>,
     pub stop: Rc<Shutdown>,
-}
-
-/// State of a node at one moment.
-pub(crate) struct NodeState {
-    pub status: ReplicaStatus,
-    /// Readiness of the replica.
-    pub readiness: Result<(), String>,
-    pub commit: Option<GroupCommit>,
-    /// Last configuration that was applied.
-    pub applied: Configuration,
-    /// True if an entry of the current term has been applied, and so all of earlier terms.
-    pub has_applied_this_term: bool,
 }

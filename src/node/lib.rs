@@ -53,6 +53,7 @@ pub mod event_loop;
 pub mod faults;
 pub mod grpc_backend;
 mod hold;
+mod host_metrics;
 mod hosting;
 pub mod in_flight;
 pub mod inbox;

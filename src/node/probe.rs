@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::auth_metrics::AuthMetrics;
+use super::host_metrics::HostMetrics;
 use super::hosting::ReadinessCheck;
 use super::metrics::{MetricSources, NodeMetrics};
 use super::peer_server::PeerServer;
@@ -28,6 +29,7 @@ pub(crate) struct NodeProbe<C: WireFormat, D: Disk> {
     pub watch_metrics: WatchMetrics,
     pub tls_metrics: TlsMetrics,
     pub auth_metrics: AuthMetrics,
+    pub host_metrics: HostMetrics,
     pub sockets: Vec<(&'static str, Rc<ServerCounters>)>,
 }
 
@@ -48,6 +50,7 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
             sockets: &self.sockets,
         });
         self.watch_metrics.refresh(&self.hub.figures());
+        self.host_metrics.refresh();
         self.tls_metrics.refresh();
         let is_enabled = self.view.replica.borrow().with_state(|it| it.auth().is_enabled());
         self.auth_metrics.refresh(is_enabled == Some(true));

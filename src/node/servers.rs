@@ -22,6 +22,7 @@ use super::event_loop::log_throttle;
 use super::faults::Faults;
 use super::grpc_backend::{GrpcBackend, ServedState};
 use super::hold;
+use super::host_metrics::HostMetrics;
 use super::hosting::{HostServices, NodeHandle};
 use super::in_flight::InFlightRequests;
 use super::inbox::Inbox;
@@ -163,6 +164,10 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         watch_metrics: WatchMetrics::new(&node.registry)?,
         tls_metrics: TlsMetrics::new(&node.registry, node.security.acceptors())?,
         auth_metrics: AuthMetrics::new(&node.registry, node.access.clone(), node.audit.clone())?,
+        host_metrics: HostMetrics::new(
+            &node.registry,
+            host.map(|it| it.known.clone()).unwrap_or_default(),
+        )?,
         sockets,
     };
     let probe: Rc<dyn ProbeSource> = Rc::new(probe);
@@ -242,6 +247,12 @@ fn native_server(services: Rc<ClientServices>) -> NativeServer {
 pub async fn bind_peers(config: &NodeConfig, security: &NodeSecurity) -> Result<Server, NodeError> {
     let server = bind(&config.peer, "peers", MAX_PEERS, PEER_LIMITS).await?;
     Ok(server.with_tls(security.peer.clone()))
+}
+
+/// Opens the port of etcd's API for native clients only.
+pub async fn bind_native(at: SocketAddr, security: &NodeSecurity) -> Result<Server, NodeError> {
+    let server = bind(&Address::Tcp(at), "clients", MAX_OPERATORS, Limits::default()).await?;
+    Ok(server.with_tls(security.client.clone()))
 }
 
 pub fn spawn(server: impl Future<Output = ()> + 'static) -> AbortOnDrop {

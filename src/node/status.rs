@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::faults::Faults;
-use super::hosting::NodeState;
 use kvraft_api::control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
 use kvraft_api::observe::build_info;
 use kvraft_api::rpc::client_messages::Hello;
@@ -14,6 +13,7 @@ use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::Instant;
 use kvraft_consensus::{FaultModel, GroupCommit};
 use kvraft_engine::config::NodeConfig;
+use kvraft_engine::hosts::NodeState;
 use kvraft_engine::kv::{Answer, Query};
 use kvraft_engine::replica::{Replica, ReplicaStatus, start_barrier};
 use kvraft_engine::storage::Disk;
@@ -130,14 +130,7 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
 
     /// Returns the state for a standalone node's own decisions.
     pub(crate) fn state(&self) -> NodeState {
-        let (replica, status) = (self.replica.borrow(), self.status());
-        NodeState {
-            readiness: self.readiness(&status),
-            commit: replica.group_commit(),
-            applied: replica.applied_configuration().cloned().unwrap_or_default(),
-            has_applied_this_term: replica.applied_term() == status.consensus.term,
-            status,
-        }
+        NodeState::of(&self.replica.borrow(), |status| self.readiness(status))
     }
 
     /// Returns the greeting for clients.

@@ -24,7 +24,6 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use serde::Serialize;
 
 use super::core_choice::hard_state_format;
@@ -33,13 +32,16 @@ use super::offline_log::{self, OfflineError};
 use super::run::lock;
 use super::state::{Mode, StateError, StateFile};
 use kvraft_api::grpc::snapshot::{self, UnwrapError};
+use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
-use kvraft_consensus::{Configuration, SnapshotMetadata};
 use kvraft_engine::config::{
-    ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, PeerUrls,
-    create_file, new_cluster_id,
+    ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, create_file,
+    json_file, new_cluster_id,
 };
+use kvraft_engine::hosts::enrolment::voters_at;
+use kvraft_engine::hosts::generation::GenerationRecord;
 use kvraft_engine::kv::StateMachine;
+use kvraft_engine::kv::revision_bump::bump_revision;
 use kvraft_engine::storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 use kvraft_engine::storage::{Identity, LogOptions};
 
@@ -224,39 +226,11 @@ pub fn load(path: &Path) -> Result<(BackupInfo, StateMachine), BackupError> {
     Ok((info, machine))
 }
 
-/// Parts of a snapshot file, read one after the other.
-struct PartReader {
-    path: PathBuf,
-    file: io::Take<File>,
-    check: SnapshotVerifier,
-    ready: std::collections::VecDeque<Bytes>,
-}
-
-impl PartReader {
-    fn of(path: &Path, info: &BackupInfo) -> Result<PartReader, BackupError> {
-        let file = File::open(path).map_err(io_error("read", path))?.take(info.bytes);
-        let (check, ready) = Default::default();
-        Ok(PartReader { path: path.to_owned(), file, check, ready })
-    }
-
-    fn next(&mut self) -> Result<Option<Bytes>, String> {
-        let mut buffer = vec![0; CHUNK];
-        while self.ready.is_empty() {
-            let failed = |error| format!("cannot read {}: {error}", self.path.display());
-            let count = self.file.read(&mut buffer).map_err(failed)?;
-            if count == 0 {
-                return self.check.finish().map(|()| None);
-            }
-            let ready = &mut self.ready;
-            self.check.push(&buffer[..count], &mut |item| {
-                if let Item::Part(part) = item {
-                    ready.push_back(part);
-                }
-                Ok(())
-            })?;
-        }
-        Ok(self.ready.pop_front())
-    }
+/// Like [`load`], but the revision of the state jumps by `bump`.
+fn load_bumped(path: &Path, bump: u64) -> Result<(BackupInfo, StateMachine), BackupError> {
+    let (info, mut machine) = load(path)?;
+    let bumped = bump_revision(&mut machine, bump).map_err(io::Error::other);
+    bumped.map(|()| (info, machine)).map_err(io_error("restore", path))
 }
 
 /// Creates the cluster that `config` describes from the snapshot at `path`, without starting it.
@@ -265,6 +239,17 @@ pub fn restore(
     home: &Home,
     config: &ClusterConfig,
     path: &Path,
+    progress: &mut dyn FnMut(String),
+) -> Result<BackupInfo, BackupError> {
+    restore_bumped(home, config, path, 0, progress)
+}
+
+/// Same as [`restore`], with a jump of the revision by `bump`.
+pub fn restore_bumped(
+    home: &Home,
+    config: &ClusterConfig,
+    path: &Path,
+    bump: u64,
     progress: &mut dyn FnMut(String),
 ) -> Result<BackupInfo, BackupError> {
     let directory = home.cluster(&config.name);
@@ -278,9 +263,9 @@ pub fn restore(
     }
     config.validate().map_err(|message| ConfigError::wrong(&directory.cluster_toml(), message))?;
     progress("reading and checking the snapshot".to_owned());
-    let info = inspect(path)?;
+    let (info, machine) = load_bumped(path, bump)?;
     let mut make = |staging: &ClusterDirectory| {
-        write_files(&directory, staging, config, path, &info, progress)
+        write_files(&directory, staging, config, &machine, &info, progress)
     };
     match is_there {
         true => fill(&directory, &mut make)?,
@@ -374,7 +359,7 @@ fn write_files(
     directory: &ClusterDirectory,
     staging: &ClusterDirectory,
     config: &ClusterConfig,
-    path: &Path,
+    machine: &StateMachine,
     info: &BackupInfo,
     progress: &mut dyn FnMut(String),
 ) -> Result<(), BackupError> {
@@ -398,46 +383,51 @@ fn write_files(
         node_directory.create()?;
         let identity = Identity { cluster: config.id, node: *id };
         let segment_bytes = config.node_settings(*id).segment_bytes;
-        seed_log(&node_directory.log_directory(), identity, segment_bytes, &mark, (path, info))?;
+        seed_log(&node_directory.log_directory(), identity, segment_bytes, &mark, machine)?;
         record.initialised = true;
     }
     Ok(state.write(&staging.supervisor_json())?)
 }
 
-/// Creates a `log` that begins with the snapshot at `path`.
+/// Creates a `log` that begins with the state of `machine`.
 fn seed_log(
     log: &Path,
     identity: Identity,
     segment_bytes: u64,
     mark: &SnapshotMetadata,
-    (path, info): (&Path, &BackupInfo),
+    machine: &StateMachine,
 ) -> Result<(), BackupError> {
-    let (mut parts, format) = (PartReader::of(path, info)?, hard_state_format());
-    let machine =
-        offline_log::seed(log, identity, format, segment_bytes, mark, &mut || parts.next())?;
-    if format!("{:032x}", machine.state_hash()) != info.state_hash {
-        let what = "it changed while it was being read".into();
-        return Err(BackupError::Damaged { path: path.to_owned(), what });
-    }
+    let (mut parts, format) = (machine.snapshot(), hard_state_format());
+    offline_log::seed(log, identity, format, segment_bytes, mark, &mut || Ok(parts.next()))?;
     Ok(())
 }
 
 /// Creates the `log` of a standalone node from the snapshot at `path`. The node is the only voter
 /// of a new cluster, at `host`. The log must not exist, or be empty.
 pub fn restore_host(log: &Path, host: &HostPort, path: &Path) -> Result<BackupInfo, BackupError> {
-    let info = inspect(path)?;
+    restore_host_bumped(log, host, path, 0)
+}
+
+/// Same as [`restore_host`], with a jump of the revision by `bump`.
+pub fn restore_host_bumped(
+    log: &Path,
+    host: &HostPort,
+    path: &Path,
+    bump: u64,
+) -> Result<BackupInfo, BackupError> {
+    let (info, machine) = load_bumped(path, bump)?;
     let identity = Identity { cluster: new_cluster_id(), node: NodeId(1) };
-    let configuration = Configuration {
-        voters: [identity.node].into(),
-        addresses: [(identity.node, PeerUrls::from(host).to_string())].into(),
-        ..Configuration::default()
-    };
+    let configuration = voters_at([(identity.node, host)]);
+    let record = GenerationRecord::restored(info.cluster, machine.state_hash());
     let mark = SnapshotMetadata { index: info.index, term: info.term, configuration };
     let staging = log.with_file_name(RESTORING);
     removal::remove_entry(&staging).map_err(io_error("remove", &staging))?;
-    let made =
-        seed_log(&staging, identity, LogOptions::default().segment_bytes, &mark, (path, &info))
-            .and_then(|()| fs::rename(&staging, log).map_err(io_error("create", log)));
+    let made = seed_log(&staging, identity, LogOptions::default().segment_bytes, &mark, &machine)
+        .and_then(|()| {
+            json_file::write(&staging.join(GenerationRecord::FILE), &record)
+                .and_then(|()| fs::rename(&staging, log))
+                .map_err(io_error("create", log))
+        });
     made.inspect_err(|_| drop(fs::remove_dir_all(&staging)))?;
     sync_directory(log.parent().unwrap_or(log)).map(|()| info)
 }

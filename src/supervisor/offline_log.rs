@@ -10,23 +10,19 @@
 //!   snapshot is only used after all of it was read back.
 
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::hard_state_format::{EncodedHardState, HardStateFormat};
-use kvraft_consensus::types::{LogIndex, Term, WriteId};
-use kvraft_consensus::{Configuration, Entry, Payload, Persist, SnapshotMetadata, TermAndVote};
+use super::hard_state_format::HardStateFormat;
+use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_consensus::{Configuration, Entry, Payload, SnapshotMetadata, TermAndVote};
 use kvraft_engine::config::Durability;
+use kvraft_engine::hosts::offline::{OfflineLog, RewriteError};
 use kvraft_engine::kv::StateMachine;
 use kvraft_engine::storage::{
-    Completion, Disk, DiskError, FileDisk, Identity, LogError, LogEvent, LogOptions, Operation,
-    OperationId, Outcome, Recovered, SegmentLog,
+    Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
+    Outcome, Recovered, SegmentLog,
 };
-
-/// Timeout of a disk operation.
-const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Error that prevents a log from being inspected or changed.
 #[derive(Debug, thiserror::Error)]
@@ -109,79 +105,30 @@ pub fn inspect(
     if !directory.exists() {
         return Err(failed(LogError::NotInitialised));
     }
-    let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
-    let disk = WriteIgnoringDisk(disk.map_err(|error| failed(error.into()))?);
+    let disk = WriteIgnoringDisk(open_disk(directory).map_err(failed)?);
     let (_, recovered) = SegmentLog::open(disk, identity, LogOptions::default()).map_err(failed)?;
     LogSummary::from(recovered, format)
         .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })
 }
 
-/// Open log, and the channel on which its disk signals progress.
-struct OpenLog {
-    directory: PathBuf,
-    log: SegmentLog<FileDisk>,
-    wakeups: Receiver<()>,
-    began: Instant,
-    events: Vec<LogEvent>,
+fn open_disk(directory: &Path) -> Result<FileDisk, LogError> {
+    Ok(FileDisk::open(directory, Durability::Fsync, Box::new(|| {}))?)
 }
 
-impl OpenLog {
-    fn at(
-        directory: &Path,
-        identity: Identity,
-        options: LogOptions,
-    ) -> Result<(OpenLog, Recovered), OfflineError> {
-        let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
-        let (wake, wakeups) = channel();
-        let waker = Box::new(move || {
-            let _ = wake.send(());
-        });
-        let disk = FileDisk::open(directory, Durability::Fsync, waker)
-            .map_err(|error| failed(error.into()))?;
-        let (log, recovered) = SegmentLog::open(disk, identity, options).map_err(failed)?;
-        let directory = directory.to_owned();
-        let events = Vec::new();
-        Ok((OpenLog { directory, log, wakeups, began: Instant::now(), events }, recovered))
-    }
+fn open(directory: &Path, identity: Identity) -> Result<OfflineLog<FileDisk>, RewriteError> {
+    OfflineLog::open(open_disk(directory)?, identity, LogOptions::default())
+}
 
-    fn error(&self, why: impl Into<String>) -> OfflineError {
-        OfflineError::Wrong { directory: self.directory.clone(), why: why.into() }
-    }
-
-    /// Processes events until one matches `wanted`.
-    fn wait_for(&mut self, wanted: impl Fn(&LogEvent) -> bool) -> Result<(), OfflineError> {
-        let deadline = Instant::now() + DISK_TIMEOUT;
-        loop {
-            self.log.flush();
-            let now =
-                kvraft_consensus::types::Instant(Duration::from_secs(1) + self.began.elapsed());
-            let events = self.log.poll(now).map_err(|source| OfflineError::Log {
-                directory: self.directory.clone(),
-                source,
-            })?;
-            self.events.extend(events);
-            while let Some(event) = (!self.events.is_empty()).then(|| self.events.remove(0)) {
-                if let LogEvent::SnapshotFailed { why, .. } = &event {
-                    return Err(self.error(format!("cannot write the snapshot: {why}")));
-                }
-                if wanted(&event) {
-                    return Ok(());
-                }
-            }
-            if self.log.status().full {
-                return Err(self.error("there is no space on the disk"));
-            }
-            if Instant::now() >= deadline {
-                return Err(self.error(format!("the disk did not finish within {DISK_TIMEOUT:?}")));
-            }
-            let _ = self.wakeups.recv_timeout(Duration::from_millis(10));
-        }
-    }
-
-    fn persist(&mut self, persist: &Persist<EncodedHardState>) -> Result<(), OfflineError> {
-        self.log.append(persist);
-        self.wait_for(|event| matches!(event, LogEvent::Durable(seq) if *seq >= persist.seq))
-    }
+/// Runs `work`, and names `directory` in its error.
+fn within<T>(
+    directory: &Path,
+    work: impl FnOnce() -> Result<T, RewriteError>,
+) -> Result<T, OfflineError> {
+    let directory = directory.to_owned();
+    work().map_err(|error| match error {
+        RewriteError::Log(source) => OfflineError::Log { directory, source },
+        RewriteError::Failed(why) => OfflineError::Wrong { directory, why },
+    })
 }
 
 /// Appends `configuration` to the log in `directory` as an entry of `term`, and returns its index.
@@ -194,22 +141,48 @@ pub fn append_configuration(
     configuration: Configuration,
     term: Term,
 ) -> Result<LogIndex, OfflineError> {
-    let (mut open, recovered) = OpenLog::at(directory, identity, LogOptions::default())?;
-    let summary = LogSummary::from(recovered, format).map_err(|why| open.error(why))?;
-    if term <= summary.hard_state.term || term <= summary.last_term {
-        return Err(open.error(format!("term {term} is not above the log's latest term")));
+    within(directory, || {
+        let log = open(directory, identity)?;
+        let summary =
+            LogSummary::from(log.recovered.clone(), format).map_err(RewriteError::Failed)?;
+        if term <= summary.hard_state.term || term <= summary.last_term {
+            let why = format!("term {term} is not above the log's latest term");
+            return Err(RewriteError::Failed(why));
+        }
+        let (index, payload) = (summary.last_index.next(), Payload::Configuration(configuration));
+        let hard_state = format.encode(term).map_err(RewriteError::Failed)?;
+        log.append(Entry { term, index, payload }, hard_state).map(|()| index)
+    })
+}
+
+/// Returns the state with which a recovery of the log in `directory` continues.
+pub(crate) fn recovered_state(
+    directory: &Path,
+    identity: Identity,
+    mark: &SnapshotMetadata,
+    bump: u64,
+) -> Result<StateMachine, OfflineError> {
+    within(directory, || open(directory, identity)?.recovered_state(mark, bump))
+}
+
+/// Recovers the log in `directory` without a new cluster id. `mark` describes the new entry.
+pub(crate) fn recover_in_place(
+    directory: &Path,
+    identity: Identity,
+    format: HardStateFormat,
+    mark: SnapshotMetadata,
+    bump: u64,
+) -> Result<LogIndex, OfflineError> {
+    if bump == 0 {
+        return append_configuration(directory, identity, format, mark.configuration, mark.term);
     }
-    let index = summary.last_index.next();
-    let hard_state = format.encode(term).map_err(|why| open.error(why))?;
-    open.persist(&Persist {
-        seq: WriteId(1),
-        snapshot: None,
-        discard_log: false,
-        hard_state: Some(hard_state),
-        truncate_from: None,
-        entries: vec![Entry { term, index, payload: Payload::Configuration(configuration) }],
-    })?;
-    Ok(index)
+    // No entry can change the revision like that, so a snapshot replaces the log.
+    within(directory, || {
+        let mut log = open(directory, identity)?;
+        let mut parts = log.recovered_state(&mark, bump)?.snapshot();
+        let hard_state = format.encode(mark.term).map_err(RewriteError::Failed)?;
+        log.install(&mark, hard_state, &mut || Ok(parts.next())).map(|()| mark.index)
+    })
 }
 
 /// Creates a log in `directory` that begins with a snapshot. `mark` describes the snapshot, and
@@ -222,52 +195,19 @@ pub fn seed(
     mark: &SnapshotMetadata,
     parts: &mut dyn FnMut() -> Result<Option<Bytes>, String>,
 ) -> Result<StateMachine, OfflineError> {
-    let failed = |source| OfflineError::Log { directory: directory.to_owned(), source };
-    let hard_state = format
-        .encode(mark.term)
-        .map_err(|why| OfflineError::Wrong { directory: directory.to_owned(), why })?;
-    {
-        let disk = FileDisk::open(directory, Durability::Fsync, Box::new(|| {}));
-        let mut disk = disk.map_err(|error| failed(error.into()))?;
-        SegmentLog::create_empty(&mut disk, identity).map_err(failed)?;
-    }
-    let options = LogOptions { segment_bytes, ..LogOptions::default() };
-    let (mut open, _) = OpenLog::at(directory, identity, options)?;
-    open.log.snapshot_begin(mark.clone());
-    while let Some(part) = parts().map_err(|why| open.error(why))? {
-        open.log.snapshot_write(&part);
-        open.wait_for(|event| matches!(event, LogEvent::SnapshotPartWritten))?;
-    }
-    open.log.snapshot_finish();
-    open.wait_for(|event| matches!(event, LogEvent::SnapshotSaved { .. }))?;
-    open.persist(&Persist {
-        seq: WriteId(1),
-        snapshot: Some(mark.clone()),
-        discard_log: true,
-        hard_state: Some(hard_state),
-        truncate_from: None,
-        entries: Vec::new(),
-    })?;
-    drop(open);
-    read_back(directory, identity, mark)
-}
-
-/// Reads a new log as a node would at its start.
-fn read_back(
-    directory: &Path,
-    identity: Identity,
-    mark: &SnapshotMetadata,
-) -> Result<StateMachine, OfflineError> {
-    let (mut open, recovered) = OpenLog::at(directory, identity, LogOptions::default())?;
-    if recovered.snapshot != *mark || recovered.last_index != mark.index {
-        return Err(open.error("the log does not begin with the restored snapshot"));
-    }
-    let mut restore = StateMachine::new().restore();
-    let mut take = |part: &[u8]| restore.take(part).map_err(|error| error.to_string());
-    open.log
-        .load_snapshot(mark.index, &mut take)
-        .map_err(|source| OfflineError::Log { directory: directory.to_owned(), source })?;
-    restore.finish().map_err(|error| open.error(error.to_string()))
+    within(directory, || {
+        let hard_state = format.encode(mark.term).map_err(RewriteError::Failed)?;
+        let mut disk = open_disk(directory)?;
+        SegmentLog::create_empty(&mut disk, identity)?;
+        let options = LogOptions { segment_bytes, ..LogOptions::default() };
+        OfflineLog::open(disk, identity, options)?.install(mark, hard_state, parts)?;
+        let mut written = open(directory, identity)?;
+        if written.recovered.snapshot != *mark || written.recovered.last_index != mark.index {
+            let why = "the log does not begin with the restored snapshot";
+            return Err(RewriteError::Failed(why.to_owned()));
+        }
+        written.replay()
+    })
 }
 
 #[cfg(test)]

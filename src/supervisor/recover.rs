@@ -31,8 +31,8 @@
 //!
 //! # Limits
 //!
-//! A node that was believed lost must never be started again with its old data. On this machine the
-//! supervisor prevents that. Elsewhere the operator must.
+//! A node that was believed lost must never be started again with its old data. The supervisor
+//! prevents that. Standalone nodes have none, so their recovery starts a new generation.
 
 mod standalone;
 
@@ -51,11 +51,11 @@ use super::run::{SupervisorError, lock};
 use super::state::{Mode, Retirement, StateError, StateFile};
 use kvraft_api::control::unix_millis;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_consensus::{Configuration, FaultModel};
+use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
 use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
 use kvraft_engine::storage::Identity;
 
-pub use standalone::HostRecovery;
+pub use standalone::{HostRecovery, plan_host};
 
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -130,6 +130,7 @@ pub struct Recovery {
     config: ClusterConfig,
     state: StateFile,
     configuration: Configuration,
+    bump: u64,
     _lock: File,
 }
 
@@ -171,9 +172,15 @@ pub fn plan(
         (id, summary.map_err(|error| error.to_string()))
     };
     let logs: Vec<(NodeId, Result<LogSummary, String>)> = from.iter().copied().map(look).collect();
-    let (plan, configuration) = derive_plan(&logs, &addresses(&state), keep, config.fault_model())?;
+    let (plan, configuration) =
+        derive_plan(&logs, &addresses(&state), (keep, false), config.fault_model())?;
     let directory = directory.clone();
-    Ok(Recovery { plan, directory, config, state, configuration, _lock: lock })
+    Ok(Recovery { plan, directory, config, state, configuration, bump: 0, _lock: lock })
+}
+
+/// Makes the revision of the recovered cluster jump by `bump`.
+pub fn with_bump(recovery: Recovery, bump: u64) -> Recovery {
+    Recovery { bump, ..recovery }
 }
 
 fn io_error(what: &'static str, path: &Path, source: io::Error) -> RecoverError {
@@ -185,11 +192,12 @@ fn addresses(state: &StateFile) -> BTreeMap<NodeId, String> {
     state.live().map(|(id, record)| (id, record.peer.to_string())).collect()
 }
 
-/// Derives the plan from the survivors' logs, and the addresses of all `nodes`.
+/// Derives the plan from the survivors' logs, and the addresses of all `nodes`. Refuses if the
+/// survivors have a quorum, unless `is_forced`.
 fn derive_plan(
     logs: &[(NodeId, Result<LogSummary, String>)],
     nodes: &BTreeMap<NodeId, String>,
-    keep: bool,
+    (keep, is_forced): (bool, bool),
     model: FaultModel,
 ) -> Result<(RecoveryPlan, Configuration), RecoverError> {
     let readable = || logs.iter().filter_map(|(id, summary)| Some((*id, summary.as_ref().ok()?)));
@@ -207,7 +215,7 @@ fn derive_plan(
     let sets = [&before.voters, &before.outgoing].into_iter().filter(|set| !set.is_empty());
     let quorums: Vec<(usize, usize)> =
         sets.map(|set| (set.iter().filter(|id| survive(id)).count(), set.len())).collect();
-    if quorums.iter().all(|(here, all)| model.is_quorum(*here, *all)) {
+    if quorums.iter().all(|(here, all)| model.is_quorum(*here, *all)) && !is_forced {
         return refused(
             "a majority of the voters is among the survivors: nothing is lost; `kvctl cluster up` \
              starts them, and `kvctl member remove` removes the others",
@@ -313,9 +321,9 @@ impl Recovery {
         // This must be the last step: see the module's documentation.
         let identity = Identity { cluster: self.config.id, node: self.plan.chosen };
         let log = self.directory.node(self.plan.chosen).log_directory();
-        let (format, term) = (hard_state_format(), self.plan.term);
-        let index =
-            offline_log::append_configuration(&log, identity, format, self.configuration, term)?;
+        let RecoveryPlan { index, term, .. } = self.plan;
+        let mark = SnapshotMetadata { index, term, configuration: self.configuration };
+        offline_log::recover_in_place(&log, identity, hard_state_format(), mark, self.bump)?;
         if let Ok(mut events) = EventLog::open(&self.directory) {
             let voters: Vec<String> =
                 self.plan.voters_after.iter().map(NodeId::to_string).collect();

@@ -338,3 +338,20 @@ tests:
         exp_samples:
           - labels: 'cluster:kvraft_quorum_present:bool{cluster="demo"}'
             value: 0
+
+  - name: hosts disagree for longer than a change of generation takes
+    interval: 1m
+    input_series:
+      - series: 'kvraft_host_disagreements{job="kvraft-node", instance="n1", cluster="demo", node="1", kind="foreign"}'
+        values: '0 2 0 1x5'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: KvraftHostsDisagree
+      - eval_time: 5m
+        alertname: KvraftHostsDisagree
+        exp_alerts:
+          - exp_labels: {severity: page, cluster: demo, kind: foreign}
+            exp_annotations:
+              summary: The hosts of cluster demo disagree on its history.
+              description: A host reports foreign data. Acknowledged writes may be missing.
+              runbook: ops/runbooks/hosts-disagree.md

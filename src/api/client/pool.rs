@@ -465,5 +465,5 @@ impl Pool {
 }
 
 fn foreign_node(hello: &Hello) -> String {
-    format!("node {} belongs to another cluster", hello.node)
+    format!("node {} belongs to another cluster, or to a restored or recovered one", hello.node)
 }

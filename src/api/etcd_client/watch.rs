@@ -16,6 +16,8 @@
 //! - *The endpoint is partitioned from its leader.* The watch requests that the endpoint end the
 //!   stream in this case.
 //! - *The endpoint is paused.* Pings on the connection detect this (`pool`).
+//! - *The cluster was restored or recovered.* It has another id then, and the same revision may
+//!   stand for another change. The watch ends with [`WatchError::Canceled`].
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -115,6 +117,8 @@ pub struct Watcher {
     client: Client,
     options: WatchOptions,
     cursor: Cursor,
+    /// Id of the cluster whose revisions the cursor counts.
+    cluster: Option<u64>,
     stream: Option<OpenStream>,
     pending: VecDeque<WatchResponse>,
     reconnect: ReconnectState,
@@ -136,6 +140,7 @@ impl Client {
             cursor: Cursor { next: options.start, held: Vec::new() },
             options,
             stream: None,
+            cluster: None,
             pending: VecDeque::new(),
             reconnect: ReconnectState::new(self.options.timeout),
         }
@@ -241,6 +246,14 @@ impl Watcher {
         endpoint: String,
     ) -> Result<(), WatchError> {
         let at = header_revision(answer.header.as_ref());
+        if let Some(id) = answer.header.as_ref().map(|it| it.cluster_id).filter(|id| *id != 0)
+            && *self.cluster.get_or_insert(id) != id
+        {
+            self.stream = None;
+            let reason =
+                "the cluster was replaced, as by a restore: read the keys again".to_owned();
+            return Err(WatchError::Canceled { endpoint, reason });
+        }
         if answer.canceled {
             self.stream = None;
             return Err(match answer.compact_revision {

@@ -9,11 +9,11 @@ use serde::Serialize;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::HostData;
 use crate::output::{self, Format, format_ids};
+use crate::revision_bump::RevisionBump;
 use crate::{Global, connection};
 use kvraft_consensus::types::NodeId;
-use kvraft_supervisor::recover::{
-    self, HostRecovery, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
-};
+use kvraft_engine::config::{HostPort, PEER_PORT};
+use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost
 ///
@@ -24,7 +24,7 @@ use kvraft_supervisor::recover::{
 /// first. The cluster must be down.
 ///
 /// With --data, the survivor is one standalone node on this machine, which may keep running. The
-/// other hosts then join it by themselves.
+/// cluster gets a new ID. The other hosts set their logs aside, and join it by themselves.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -32,7 +32,7 @@ Examples:
   kvctl cluster recover --from 1,2
   kvctl cluster recover --from 1,2 --keep-voters --yes
   kvctl cluster up                      afterwards; then `kvctl member add` for each replacement
-  kvctl cluster recover --data /var/lib/kvraft/data
+  kvctl cluster recover --data /var/lib/kvraft/data --bump-revision 1000000000 --mark-compacted
 
 JSON fields: schema_version, survivors: node, term, last_index, last_term, committed (at least),
 goes (first and last entry that only this node has, never acknowledged), problem; chosen,
@@ -46,6 +46,12 @@ pub struct Recover {
     /// Directory of the surviving standalone node
     #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "keep_voters"])]
     pub data: Option<PathBuf>,
+    /// That node's new entry in its --peers, if its address has changed
+    #[arg(long, value_name = "HOST", requires = "data", conflicts_with = "from",
+          value_parser = |text: &str| HostPort::parse(text, PEER_PORT))]
+    host: Option<HostPort>,
+    #[command(flatten)]
+    bump: RevisionBump,
     /// Make every survivor a voter, not only the most advanced one
     #[arg(long)]
     pub keep_voters: bool,
@@ -77,6 +83,7 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
     let from: BTreeSet<NodeId> = command.from.iter().copied().collect();
     let recovery = recover::plan(&directory, &from, command.keep_voters)
         .map_err(|error| explain(global, error))?;
+    let recovery = recover::with_bump(recovery, command.bump.amount());
     let flag = global.flag();
     let next = format!(
         "next: kvctl{flag} cluster up\nnext: kvctl{flag} member add     for each replacement node"
@@ -90,9 +97,14 @@ async fn recover_host(global: &Global, command: &Recover, path: &Path) -> Comman
     let identity = data.directory.identity()?.ok_or_else(|| {
         Failure::failed(format!("{} has no log", path.display())).next("run this on a survivor")
     })?;
-    let recovery = HostRecovery::plan(&data.directory.log(), identity);
+    let recovery = recover::plan_host(
+        &data.directory.log(),
+        identity,
+        command.host.as_ref(),
+        command.bump.amount(),
+    );
     let recovery = recovery.map_err(|error| explain(global, error))?;
-    let next = "next: start this node unless it runs; restart other hosts that still have data";
+    let next = "next: start this node unless it runs; the other hosts join it by themselves";
     let texts = (&identity.cluster.0.to_string()[..], next);
     carry_out(global, command, &recovery.plan.clone(), texts, || recovery.carry_out())
 }
@@ -107,6 +119,10 @@ fn carry_out(
 ) -> CommandResult {
     if global.output == Format::Table {
         print_plan(plan)?;
+    }
+    let can_proceed = command.dry_run || command.yes || io::stdin().is_terminal();
+    if plan.acknowledged_may_be_lost && can_proceed {
+        command.bump.warn_if_missing();
     }
     if command.dry_run {
         return finish(global, plan, None, next);
@@ -190,10 +206,7 @@ fn confirm(name: &str, command: &Recover) -> Result<(), Failure> {
         return Err(Failure::usage("this may lose data, and there is no terminal to confirm it")
             .next("review the plan with --dry-run, then pass --yes"));
     }
-    output::note(format!(
-        "The missing nodes must never be started again with their old data.\n\
-         Type the name of the cluster ({name}) to continue:"
-    ));
+    output::note(format!("Type the name of the cluster ({name}) to continue:"));
     let mut answer = String::new();
     let read = io::stdin().lock().read_line(&mut answer);
     match read {

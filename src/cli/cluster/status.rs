@@ -17,7 +17,7 @@ use kvraft_api::tls::cluster_mode;
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
-use kvraft_supervisor::remote::Attachment;
+use kvraft_supervisor::remote::{Attachment, stray_endpoints};
 
 /// Show the nodes: state, role, progress, endpoints
 ///
@@ -119,7 +119,8 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         table.add_row(columns().map(|at| cells[at].clone()).collect::<Vec<_>>());
     }
     output::print_table(&mut table)?;
-    if remote.is_some() {
+    if let Some(remote) = remote {
+        stray_endpoints(remote).into_iter().for_each(output::warn);
         disk::warn_about_hosts(status);
     } else {
         output::line(format!(

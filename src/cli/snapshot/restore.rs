@@ -9,6 +9,7 @@ use super::source::{Decryption, Source};
 use crate::failure::{CommandResult, Failure};
 use crate::host_data::HostData;
 use crate::output::{self, Format, Progress};
+use crate::revision_bump::RevisionBump;
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster};
 use kvraft_api::control::ClusterStatus;
@@ -32,6 +33,7 @@ use kvraft_supervisor::launch::{self, StartOptions, Until};
 Examples:
   kvctl snapshot restore backup.snap --name new
   kvctl snapshot restore backup.snap --name new -n 3 --no-start
+  kvctl snapshot restore backup.snap --name new --bump-revision 1000000000 --mark-compacted
   kvctl snapshot restore backup.snap --data /var/lib/kvraft/data --host h1
 
 JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`)")]
@@ -68,6 +70,8 @@ pub struct Restore {
     pub host: Option<HostPort>,
     #[command(flatten)]
     pub decryption: Decryption,
+    #[command(flatten)]
+    bump: RevisionBump,
 }
 
 /// JSON output of the command.
@@ -91,9 +95,12 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     let source = Source::open(&command.file, &command.decryption)?;
     let progress = Progress::spinner("restoring");
     let mut on_progress = |what: String| progress.message(what);
-    let restored = source.read(|path| backup::restore(&home, &config, path, &mut on_progress));
+    let restored = source.read(|path| {
+        backup::restore_bumped(&home, &config, path, command.bump.amount(), &mut on_progress)
+    });
     drop((progress, source));
     let facts = restored.map_err(|error| explain(global, error))?;
+    command.bump.warn_if_missing();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         start(global, &home, command.timeout).await?;
@@ -127,15 +134,19 @@ async fn restore_host(
     host: &HostPort,
 ) -> CommandResult {
     let source = Source::open(&command.file, &command.decryption)?;
+    HostData::create(path)?;
     let data = HostData::take(path).await?;
     if data.directory.identity()?.is_some() {
         let failure = Failure::failed(format!("{} has a log already", path.display()));
-        return Err(failure.next("stop the nodes, and empty their directories on every host first"));
+        return Err(failure.next("stop the nodes, and move `log` out of their directories first"));
     }
     let progress = Progress::spinner("restoring");
-    let restored = source.read(|file| backup::restore_host(&data.directory.log(), host, file));
+    let restored = source.read(|file| {
+        backup::restore_host_bumped(&data.directory.log(), host, file, command.bump.amount())
+    });
     drop(progress);
     let snapshot = &restored.map_err(|error| explain(global, error))?;
+    command.bump.warn_if_missing();
     let (file, name) = (&command.file, &host.to_string());
     match global.output {
         Format::Json => {
@@ -147,7 +158,7 @@ async fn restore_host(
                 "created a cluster on {host} from {}",
                 super::describe(snapshot)
             ))?;
-            output::note("next: delete the file of --cluster-file on every host, and start them");
+            output::note("next: start all hosts; the others must have no log, or the same restore");
         }
     }
     Ok(0)
@@ -157,11 +168,11 @@ fn explain(global: &Global, error: BackupError) -> Failure {
     let another = "a snapshot is restored into a new cluster: name one with --name NEW";
     match error {
         BackupError::Exists { .. } => Failure::from(error).next(another).next(format!(
-            "or remove the old cluster first: kvctl{} cluster down --purge",
+            "or delete the old cluster and its data: kvctl{} cluster down --purge",
             global.flag()
         )),
         BackupError::Occupied { .. } => {
-            Failure::from(error).next(another).next("or empty that directory first")
+            Failure::from(error).next(another).next("or move that directory away first")
         }
         other => Failure::from(other).next("nothing was created"),
     }

@@ -8,6 +8,7 @@ pub mod clients;
 mod cluster;
 mod endpoint;
 mod file;
+pub mod json_file;
 mod layout;
 mod log_format;
 mod members;

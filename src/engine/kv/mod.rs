@@ -49,6 +49,7 @@ mod pending_deletions;
 mod prefix;
 mod query;
 mod restore;
+pub mod revision_bump;
 pub mod session;
 pub mod snapshot;
 mod state_machine;

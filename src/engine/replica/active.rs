@@ -405,7 +405,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
 
 /// Loads the state from the snapshot of `mark`. Returns `machine` unchanged if there is no
 /// snapshot.
-fn load<D: Disk>(
+pub(crate) fn load<D: Disk>(
     log: &mut SegmentLog<D>,
     mark: &SnapshotMetadata,
     machine: StateMachine,

@@ -11,7 +11,7 @@ use crate::kv::{self, version::CLUSTER_INFO_VERSION};
 use crate::storage::{Disk, LogEvent};
 use kvraft_consensus::known_bugs::Bug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
-use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
+use kvraft_consensus::{Configuration, Consensus, Effect, Entry, Input, Payload, Persist};
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     /// Handles the operations that the disk has completed.
@@ -214,15 +214,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         if let Payload::Command(command) = &payload {
             self.lease_applied(now, (index, term), command, outcome);
         }
-        if let Payload::Configuration(configuration) = &payload {
-            self.applied_configuration = configuration.clone();
-        }
-        let raised = Some(kv::OperationResult::Raised { version: CLUSTER_INFO_VERSION });
-        let changes = matches!(payload, Payload::Configuration(_));
-        if changes || outcome.map(|outcome| &outcome.effect) == raised.as_ref() {
-            let configuration = &self.applied_configuration;
-            self.machine.set_members(&configuration.members(), &configuration.voters);
-        }
+        track_members(&mut self.machine, &mut self.applied_configuration, &payload, outcome);
         self.entry_applied(now, index, term, result);
         match payload {
             Payload::Configuration(configuration) => {
@@ -242,4 +234,20 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             self.answer_read(now, ticket);
         }
     }
+}
+
+/// Updates the `applied` configuration and the machine's members after an entry.
+pub(crate) fn track_members(
+    machine: &mut kv::StateMachine,
+    applied: &mut Configuration,
+    payload: &Payload,
+    outcome: Option<&kv::Outcome>,
+) {
+    let raised = kv::OperationResult::Raised { version: CLUSTER_INFO_VERSION };
+    if let Payload::Configuration(configuration) = payload {
+        applied.clone_from(configuration);
+    } else if outcome.is_none_or(|outcome| outcome.effect != raised) {
+        return;
+    }
+    machine.set_members(&applied.members(), &applied.voters);
 }

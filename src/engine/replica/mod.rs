@@ -61,6 +61,8 @@ pub mod upgrade;
 pub mod witnessed_repair;
 pub mod witnesses;
 
+pub(crate) use active::load;
+pub(crate) use effects::track_members;
 pub use latency_samples::{Samples, Stopwatch};
 pub use member_requests::{MemberRefusal, MemberRequest, MemberResult};
 pub use message::*;
@@ -322,6 +324,12 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// Term of the last entry that was applied.
     pub fn applied_term(&self) -> Term {
         self.running().map_or(Term(0), |running| running.applied_term)
+    }
+
+    /// Returns the term of an entry in the log, or zero if it is compacted.
+    pub(crate) fn term_at(&self, index: LogIndex) -> Term {
+        let runs = self.running().map(|running| running.log.terms().1).unwrap_or_default();
+        runs.iter().rfind(|(first, _)| *first <= index).map_or(Term(0), |(_, term)| *term)
     }
 
     /// Returns the traced requests that are in flight here.

@@ -60,15 +60,17 @@ impl ClusterFile {
         read_toml(&self.path).map_err(|error| HostError::Refused(error.to_string()))
     }
 
-    /// Records `cluster`, unless the file has contents already.
+    /// Records `cluster`, unless the operator supplies the file.
     pub fn remember(&self, cluster: ClusterId) -> Result<(), HostError> {
         let Some(file) = &self.writable else { return Ok(()) };
-        if self.read()?.is_supplied() {
+        let memory = self.read()?;
+        if memory.found_until.is_some() || memory.cluster == Some(cluster) {
             return Ok(());
         }
+        // The length is fixed, so that one write replaces an earlier id.
         let text = format!(
             "# This host belongs to the cluster below, and never founds another one.\n\
-             cluster = {}\n",
+             cluster = {:<20}\n",
             cluster.0
         );
         let write = || {
@@ -114,8 +116,8 @@ mod tests {
         let file = ClusterFile::open(directory.path().join("cluster")).unwrap();
         let obstacle = |millis| file.obstacle(file.read().unwrap(), millis);
         assert_eq!(obstacle(0), None);
+        file.remember(ClusterId(88)).unwrap();
         file.remember(ClusterId(7)).unwrap();
-        file.remember(ClusterId(8)).unwrap();
         assert!(obstacle(0).unwrap().contains("belongs to cluster 7."));
         std::fs::write(file.path(), "found_until = 100").unwrap();
         file.remember(ClusterId(7)).unwrap();

@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::HostError;
-use super::description::Founder;
 use crate::{faults, saved_faults};
 use kvraft_api::control::unix_millis;
 use kvraft_consensus::types::{ClusterId, NodeId};
-use kvraft_engine::config::{Address, HostPort, replace_file};
+use kvraft_engine::config::{Address, HostPort, json_file};
+use kvraft_engine::hosts::generation::GenerationRecord;
+use kvraft_engine::hosts::{Founder, MemberState};
 use kvraft_engine::storage::Identity;
 use kvraft_engine::storage::format::{HEADER_LEN, SegmentHeader, parse_segment_name};
 
@@ -30,6 +31,13 @@ pub(super) struct Membership {
 }
 
 impl Membership {
+    /// Describes the member without asking its node.
+    pub fn describe(&self, record: &GenerationRecord) -> MemberState {
+        let (Membership { cluster, node, founders, .. }, generation) =
+            (self.clone(), record.generation.clone());
+        MemberState { cluster, node, founders, generation, ..MemberState::default() }
+    }
+
     pub fn identity(&self) -> Identity {
         Identity { cluster: self.cluster, node: self.node }
     }
@@ -122,8 +130,17 @@ impl DataDirectory {
 
     fn write(&self, record: &HostRecord) -> Result<(), HostError> {
         let path = self.0.join("host.json");
-        let bytes = serde_json::to_vec_pretty(record).map_err(io::Error::other);
-        bytes.and_then(|it| replace_file(&path, &it)).map_err(HostError::file("write", &path))
+        json_file::write(&path, record).map_err(HostError::file("write", &path))
+    }
+
+    pub(super) fn generation(&self) -> Result<GenerationRecord, HostError> {
+        let path = self.log().join(GenerationRecord::FILE);
+        json_file::read(&path).map_err(HostError::file("read", &path))
+    }
+
+    pub(super) fn set_generation(&self, record: &GenerationRecord) -> Result<(), HostError> {
+        let path = self.log().join(GenerationRecord::FILE);
+        json_file::write(&path, record).map_err(HostError::file("write", &path))
     }
 
     pub(super) fn membership(&self) -> Result<Option<Membership>, HostError> {

@@ -6,18 +6,18 @@ use std::rc::Rc;
 
 use super::cluster_file::ClusterFile;
 use super::data_directory::Membership;
-use super::description::{Description, HostState};
 use super::survey::Surveyor;
 use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
 use crate::NodeError;
 use crate::hosting::KnownHosts;
 use kvraft_api::control::unix_millis;
 use kvraft_api::tls::{Credentials, TlsFiles};
-use kvraft_consensus::Configuration;
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::ClusterId;
 use kvraft_engine::config::{
-    Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, PeerUrls, TlsMode, read_toml,
+    Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
 };
+use kvraft_engine::hosts::generation::{Generation, GenerationRecord};
+use kvraft_engine::hosts::{Description, HostState, enrolment, join};
 use kvraft_engine::storage::{FileDisk, Identity, SegmentLog};
 
 /// Settings that `--settings` cannot change. Their values here are replaced later.
@@ -133,7 +133,7 @@ impl Host {
         match peer_list::read(&self.source) {
             Ok(peers) if peers == *self.known.listed.borrow() => {}
             Ok(peers) => {
-                tracing::info!(target: LOG_TARGET, "the peers are now {}", peer_list::join(&peers));
+                tracing::info!(target: LOG_TARGET, "the peers are now {}", join(&peers));
                 self.known.found.borrow_mut().retain(|host, _| peers.contains(host));
                 self.known.listed.replace(peers);
             }
@@ -151,7 +151,10 @@ impl Host {
     pub fn resume(&self) -> Result<Option<Membership>, HostError> {
         let Some(Identity { cluster, node }) = self.data.identity()? else { return Ok(None) };
         let path = self.data.path().display();
-        if let Some(own) = self.cluster_file.read()?.cluster.filter(|own| *own != cluster) {
+        let record = self.data.generation()?;
+        if let Some(own) =
+            self.cluster_file.read()?.cluster.filter(|own| !record.fits(cluster, *own))
+        {
             return Err(HostError::Refused(format!(
                 "{path} has the data of cluster {}, but {} says that this host belongs to cluster \
                  {}: mount the right volume, or delete that file if the host has changed clusters",
@@ -160,12 +163,19 @@ impl Host {
                 own.0
             )));
         }
-        match self.data.membership()?.filter(|it| (it.cluster, it.node) == (cluster, node)) {
-            Some(recorded) if recorded.host != self.own => Err(HostError::Refused(format!(
-                "{path} has the data of {}, but this host is {}: mount the right volume, or empty \
-                 this one so that the host joins as a new member",
-                recorded.host, self.own
-            ))),
+        let recorded =
+            self.data.membership()?.filter(|it| (it.cluster, it.node) == (cluster, node));
+        let owner = recorded.as_ref().map(|it| &it.host).or(record.host.as_ref());
+        if let Some(owner) = owner.filter(|owner| **owner != self.own) {
+            return Err(HostError::Refused(format!(
+                "{path} has the data of {owner}, but this host is {0}: mount the right volume. If \
+                 the address has changed and the other hosts have a quorum, move the data away, \
+                 and this host joins them. Without them, run `kvctl cluster recover --data {path} \
+                 --host {0}`",
+                self.own
+            )));
+        }
+        match recorded {
             Some(recorded) => Ok(Some(recorded)),
             None => {
                 let host = self.own.clone();
@@ -178,17 +188,18 @@ impl Host {
     /// Creates the log of `membership`. That of a founder begins with all founders.
     ///
     /// The disk's number is discarded first. After a crash in between, the host counts as emptied.
-    pub fn initialise(&self, membership: &Membership) -> Result<(), HostError> {
+    pub fn initialise(
+        &self,
+        membership: &Membership,
+        generation: Generation,
+    ) -> Result<(), HostError> {
         self.set_log_aside()?;
         self.data.set_membership(membership)?;
-        let mut founding = Configuration::default();
-        for (node, founder) in (1..).map(NodeId).zip(&membership.founders) {
-            founding.voters.insert(node);
-            founding.addresses.insert(node, PeerUrls::from(&founder.host).to_string());
-        }
+        let founding = enrolment::founding(&membership.founders);
         let directory = self.data.log();
         let disk = FileDisk::open(&directory, self.config.durability, Box::new(|| {}));
         let mut disk = disk.map_err(NodeError::from)?;
+        self.data.set_generation(&GenerationRecord { generation, ..Default::default() })?;
         let created = match founding.voters.is_empty() {
             true => SegmentLog::create_empty(&mut disk, membership.identity()),
             false => SegmentLog::create(&mut disk, membership.identity(), &founding),
@@ -197,10 +208,17 @@ impl Host {
         self.cluster_file.remember(membership.cluster)
     }
 
-    pub fn set_log_aside(&self) -> Result<(), HostError> {
+    /// Gives up the log for the reason `why`, so that the host joins `cluster` under a new id.
+    pub fn leave_for(&self, cluster: ClusterId, why: &str) -> Result<(), HostError> {
+        tracing::warn!(target: LOG_TARGET, "this host joins as a new member: {why}");
+        self.set_log_aside()?;
+        self.cluster_file.remember(cluster)
+    }
+
+    fn set_log_aside(&self) -> Result<(), HostError> {
         if let Some(path) = self.data.set_log_aside()? {
             let path = path.display();
-            tracing::warn!(target: LOG_TARGET, "moved the old log to {path}; you may delete it");
+            tracing::warn!(target: LOG_TARGET, "moved the old log to {path}");
         }
         Ok(())
     }

@@ -1,23 +1,28 @@
 //! A host that has no running node yet. It answers health checks and other hosts meanwhile.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::data_directory::Membership;
-use super::decision::{Step, decide};
-use super::description::{Description, Founder, HostState};
+use super::description;
 use super::host::Host;
 use super::{HostError, LOG_TARGET, notify_systemd};
 use crate::NodeError;
-use crate::servers::{AbortOnDrop, bind_peers, serve_http, spawn};
+use crate::host_metrics::HostMetrics;
+use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
 use crate::tls::NodeSecurity;
 use kvraft_api::control::unix_millis;
 use kvraft_api::observe::{HttpServer, MetricsToken, ProbeSource, Registry};
 use kvraft_consensus::types::NodeId;
 use kvraft_engine::config::new_cluster_id;
+use kvraft_engine::hosts::enrolment::{Step, decide};
+use kvraft_engine::hosts::generation::{Generation, RestoreStep, start_restored};
+use kvraft_engine::hosts::review::{Verdict, foreign_members, review};
+use kvraft_engine::hosts::{Answer, Description, Founder, HostState};
+use kvraft_schema::client_capnp::client;
 use kvraft_schema::peer_capnp::{discovery, peer};
 use kvraft_text::units::short_size;
 
@@ -33,6 +38,7 @@ struct Waiting {
     reason: RefCell<String>,
     /// `None` while this host cannot take part in a founding.
     description: RefCell<Option<Description>>,
+    metrics: OnceCell<HostMetrics>,
 }
 
 pub struct Lobby {
@@ -40,12 +46,14 @@ pub struct Lobby {
     waiting: Rc<Waiting>,
     logged: Instant,
     /// Opened only if the host has to wait.
-    servers: Option<(AbortOnDrop, HttpServer)>,
+    servers: Option<(Vec<AbortOnDrop>, HttpServer)>,
 }
 
 impl Lobby {
     pub fn new(host: Rc<Host>) -> Lobby {
-        Lobby { host, waiting: Rc::default(), logged: Instant::now(), servers: None }
+        let waiting =
+            Waiting { reason: "asking the other hosts".to_owned().into(), ..Waiting::default() };
+        Lobby { host, waiting: waiting.into(), logged: Instant::now(), servers: None }
     }
 
     /// Waits while another program works on the data.
@@ -66,13 +74,15 @@ impl Lobby {
             self.wait(format!("the volume of {path} is full: a new log needs {needed}")).await?;
         }
         let own = Founder { host: self.host.own.clone(), disk: self.host.data.disk_number()? };
-        self.waiting.reason.replace("asking the other hosts".to_owned());
-        self.open().await?;
+        self.host.known.foreign.set(0);
         while !self.host.data.is_in_maintenance() {
             match self.try_to_enrol(&own).await? {
-                Ok(membership) => {
+                Ok((membership, generation)) => {
                     self.waiting.description.take();
-                    return self.host.initialise(&membership).map(|()| Some(membership));
+                    return self
+                        .host
+                        .initialise(&membership, generation)
+                        .map(|()| Some(membership));
                 }
                 Err(reason) => self.wait(reason).await?,
             }
@@ -81,16 +91,19 @@ impl Lobby {
     }
 
     /// Returns the new membership, or the reason to wait.
-    async fn try_to_enrol(&self, own: &Founder) -> Result<Result<Membership, String>, HostError> {
-        let host = &self.host;
+    async fn try_to_enrol(
+        &mut self,
+        own: &Founder,
+    ) -> Result<Result<(Membership, Generation), String>, HostError> {
+        let host = self.host.clone();
         let memory = host.cluster_file.read()?;
         let obstacle = host.cluster_file.obstacle(memory, unix_millis());
-        let description = host.describe(HostState::Empty { disk: own.disk, obstacle });
+        let description =
+            host.describe(HostState::Empty { disk: own.disk, obstacle, backup: None });
         if !description.peers.contains(&own.host) {
             return Ok(Err("this host is no longer among the peers".to_owned()));
         }
-        self.waiting.description.replace(Some(description.clone()));
-        let answers = host.surveyor.ask_all(&description).await;
+        let answers = self.survey(description).await?;
         let (cluster, founders) = match decide(own, memory.cluster, &answers) {
             Step::Wait(reason) => return Ok(Err(reason)),
             Step::Found(founders) => (new_cluster_id(), founders),
@@ -101,13 +114,74 @@ impl Lobby {
                 return Ok(joined.map(|node| {
                     let id = cluster.0;
                     tracing::info!(target: LOG_TARGET, "joined cluster {id} as node {node}");
-                    Membership { cluster, node, host: own.host.clone(), founders: Vec::new() }
+                    let (host, founders) = (own.host.clone(), Vec::new());
+                    (
+                        Membership { cluster, node, host, founders },
+                        Generation::of(cluster, &answers),
+                    )
                 }));
             }
         };
         let node = NodeId(1 + founders.iter().take_while(|it| *it != own).count() as u64);
         tracing::info!(target: LOG_TARGET, "founding cluster {} as node {node}", cluster.0);
-        Ok(Ok(Membership { cluster, node, host: own.host.clone(), founders }))
+        let membership = Membership { cluster, node, host: own.host.clone(), founders };
+        Ok(Ok((membership, Generation::default())))
+    }
+
+    /// Waits while the log is restored but pending, or conflicts with that of another host. Returns
+    /// false if the host gives up the log, or another program asks for the data first.
+    pub async fn clear(&mut self, membership: &Membership) -> Result<bool, HostError> {
+        let (host, mut since) = (self.host.clone(), Instant::now());
+        let mut record = host.data.generation()?;
+        while record.is_pending || !record.rivals.is_empty() {
+            if host.data.is_in_maintenance() {
+                return Ok(false);
+            }
+            let (own, before) = (membership.describe(&record), record.clone());
+            let state = match record.is_pending {
+                true => record.pending_state(),
+                false => HostState::Member(own.clone()),
+            };
+            let answers = self.survey(host.describe(state)).await?;
+            let foreign = foreign_members((&host.own, own.cluster), &answers).count();
+            host.known.foreign.set(foreign.max(record.rivals.len()));
+            if record.is_pending {
+                match start_restored(&host.own, &record, since.elapsed(), &answers) {
+                    RestoreStep::Start => record.activate(host.cluster_file.read()?.cluster),
+                    RestoreStep::Join(cluster) => {
+                        let why = "another host has started from the same backup";
+                        return host.leave_for(cluster, why).map(|()| false);
+                    }
+                    RestoreStep::Retry(why) => self.wait(why).await?,
+                    RestoreStep::Wait(why) => {
+                        since = Instant::now();
+                        self.wait(why).await?;
+                    }
+                }
+            } else {
+                match review((&host.own, &own), None, &record.rivals, &answers) {
+                    Verdict::Continue | Verdict::Removed { .. } => record.rivals.clear(),
+                    Verdict::Rejoin { cluster, why } => {
+                        return host.leave_for(cluster, &why).map(|()| false);
+                    }
+                    Verdict::Conflict { rivals, why } => {
+                        record.rivals = rivals;
+                        self.wait(why).await?;
+                    }
+                }
+            }
+            if record != before {
+                host.data.set_generation(&record)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Asks the hosts. This one answers first, so of two that start at once, one sees the other.
+    async fn survey(&mut self, own: Description) -> Result<Vec<Answer>, HostError> {
+        self.waiting.description.replace(Some(own.clone()));
+        self.open().await?;
+        Ok(self.host.surveyor.ask_all(&own).await)
     }
 
     /// Reports `reason`, and pauses.
@@ -135,29 +209,73 @@ impl Lobby {
             spawn(peers.run(move || {
                 capnp_rpc::new_client_from_rc::<peer::Client, _>(waiting.clone()).client
             }));
+        let mut tasks = vec![peers];
+        if let Some(address) = config.grpc {
+            let waiting = self.waiting.clone();
+            tasks.push(spawn(bind_native(address, &security).await?.run(move || {
+                capnp_rpc::new_client_from_rc::<client::Client, _>(waiting.clone()).client
+            })));
+        }
         let (registry, token) =
             (Rc::new(Registry::new("kvnode")?), MetricsToken::read(&config.clients));
         let token =
             token.map_err(|it| crate::tls::unusable_file(config, "serve metrics at", it))?;
+        let metrics = HostMetrics::new(&registry, self.host.known.clone())?;
+        self.waiting.metrics.get_or_init(|| metrics);
         let http = serve_http(config, &security, token, registry, self.waiting.clone(), None);
-        self.servers = Some((peers, http.await?));
+        self.servers = Some((tasks, http.await?));
         Ok(())
     }
 
     /// Frees the ports for the node.
     pub async fn close(self) {
-        if let Some((peers, http)) = self.servers {
-            drop(peers);
+        if let Some((tasks, http)) = self.servers {
+            drop(tasks);
             http.stop().await;
         }
     }
 }
 
 impl ProbeSource for Waiting {
-    fn refresh(&self) {}
+    fn refresh(&self) {
+        self.metrics.get().into_iter().for_each(HostMetrics::refresh);
+    }
 
     fn ready(&self) -> Result<(), String> {
         Err(self.reason.borrow().clone())
+    }
+}
+
+impl Waiting {
+    fn refuse(&self) -> capnp::Result<()> {
+        Err(capnp::Error::failed(format!("this host runs no node: {}", self.reason.borrow())))
+    }
+}
+
+/// Lets `kvctl` show the reason.
+impl client::Server for Waiting {
+    async fn hello(
+        self: Rc<Self>,
+        _: client::HelloParams,
+        _: client::HelloResults,
+    ) -> capnp::Result<()> {
+        self.refuse()
+    }
+
+    async fn admin(
+        self: Rc<Self>,
+        _: client::AdminParams,
+        _: client::AdminResults,
+    ) -> capnp::Result<()> {
+        self.refuse()
+    }
+
+    async fn authenticate(
+        self: Rc<Self>,
+        _: client::AuthenticateParams,
+        _: client::AuthenticateResults,
+    ) -> capnp::Result<()> {
+        self.refuse()
     }
 }
 
@@ -167,7 +285,7 @@ impl peer::Server for Waiting {
         _: peer::DeliverParams,
         _: peer::DeliverResults,
     ) -> capnp::Result<()> {
-        Err(capnp::Error::failed(format!("this host runs no node: {}", self.reason.borrow())))
+        self.refuse()
     }
 
     async fn discovery(
@@ -189,8 +307,8 @@ impl discovery::Server for Waiting {
         let description = self.description.borrow().clone();
         let description =
             description.ok_or_else(|| capnp::Error::failed(self.reason.borrow().clone()))?;
-        Description { unix_millis: unix_millis(), ..description }
-            .write(results.get().init_description());
+        let description = Description { unix_millis: unix_millis(), ..description };
+        description::write(&description, results.get().init_description());
         Ok(())
     }
 }

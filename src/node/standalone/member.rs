@@ -1,8 +1,7 @@
 //! Duties of a running standalone node, which a supervisor would otherwise have.
 //!
-//! While the node is not ready, it asks the other hosts for their ids. It needs them to answer a
-//! leader that its log does not name, and it learns that way if it was removed. As a learner, it
-//! asks for a vote.
+//! It keeps asking the other hosts whether it still belongs with them. Their answers also give it
+//! the address of a leader that its log does not name. As a learner, it asks for a vote.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -13,15 +12,14 @@ use futures::future::OptionFuture;
 use tokio::sync::watch;
 
 use super::admission::Admission;
-use super::data_directory::Membership;
-use super::decision::{Answer, silent};
-use super::description::{Description, Founder, HostState, MemberState, read_host};
+use super::description::{self, read_host};
 use super::host::Host;
 use super::{LOG_TARGET, notify_systemd};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
 use kvraft_api::access::Remote;
-use kvraft_consensus::Role;
 use kvraft_consensus::types::LogIndex;
+use kvraft_engine::hosts::review::{Verdict, foreign_members, review};
+use kvraft_engine::hosts::{Answer, Description, Founder, HostState, MemberState, silent};
 use kvraft_engine::replica::{MemberRequest, Request};
 use kvraft_schema::peer_capnp::discovery;
 
@@ -32,12 +30,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// it, so a rolling restart does not take the other nodes out of service.
 const HANDOVER_GRACE: Duration = Duration::from_secs(1);
 
+/// Interval between two reviews of a ready node.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Time limit for a promotion.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Member {
     host: Rc<Host>,
-    membership: Membership,
+    membership: MemberState,
     stopping: watch::Receiver<bool>,
     admission: Admission,
     /// First commit index that a leader has reported since the start.
@@ -46,7 +47,8 @@ pub struct Member {
     followed_at: Cell<Option<Instant>>,
     /// True if the node has got its id, or has been ready, since its start.
     was_member: Cell<bool>,
-    must_rejoin: Cell<bool>,
+    /// Verdict because of which the node stops.
+    verdict: RefCell<Option<Verdict>>,
     /// Findings from the other hosts' answers, added to the reason why this node is not ready.
     diagnosis: RefCell<Option<String>>,
 }
@@ -55,7 +57,7 @@ impl Member {
     /// `is_new` is true if the host has just got this membership.
     pub fn new(
         host: Rc<Host>,
-        membership: Membership,
+        membership: MemberState,
         is_new: bool,
         stopping: watch::Receiver<bool>,
     ) -> Member {
@@ -67,14 +69,14 @@ impl Member {
             catch_up_to: Cell::new(None),
             followed_at: Cell::new(None),
             was_member: Cell::new(is_new),
-            must_rejoin: Cell::new(false),
+            verdict: RefCell::default(),
             diagnosis: RefCell::default(),
         }
     }
 
-    /// True if the node has stopped because it was removed, and is to join under a new id.
-    pub fn must_rejoin(&self) -> bool {
-        self.must_rejoin.get()
+    /// Returns the verdict because of which the node has stopped, if there is one.
+    pub fn take_verdict(&self) -> Option<Verdict> {
+        self.verdict.take()
     }
 
     pub fn hosting(self: &Rc<Self>) -> Hosting {
@@ -87,6 +89,7 @@ impl Member {
                     capnp_rpc::new_client(DiscoveryServer { running: served.clone(), remote })
                 }),
                 readiness: Rc::new(move || checked.readiness()),
+                known: running.member.host.known.clone(),
                 task: running.run().boxed_local(),
             }
         };
@@ -109,6 +112,11 @@ impl Running {
     /// next one.
     fn readiness(&self) -> Result<(), String> {
         let (state, member) = ((self.node.state)(), &self.member);
+        if let Some(Verdict::Rejoin { why, .. } | Verdict::Conflict { why, .. }) =
+            &*member.verdict.borrow()
+        {
+            return Err(why.clone());
+        }
         let is_in_handover = state.commit.is_none_or(|commit| !commit.is_of_this_term)
             && member.followed_at.get().is_some_and(|at| at.elapsed() < HANDOVER_GRACE);
         match (state.readiness, &*member.diagnosis.borrow()) {
@@ -132,17 +140,8 @@ impl Running {
     }
 
     fn describe(&self) -> Description {
-        let (state, Membership { cluster, node, founders, .. }) =
-            ((self.node.state)(), &self.member.membership);
-        let members = state.applied.members();
-        self.member.host.describe(HostState::Member(MemberState {
-            cluster: *cluster,
-            node: *node,
-            is_leader: state.status.consensus.role == Role::Leader,
-            last_member: members.last().copied().unwrap_or_default().max(state.status.last_member),
-            members: members.into_iter().collect(),
-            founders: founders.clone(),
-        }))
+        let state = (self.node.state)().describe(self.member.membership.clone());
+        self.member.host.describe(HostState::Member(state))
     }
 
     async fn run(self: Rc<Self>) {
@@ -158,11 +157,11 @@ impl Running {
     /// Reports each change of readiness, and asks for a vote. Runs forever.
     async fn report_readiness(&self) {
         let (member, mut reported, mut was_ready) = (&self.member, None, false);
-        let Membership { cluster, node, .. } = member.membership;
+        let MemberState { cluster, node, .. } = member.membership;
         loop {
             let readiness = self.readiness();
             // Reasons contain numbers that change all the time.
-            let summary = (readiness.is_ok(), member.diagnosis.borrow().clone());
+            let summary = readiness.is_err().then(|| member.diagnosis.borrow().clone());
             if reported.replace(summary.clone()) != Some(summary) {
                 let text = match &readiness {
                     Ok(()) => format!("ready as node {node} of cluster {}", cluster.0),
@@ -188,46 +187,67 @@ impl Running {
         }
     }
 
-    /// Asks the other hosts while the replica is not ready. Runs forever.
+    /// Asks the other hosts, more often while the replica is not ready. Runs forever.
     async fn watch_hosts(&self) {
         loop {
-            let diagnosis = match (self.node.state)().readiness {
-                Ok(()) => None,
-                Err(_) => self.diagnose(&self.member.host.surveyor.ask_all(&self.describe()).await),
-            };
-            self.member.diagnosis.replace(diagnosis);
-            tokio::time::sleep(2 * CHECK_INTERVAL).await;
+            let answers = self.member.host.surveyor.ask_all(&self.describe()).await;
+            self.member.diagnosis.replace(self.review(&answers).or(self.diagnose(&answers)));
+            let asked = Instant::now();
+            loop {
+                tokio::time::sleep(2 * CHECK_INTERVAL).await;
+                if asked.elapsed() >= REVIEW_INTERVAL || (self.node.state)().readiness.is_err() {
+                    break;
+                }
+            }
         }
+    }
+
+    /// Stops the node if the answers require it. Returns the reason if it was removed, but stays.
+    fn review(&self, answers: &[Answer]) -> Option<String> {
+        let (member, state) = (&self.member, (self.node.state)());
+        let (host, own) = (&member.host, state.describe(member.membership.clone()));
+        let verdict = match review((&host.own, &own), state.last_entry(), &[], answers) {
+            Verdict::Continue => return None,
+            // An operator who removes a running node wants it gone, at least until its next start.
+            Verdict::Removed { is_listed } if member.was_member.get() || !is_listed => {
+                return Some(format!(
+                    "node {} was removed; it joins again at its next start if the other hosts list \
+                     it",
+                    own.node
+                ));
+            }
+            Verdict::Removed { .. } => Verdict::Rejoin {
+                cluster: own.cluster,
+                why: format!("node {} was removed", own.node),
+            },
+            verdict => verdict,
+        };
+        if matches!(verdict, Verdict::Rejoin { cluster, .. } if cluster != own.cluster) {
+            host.known.was_superseded.update(|was| was || state.readiness.is_ok());
+        }
+        member.verdict.borrow_mut().get_or_insert(verdict);
+        self.node.stop.ask("the check of the listed hosts");
+        None
     }
 
     /// Learns from the answers, and returns what they say about this node's trouble.
     fn diagnose(&self, answers: &[Answer]) -> Option<String> {
-        let (member, mut findings) = (&self.member, Vec::new());
-        let Membership { cluster, node, host: own, .. } = &member.membership;
+        let (own, cluster) = (&self.member.host, self.member.membership.cluster);
+        let mut findings = Vec::new();
         for description in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
             let host = &description.host;
             match description.member() {
                 None => findings.push(format!("{host} has no data")),
-                Some(other) if other.cluster != *cluster => findings.push(format!(
+                Some(other) if other.cluster != cluster => findings.push(format!(
                     "this host has the data of cluster {}, but {host} that of cluster {}",
                     cluster.0, other.cluster.0
                 )),
-                Some(other) if other.has_removed(*node) => {
-                    // An operator who removes a running node wants it gone, at least until it is
-                    // started again.
-                    if !member.was_member.get() && description.peers.contains(own) {
-                        member.must_rejoin.set(true);
-                        self.node.stop.ask("the cluster, which has removed this node");
-                    }
-                    return Some(format!(
-                        "node {node} was removed; it joins again at its next start if the other \
-                         hosts list it"
-                    ));
-                }
-                Some(other) => {
-                    member.host.known.found.borrow_mut().insert(host.clone(), other.node);
-                }
+                Some(other) => drop(own.known.found.borrow_mut().insert(host.clone(), other.node)),
             }
+        }
+        let foreign = foreign_members((&own.own, cluster), answers).count();
+        if own.known.foreign.replace(foreign) < foreign {
+            tracing::warn!(target: LOG_TARGET, "the hosts disagree: {}", findings.join("; "));
         }
         findings.extend(silent(answers));
         (!findings.is_empty()).then(|| findings.join("; "))
@@ -246,7 +266,7 @@ impl discovery::Server for DiscoveryServer {
         _: discovery::DescribeParams,
         mut results: discovery::DescribeResults,
     ) -> capnp::Result<()> {
-        self.running.describe().write(results.get().init_description());
+        description::write(&self.running.describe(), results.get().init_description());
         Ok(())
     }
 

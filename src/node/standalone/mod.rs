@@ -1,35 +1,11 @@
 //! A node on a host of its own, without a supervisor: `kvnode run --peers h1,h2,h3`.
 //!
-//! # The problem
-//!
-//! Every host gets the same command, for ever. The node must find out by itself whether to found a
-//! cluster, to join one or to resume, and two mistakes would lose acknowledged writes:
-//!
-//! - A node loses its disk, starts again under its old id, and votes a second time in one term.
-//! - Hosts that cannot see the existing cluster found a second one.
-//!
-//! # The rule
-//!
-//! - **An id belongs to a disk.** A node with a log resumes. A node without one never uses an
-//!   earlier id: the leader replaces the member at its address by a new learner (`admission`),
-//!   which asks for a vote once it has caught up (`member`).
-//! - **Founding needs everyone.** Each empty disk draws a random number. The first host founds a
-//!   cluster only if all hosts answer that they are empty, list the same hosts, and remember no
-//!   cluster. It records their numbers, and a host becomes a founding member only if it finds its
-//!   number in that record (`decision`). A disk that was emptied since has another number.
-//! - **A host remembers its cluster outside the data volume** (`cluster_file`). If no volume is
-//!   mounted after an outage, all hosts are empty, but none founds.
-//!
-//! # Caveats
-//!
-//! An old copy of a node's directory, such as a snapshot of its volume, looks like an intact disk.
-//! A node that starts from one has forgotten votes. Empty the directory instead.
+//! [`kvraft_engine::hosts`] makes the decisions. This module adds files, sockets and time.
 
 mod admission;
 mod cluster_file;
 mod control_relay;
 mod data_directory;
-mod decision;
 mod description;
 mod error;
 mod host;
@@ -50,6 +26,8 @@ use super::{DirectoryLock, core_choice, sandbox};
 use host::Host;
 use kvraft_api::observe::VERSION;
 use kvraft_consensus::types::NodeId;
+use kvraft_engine::hosts::generation::GenerationRecord;
+use kvraft_engine::hosts::review::Verdict;
 use lobby::Lobby;
 use member::Member;
 
@@ -117,7 +95,7 @@ async fn run_once(
         lobby.wait_for_maintenance().await?;
         let lock = DirectoryLock::take(host.data.path()).map_err(super::NodeError::from)?;
         let (membership, is_new) = match host.resume()? {
-            Some(membership) => (Some(membership), false),
+            Some(membership) => (lobby.clear(&membership).await?.then_some(membership), false),
             None => (lobby.enrol().await?, true),
         };
         lobby.close().await;
@@ -130,13 +108,18 @@ async fn run_once(
     let Some(membership) = membership else { return Ok(true) };
     let config = host.config_of(membership.identity());
     launch.context.set_node(config.node);
-    let member = Rc::new(Member::new(host.clone(), membership, is_new, stopping));
+    let record = host.data.generation()?;
+    let member = Rc::new(Member::new(host.clone(), membership.describe(&record), is_new, stopping));
     let launch = Launch { host: Some(member.hosting()), ..launch };
     core_choice::run_node(config, launch).await?;
-    if member.must_rejoin() {
-        host.set_log_aside()?;
+    match member.take_verdict() {
+        Some(Verdict::Rejoin { cluster, why }) => host.leave_for(cluster, &why)?,
+        Some(Verdict::Conflict { rivals, .. }) => {
+            host.data.set_generation(&GenerationRecord { rivals, ..record })?;
+        }
+        _ => return Ok(host.data.is_in_maintenance()),
     }
-    Ok(member.must_rejoin() || host.data.is_in_maintenance())
+    Ok(true)
 }
 
 /// Tells systemd, if it listens, that the sockets are open and what the node does. A leader is not

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use super::PeerSource;
 use kvraft_engine::config::{HostPort, MAX_NODES, PEER_PORT};
+use kvraft_engine::hosts::join;
 
 /// Maximum size of a file with hosts.
 const MAX_FILE_BYTES: u64 = 64 << 10;
@@ -88,11 +89,6 @@ fn is_named(host: &HostPort, name: &str) -> bool {
 fn is_local(host: &HostPort) -> bool {
     let mut addresses = (host.host(), 0).to_socket_addrs().into_iter().flatten();
     addresses.any(|address| UdpSocket::bind(address).is_ok())
-}
-
-/// Lists hosts for a message.
-pub fn join(hosts: &[HostPort]) -> String {
-    hosts.iter().map(HostPort::to_string).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -5,14 +5,14 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::LOG_TARGET;
-use super::decision::Answer;
-use super::description::{Description, Founder, read_text};
+use super::description::{self, read_text};
 use crate::peer_connector::PeerConnector;
 use kvraft_api::control::unix_millis;
 use kvraft_api::rpc::{Connection, Limits, LogThrottle};
 use kvraft_api::tls::Credentials;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_engine::config::HostPort;
+use kvraft_engine::hosts::{Answer, Description, Founder};
 use kvraft_schema::peer_capnp::{discovery, peer};
 
 /// Time limit for a description. The limits of the connector add up to less.
@@ -50,7 +50,7 @@ impl Surveyor {
     pub async fn describe(&self, host: &HostPort) -> Result<Description, String> {
         let describe = async |discovery: discovery::Client| {
             let answer = discovery.describe_request().send().promise.await?;
-            Description::read(answer.get()?.get_description()?)
+            description::read(answer.get()?.get_description()?)
         };
         let description = self.call(host, DESCRIBE_TIMEOUT, describe).await?;
         if description.host != *host {
@@ -119,13 +119,15 @@ fn clock_warning(other: &Description, own_millis: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::description::HostState;
     use super::*;
+    use kvraft_engine::hosts::HostState;
 
     #[test]
     fn a_clock_that_is_ten_minutes_off_is_named() {
-        let (host, state) =
-            (HostPort::parse("h2", 1).unwrap(), HostState::Empty { disk: 1, obstacle: None });
+        let (host, state) = (
+            HostPort::parse("h2", 1).unwrap(),
+            HostState::Empty { disk: 1, obstacle: None, backup: None },
+        );
         let other = Description { host, peers: Vec::new(), unix_millis: 1_000_000, state };
         assert_eq!(clock_warning(&other, 1_059_000), None);
         let warning = clock_warning(&other, 1_600_000).unwrap();

@@ -62,7 +62,7 @@ pub struct RemoteOptions {
 #[derive(Debug, thiserror::Error)]
 pub enum AttachError {
     /// Lists the reason for each endpoint, on lines of their own.
-    #[error("no node answers:{0}")]
+    #[error("no node gave its status:{0}")]
     Unreachable(String),
     #[error("{0}")]
     Failed(String),
@@ -236,6 +236,14 @@ impl Attachment {
     pub async fn admin(&self, node: NodeId) -> Result<Rc<NodeClient>, ControlError> {
         self.cluster.admin(node).await
     }
+}
+
+/// Returns the problems of the given endpoints that are not those of a member.
+pub fn stray_endpoints(attachment: &Attachment) -> Vec<String> {
+    let (places, members) =
+        (attachment.cluster.places.borrow(), attachment.cluster.place_of.borrow());
+    let strays = places.values().filter(|place| !members.values().any(|it| Rc::ptr_eq(it, place)));
+    strays.filter_map(|place| place.problem()).collect()
 }
 
 impl Supervisor {

@@ -138,6 +138,17 @@ impl Store {
         self.revision.0 += 1;
     }
 
+    /// Continues at a later revision, without the history before it.
+    pub(super) fn skip_to(&mut self, revision: Revision) {
+        self.finish_deletions(usize::MAX);
+        self.revision = revision;
+        self.operate(Operation::Compact { revision });
+        // A watch may still read compacted changes that are not swept.
+        while self.history.as_ref().is_some_and(RevisionLog::has_garbage) {
+            self.sweep();
+        }
+    }
+
     /// Starts to keep history. Everything before it counts as compacted.
     pub fn keep_history(&mut self) {
         let nothing_yet = self.revision == Revision(1);

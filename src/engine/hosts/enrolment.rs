@@ -1,12 +1,9 @@
 //! Next step of a host without a log, given the answers of the others.
 
-use super::description::{Description, Founder, HostState, MemberState};
-use super::peer_list::join;
-use kvraft_consensus::types::ClusterId;
-use kvraft_engine::config::HostPort;
-
-/// Description of a host, or the reason why it gave none.
-pub type Answer = (HostPort, Result<Description, String>);
+use super::{Answer, Description, Founder, HostState, MemberState, join, silent};
+use crate::config::{HostPort, PeerUrls};
+use kvraft_consensus::Configuration;
+use kvraft_consensus::types::{ClusterId, NodeId};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
@@ -26,14 +23,17 @@ pub fn decide(own: &Founder, remembered: Option<ClusterId>, answers: &[Answer]) 
     let mut members: Vec<(&HostPort, &MemberState)> = (answers.iter())
         .filter_map(|(host, answer)| Some((host, answer.as_ref().ok()?.member()?)))
         .collect();
+    let all = members.clone();
+    members.retain(|(_, old)| !all.iter().any(|(_, new)| new.succeeds(old.cluster)));
     let Some(&(first_host, first)) = members.first() else {
         return founders(own, answers).map_or_else(Step::Wait, Step::Found);
     };
     if let Some(remembered) = remembered {
-        members.retain(|(_, member)| member.cluster == remembered);
+        members.retain(|(_, member)| member.cluster == remembered || member.succeeds(remembered));
         if members.is_empty() {
             return Step::Wait(format!(
-                "this host belongs to cluster {}, but {first_host} has the data of cluster {}",
+                "this host belongs to cluster {}, but {first_host} has the data of cluster {}. To \
+                 join that one, delete this host's cluster file and restart",
                 remembered.0, first.cluster.0
             ));
         }
@@ -60,11 +60,19 @@ pub fn decide(own: &Founder, remembered: Option<ClusterId>, answers: &[Answer]) 
     }
 }
 
-/// Describes the hosts that gave no answer, if there are any.
-pub fn silent(answers: &[Answer]) -> Option<String> {
-    let why = |(host, answer): &Answer| Some(format!("{host} ({})", answer.as_ref().err()?));
-    let silent: Vec<String> = answers.iter().filter_map(why).collect();
-    (!silent.is_empty()).then(|| format!("no answer from {}", silent.join(", ")))
+/// Returns the first configuration of a cluster with these founders.
+pub fn founding(founders: &[Founder]) -> Configuration {
+    voters_at((1..).map(NodeId).zip(founders.iter().map(|founder| &founder.host)))
+}
+
+/// Returns a configuration with these voters.
+pub fn voters_at<'a>(voters: impl IntoIterator<Item = (NodeId, &'a HostPort)>) -> Configuration {
+    let mut configuration = Configuration::default();
+    for (node, host) in voters {
+        configuration.voters.insert(node);
+        configuration.addresses.insert(node, PeerUrls::from(host).to_string());
+    }
+    configuration
 }
 
 /// Returns the disks of a new cluster, or the reason why this host must not found one.
@@ -72,7 +80,7 @@ fn founders(own: &Founder, answers: &[Answer]) -> Result<Vec<Founder>, String> {
     let listed: Vec<HostPort> = answers.iter().map(|(host, _)| host.clone()).collect();
     let mut founders = Vec::new();
     for (host, answer) in answers {
-        let Ok(Description { peers, state: HostState::Empty { disk, obstacle }, .. }) = answer
+        let Ok(Description { peers, state: HostState::Empty { disk, obstacle, .. }, .. }) = answer
         else {
             continue;
         };
@@ -109,7 +117,6 @@ fn founders(own: &Founder, answers: &[Answer]) -> Result<Vec<Founder>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_consensus::types::NodeId;
 
     fn host(number: u64) -> HostPort {
         HostPort::parse(&format!("h{number}"), 1).unwrap()
@@ -120,7 +127,7 @@ mod tests {
     }
 
     fn empty(number: u64) -> Option<HostState> {
-        Some(HostState::Empty { disk: number, obstacle: None })
+        Some(HostState::Empty { disk: number, obstacle: None, backup: None })
     }
 
     fn member(cluster: u64, is_leader: bool) -> Option<HostState> {
@@ -131,6 +138,7 @@ mod tests {
             members: Vec::new(),
             last_member: NodeId(3),
             founders: [1, 2, 3].map(disk).into(),
+            ..MemberState::default()
         }))
     }
 
@@ -158,7 +166,8 @@ mod tests {
         let first = |answers: &[Answer]| decide(&disk(1), None, answers);
         assert_waits(first(&answers(&[empty(1), empty(2), None])), "h3:1 (no route)");
         assert_waits(first(&answers(&[empty(1), empty(2)])), "odd number");
-        let remembers = Some(HostState::Empty { disk: 3, obstacle: Some("remembers".into()) });
+        let remembers =
+            Some(HostState::Empty { disk: 3, obstacle: Some("remembers".into()), backup: None });
         assert_waits(first(&answers(&[empty(1), empty(2), remembers])), "h3:1 remembers");
         let mut other_list = all;
         other_list[1].1.as_mut().unwrap().peers = [2, 3, 4].map(host).into();
