@@ -8,6 +8,7 @@
 mod etcd_client;
 mod kvctl_home;
 mod prometheus_api;
+mod standalone_node;
 mod terminal;
 mod test_directory;
 

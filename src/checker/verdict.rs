@@ -95,6 +95,23 @@ mod tests {
     }
 
     #[test]
+    fn a_lease_that_ends_early_is_explained_with_its_last_renewal() {
+        let call = |millis, value, end| {
+            let rest = format!(r#""f":"lease","key":"l","value":[{value}],"time":{millis}000000"#);
+            [r#""invoke""#, end].map(|it| format!(r#"{{"process":1,"type":{it},{rest}}}"#))
+        };
+        let (renew, ok) = (r#""keep-alive""#, r#""ok""#);
+        let lines = [
+            call(1000, r#""grant",3000"#, ok),
+            call(3000, renew, ok),
+            call(5000, renew, ok),
+            call(5300, renew, r#""fail","error":"mismatch""#),
+        ];
+        let verdict = History::parse(&lines.concat().join("\n")).unwrap().check();
+        assert!(matches!(&verdict, HistoryVerdict::Violated(all) if all[0].part == [0, 2, 3]));
+    }
+
+    #[test]
     fn windows_text_is_parsed_and_a_bad_line_is_named() {
         let windows = format!("\u{feff}{}", WRITE_THEN_READ.trim().replace('\n', "\r\n"));
         assert_eq!(History::parse(&windows).unwrap().operations.len(), 2);

@@ -20,9 +20,9 @@
 
 use std::time::Duration;
 
-use super::schedule::Schedule;
+use super::schedule::{OperatorRequest, Schedule, SimFaultKind, Target};
 use super::{Algorithm, Report, Simulate};
-use kvraft_consensus::types::Instant;
+use kvraft_consensus::types::{Instant, NodeId};
 
 /// Maximum number of runs spent on one failure.
 pub const MAX_RUNS: usize = 600;
@@ -74,6 +74,43 @@ fn failure_signature(
     let (broken, _) = report.broken.as_ref()?;
     let position = |how: &str| how.split(": ").next().unwrap_or_default().to_owned();
     Some((broken.rule.name, schedule.scenario.is_some().then(|| position(&broken.how))))
+}
+
+/// Replaces the nodes after `last` as a run does, so that the fault says what happens.
+fn limit_nodes(fault: &mut SimFaultKind, last: NodeId) {
+    use {OperatorRequest as Request, SimFaultKind as Kind};
+    let limit = |target: &mut Target| {
+        if let Target::Node(id) = target {
+            *id = last.min(*id);
+        }
+    };
+    match fault {
+        Kind::Split { group } => group.retain(|id| *id <= last),
+        Kind::Cut { from, to, .. } => [from, to].into_iter().for_each(limit),
+        Kind::Crash { target, .. }
+        | Kind::NoiseAround { target, .. }
+        | Kind::SlowDisk { target, .. }
+        | Kind::Drift { target, .. }
+        | Kind::Jump { target, .. }
+        | Kind::Rot { target, .. }
+        | Kind::Pause { target }
+        | Kind::Isolate { target }
+        | Kind::Deafen { target }
+        | Kind::Mute { target }
+        | Kind::FullDisk { target }
+        | Kind::FailedSync { target }
+        | Kind::Campaign { target }
+        | Kind::Wipe { target }
+        | Kind::Upgrade { target }
+        | Kind::Operator(
+            Request::Demote { target }
+            | Request::Remove { target }
+            | Request::Replace { target }
+            | Request::Snapshot { target }
+            | Request::Transfer { to: Some(target) },
+        ) => limit(target),
+        Kind::PowerCut { .. } | Kind::Ring | Kind::Noise { .. } | Kind::Operator(_) => {}
+    }
 }
 
 impl Shrinker<'_> {
@@ -150,7 +187,9 @@ impl Shrinker<'_> {
     fn drop_nodes(&mut self) {
         let model = self.algorithm.fault_model();
         while model.tolerated(self.best.nodes as usize - 1) > 0 && self.best.scenario.is_none() {
-            let candidate = Schedule { nodes: self.best.nodes - 1, ..self.best.clone() };
+            let mut candidate = Schedule { nodes: self.best.nodes - 1, ..self.best.clone() };
+            let last = NodeId(candidate.nodes + candidate.spares);
+            candidate.faults.iter_mut().for_each(|fault| limit_nodes(&mut fault.what, last));
             if !self.accept(candidate) {
                 break;
             }
@@ -174,5 +213,21 @@ impl Shrinker<'_> {
             candidate.faults[position].lasts /= 2;
             self.accept(candidate);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_names_no_dropped_node() {
+        let cut = |to| {
+            let [from, to] = [1, to].map(|id| Target::Node(NodeId(id)));
+            SimFaultKind::Cut { from, to, both: true }
+        };
+        let mut faults = [cut(5), SimFaultKind::Split { group: vec![NodeId(2), NodeId(4)] }];
+        faults.iter_mut().for_each(|fault| limit_nodes(fault, NodeId(3)));
+        assert_eq!(faults, [cut(3), SimFaultKind::Split { group: vec![NodeId(2)] }]);
     }
 }

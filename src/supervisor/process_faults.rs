@@ -95,6 +95,9 @@ impl Supervisor {
                 guarded
             }
             NodeFault::SlowCpu { share } => self.guard(fault, id, Some(*share)),
+            NodeFault::Corrupt { .. } if down => {
+                Err(format!("another fault keeps node {id} down: heal that first"))
+            }
             kind if kind.keeps_down() && down => Ok(()),
             NodeFault::Kill => self.kill_and_keep_down(id).await,
             NodeFault::Terminate => match self.process(id) {

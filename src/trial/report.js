@@ -36,6 +36,8 @@ function table(head, rows) {
 // ── the page above and below the plot ──────────────────────────────────────────────────────────
 const sum = (of) => statistics.operations.reduce((total, row) => total + row[of], 0);
 const injected = statistics.faults.reduce((total, row) => total + row.injected, 0);
+// A Byzantine cluster has no lasting leader.
+const hasLeaders = statistics.leaders.leaderships > 0;
 const sentence = {
   valid: "One order of all operations explains every response, and the cluster recovered.",
   violation: "A guarantee was violated: see below.",
@@ -69,8 +71,8 @@ function tiles() {
     tile(`${number(statistics.ops_per_second)}/s`, "operations answered"),
     tile(time(latency.p50), `median · p99 ${time(latency.p99)}`),
     tile(number(injected), "faults injected"),
-    tile(number(leaders.leaderships), `leaderships · terms ${leaders.first_term}–` +
-      `${leaders.last_term}`),
+    hasLeaders ? tile(number(leaders.leaderships), `leaderships · terms ${leaders.first_term}–` +
+      `${leaders.last_term}`) : null,
     tile(time(gap.seconds), `longest without a write, at ${time(gap.began_seconds)}`));
 }
 
@@ -138,7 +140,8 @@ function figures() {
             `${number(watches.events)} events despite ${number(watches.interruptions)} ` +
             `interruptions; ${number(watches.compactions)} restarted after a compaction. The ` +
             `longest silence on a watch was ${time(watches.longest_silence_seconds)}.`)),
-        card(element("h2", null, "Leaders"), table(["node", "time as leader"], led),
+        card(element("h2", null, hasLeaders ? "Leaders" : "Nodes"),
+          hasLeaders ? table(["node", "time as leader"], led) : null,
           element("p", { class: "note" }, `${number(counts.leader_changes)} leader changes, ` +
             `${number(counts.node_starts)} node starts; at least ` +
             `${number(counts.snapshots_installed)} snapshots were installed, ` +
@@ -167,7 +170,7 @@ let chosen = -1; // index of the fault selected with the keyboard
 const READS = ["read", "watch"];
 const LANE = data.lanes.length > 40 ? 7 : 12;
 const sections = [
-  { name: "leader", height: 20, draw: drawLeaders, tip: leaderTip },
+  { name: "leader", height: hasLeaders ? 20 : 0, draw: drawLeaders, tip: leaderTip },
   { name: "faults", height: Math.max(1, kinds.length) * 13, draw: drawFaults, tip: faultTip },
   { name: "operations/s", height: 96, draw: drawRates, tip: curvesTip },
   { name: "latency", height: 96, draw: drawLatency, tip: curvesTip },

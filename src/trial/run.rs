@@ -9,15 +9,16 @@ use super::history_handle::HistoryHandle;
 use super::history_writer::TrialProgress;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::LoadGenerator;
-use super::nemesis::Nemesis;
 use super::nemesis::fault_kinds::NemesisFaultKind;
 use super::nemesis::plan::NemesisPlan;
+use super::nemesis::{InjectedFault, Nemesis};
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
 use super::workload::Workload;
 use kvraft_api::Login;
 use kvraft_api::control::{ControlError, SupervisorClient};
 use kvraft_consensus::types::NodeId;
+use kvraft_engine::chaos::Fault;
 use kvraft_engine::config::Address;
 
 /// Reason why there is no record.
@@ -147,11 +148,37 @@ impl Trial {
         self.nemesis.stop().await
     }
 
+    /// Records an active fault that this trial has not injected, so that the report shows it.
+    fn fault_of_another(&self, fault: &Fault) -> InjectedFault {
+        let millis = fault.since_millis.saturating_sub(self.history_handle.began_unix_millis());
+        InjectedFault {
+            kind: fault.wish.to_string().split(' ').take(1).collect(),
+            what: fault.to_string(),
+            id: Some(fault.id),
+            begun: millis * 1_000_000,
+            ended: self.history_handle.now(),
+            refused: None,
+        }
+    }
+
     /// Heals all faults, waits until the cluster has recovered, stops the clients, reads every key
     /// through every node, and compares the replicas.
     pub async fn finish(mut self) -> Result<TrialRecording, TrialError> {
         let healed = self.heal().await;
-        let healed = healed.map(|()| "all faults have ended".to_owned());
+        let active = async { SupervisorClient::connect(&self.supervisor).await?.faults().await };
+        let others = match healed {
+            Ok(()) => active.await,
+            Err(error) => Err(error),
+        };
+        let mut injuries = self.nemesis.injected_faults();
+        injuries.extend(others.iter().flatten().map(|fault| self.fault_of_another(fault)));
+        let healed = others.map(|others| match &others[..] {
+            [] => "all faults have ended".to_owned(),
+            others => {
+                let names: Vec<_> = others.iter().map(ToString::to_string).collect();
+                format!("the faults of this run have ended; still active: {}", names.join("; "))
+            }
+        });
         let mut expectations = vec![TrialCheck::new("healing", healed.map_err(Unmet::from))];
         let (nodes, history_handle) = (&self.nodes, &self.history_handle);
         let concluded = final_checks::run_final_checks(
@@ -177,7 +204,7 @@ impl Trial {
             onlookers: self.watcher_lanes,
             seen,
             recording,
-            injuries: self.nemesis.injected_faults(),
+            injuries,
             leaderships: self.monitor.seen(),
             casualties: self.monitor.disruptions(),
             expectations,

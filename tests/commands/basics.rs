@@ -335,3 +335,11 @@ fn the_version_and_a_benchmark_name_the_build() {
     let report = home.json(&["bench", "--duration", "100ms", "--warm-up", "0s", "--clients", "1"]);
     assert_eq!(report["profile"], profile);
 }
+
+#[test]
+fn a_node_that_a_fault_keeps_down_is_not_reported_as_corrupted() {
+    let home = Home::with(3);
+    home.ok(&["chaos", "kill", "3"]);
+    let refusal = home.run(&["chaos", "corrupt", "3"]);
+    assert!(refusal.code != 0 && refusal.err.contains("keeps node 3 down"), "{}", refusal.err);
+}

@@ -254,3 +254,11 @@ fn a_node_with_a_missing_or_foreign_key_does_not_start() {
     let started = home.run(&words("cluster up"));
     assert!(started.code != 0 && started.err.contains("was created with"), "{}", started.err);
 }
+
+#[test]
+fn a_trial_reports_a_liar_that_it_has_not_injected() {
+    let home = Home::byzantine();
+    home.ok(&words("chaos liar 3 --propose-nothing"));
+    let report = home.json(&words("verify --duration 1s --clients 2 --faults none")).to_string();
+    assert!(report.contains("still active: ") && report.contains(r#""kind":"liar""#), "{report}");
+}

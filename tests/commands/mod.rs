@@ -21,4 +21,5 @@ mod scenario_lint;
 mod sim;
 mod top;
 mod verify;
+mod verify_can_fail;
 mod verify_workloads;

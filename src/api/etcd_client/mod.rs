@@ -48,7 +48,7 @@ pub use error::{ConnectError, Error, Kind};
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
 pub use watch::{
-    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete,
+    Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
 };
 
 pub use tonic::Code;

@@ -137,7 +137,7 @@ impl Client {
     pub fn watch(&self, options: WatchOptions) -> Watcher {
         Watcher {
             client: self.clone(),
-            cursor: Cursor { next: options.start, held: Vec::new() },
+            cursor: Cursor { next: options.start, ..Cursor::default() },
             options,
             stream: None,
             cluster: None,
@@ -145,6 +145,12 @@ impl Client {
             reconnect: ReconnectState::new(self.options.timeout),
         }
     }
+}
+
+/// Makes a watcher pass on events that a correct server would not have sent, for a checker.
+pub fn unfiltered(mut watcher: Watcher) -> Watcher {
+    watcher.cursor.keeps_repeats = true;
+    watcher
 }
 
 impl Watcher {
@@ -290,6 +296,7 @@ struct Cursor {
     next: Option<Revision>,
     /// Events of a revision that may be incomplete.
     held: Vec<Event>,
+    keeps_repeats: bool,
 }
 
 /// Returns the revision of an event.
@@ -301,7 +308,7 @@ impl Cursor {
     /// Adds events and returns those that can be delivered. If `more` is set, the last revision may
     /// be incomplete.
     fn push(&mut self, events: Vec<Event>, more: bool) -> Vec<Event> {
-        let next = self.next.unwrap_or_default();
+        let next = self.next.filter(|_| !self.keeps_repeats).unwrap_or_default();
         self.held.extend(events.into_iter().filter(|event| event_revision(event) >= next));
         let Some(last) = self.held.last().map(event_revision) else { return Vec::new() };
         let whole = match more {

@@ -302,6 +302,45 @@ impl SubjectChecker<'_> {
         property
     }
 
+    /// Adds the grant and the last renewal of each lease in `part`. The search does not need them,
+    /// because it knows when the lease may end. A reader does.
+    fn with_lease_lifetimes(
+        &self,
+        property: Property,
+        part: &[ExplainedOperation],
+    ) -> Vec<ExplainedOperation> {
+        let (operations, mut all) = (&self.history.operations, part.to_vec());
+        if property == Property::Revisions {
+            return all;
+        }
+        let shown = part.iter().filter_map(|it| operations.get(it.place));
+        let keys: BTreeSet<usize> =
+            shown.flat_map(|it| it.lease.into_iter().chain([it.key])).collect();
+        let end = part.iter().map(|it| it.ended.unwrap_or(it.called)).max().unwrap_or(0);
+        let end_time = part.iter().filter_map(|it| operations.get(it.place)?.ended?.time).max();
+        for expiry in self.expiries.iter().filter(|it| keys.contains(&it.lease)) {
+            let extensions = self.indexes.iter().copied().filter(|at| {
+                let operation = &operations[*at];
+                let extends = matches!(operation.call, Call::Grant(_) | Call::KeepAlive);
+                extends && operation.key == expiry.lease && operation.outcome.is_ok()
+            });
+            let (before, after): (Vec<_>, Vec<_>) =
+                extensions.partition(|at| operations[*at].called.line <= end);
+            // If the last renewal does not reach far enough, a later one proves that it lived on.
+            let life = u64::try_from(expiry.life.as_nanos()).unwrap_or(u64::MAX);
+            let until = before.last().and_then(|at| operations[*at].called.time);
+            let is_short = until.map(|time| time.saturating_add(life)) <= end_time;
+            for at in [before.first(), before.last(), after.first().filter(|_| is_short)] {
+                let missing = at.filter(|at| all.iter().all(|it| it.place != **at));
+                all.extend(missing.map(|at| ExplainedOperation::whole(self.history, *at)));
+            }
+        }
+        if all.len() > part.len() {
+            all.sort_by_key(|it| it.called);
+        }
+        all
+    }
+
     fn violated(
         &self,
         property: Property,
@@ -309,6 +348,7 @@ impl SubjectChecker<'_> {
         why: String,
     ) -> SubjectVerdict {
         let names = self.keys.len() > 1;
+        let part = &self.with_lease_lifetimes(property, part);
         let story = explanation::explain(self.history, self.expiries, part, names, why);
         let count = self.history.operations.len();
         let mut part: Vec<usize> = part.iter().map(|explained| explained.place).collect();

@@ -130,7 +130,7 @@ fn every_kind_of_fault_is_caught() {
         (
             "a lease that ends too early",
             Leases,
-            3,
+            4,
             r#"0 1 lease l ["grant",100]
                1 1 = ok
                2 1 write k "v" +l
@@ -389,9 +389,11 @@ responses."
     assert_eq!(
         explanation(text),
         "\
-1. process 1 requested lock door for `a` with lease l at 0.002 s (line 3) and received ok \
-(revision 2) at 0.003 s (line 4)
-2. after that, process 2 requested lock door for `b` at 0.050 s (line 5) and received ok (revision \
+1. process 1 requested lease l with a TTL of 100ms at 0.000 s (line 1) and received ok at 0.001 s \
+(line 2)
+2. after that, process 1 requested lock door for `a` with lease l at 0.002 s (line 3) and received \
+ok (revision 2) at 0.003 s (line 4)
+3. after that, process 2 requested lock door for `b` at 0.050 s (line 5) and received ok (revision \
 4) at 0.060 s (line 6)
 In every order of these operations, two clients hold the lock door at the same time."
     );

@@ -15,7 +15,9 @@ use crate::generator::KeyPool;
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_api::client::prefix_end;
-use kvraft_api::etcd_client::{Options, WatchError, WatchOptions, WatchResponse, Watcher};
+use kvraft_api::etcd_client::{
+    Options, WatchError, WatchOptions, WatchResponse, Watcher, unfiltered,
+};
 use kvraft_consensus::types::{Random, Revision};
 
 /// Time for which a roaming watch client watches the same range.
@@ -121,7 +123,7 @@ impl WatchClient {
             WatchOptions { key, range_end, start: target.start, ..WatchOptions::default() };
         self.seen.borrow_mut().watches += 1;
         Ok(OpenWatch {
-            watcher: client.watch(options),
+            watcher: unfiltered(client.watch(options)),
             lines: WatchLineWriter::new(
                 &self.history_handle,
                 self.history_handle.process(self.lane),
