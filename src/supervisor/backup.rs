@@ -49,7 +49,7 @@ use kvraft_engine::storage::{Identity, LogOptions};
 const CHUNK: usize = 1 << 20;
 
 /// Position of the cluster id in the header of a snapshot.
-const CLUSTER_ID_RANGE: std::ops::Range<usize> = 16..24;
+pub const CLUSTER_ID_RANGE: std::ops::Range<usize> = 16..24;
 
 /// Subdirectory in which a cluster is created if its directory already exists.
 const RESTORING: &str = ".restoring";

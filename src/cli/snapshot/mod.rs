@@ -5,6 +5,7 @@ mod encryption;
 mod inspect;
 mod now;
 mod restore;
+mod retention;
 pub(super) mod save;
 mod source;
 

@@ -20,6 +20,7 @@ use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
 use super::encryption::Encryptor;
+use super::retention::delete_older;
 use super::source::read_passphrase;
 use crate::connection::{self, ConnectOptions};
 use crate::failure::{CommandResult, Exit, Failure};
@@ -66,7 +67,7 @@ pub struct Save {
     /// Replace an existing file
     #[arg(long)]
     pub force: bool,
-    /// Afterwards, keep only the newest N files that end in .snap in the file's directory
+    /// Afterwards, keep only this cluster's newest N .snap files in the file's directory
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub keep: Option<u16>,
     /// Encrypt the snapshot with the passphrase in the first line of this file
@@ -102,7 +103,7 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
         }
     };
     if let Some(keep) = command.keep {
-        delete_older(&command.file, keep.into()).map_err(|error| {
+        delete_older(&command.file, keep.into(), passphrase.as_deref()).map_err(|error| {
             Failure::failed(format!("the snapshot is saved, but older ones remain: {error}"))
         })?;
     }
@@ -120,20 +121,6 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
         ))?,
     }
     Ok(0)
-}
-
-/// Deletes the oldest snapshots beside `newest`, so that `keep` remain with it.
-fn delete_older(newest: &Path, keep: usize) -> std::io::Result<()> {
-    let (newest, mut others) = (std::path::absolute(newest)?, Vec::new());
-    for entry in std::fs::read_dir(newest.parent().unwrap_or(&newest))? {
-        let entry = entry?;
-        let (path, metadata) = (entry.path(), entry.metadata()?);
-        if metadata.is_file() && path != newest && path.extension().is_some_and(|it| it == "snap") {
-            others.push((metadata.modified()?, path));
-        }
-    }
-    others.sort();
-    others.iter().rev().skip(keep - 1).try_for_each(|(_, path)| std::fs::remove_file(path))
 }
 
 pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failure> {

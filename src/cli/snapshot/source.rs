@@ -86,7 +86,7 @@ impl Source {
 }
 
 /// Returns the file, positioned after its magic, if it is encrypted.
-fn open_encrypted(path: &Path) -> Option<File> {
+pub fn open_encrypted(path: &Path) -> Option<File> {
     // Reading from a pipe would take bytes away from its next reader.
     let mut file = path.is_file().then(|| File::open(path).ok())??;
     let mut magic = [0; MAGIC.len()];

@@ -88,6 +88,27 @@ impl DataDirectory {
         Address::Unix(self.0.join("control.sock"))
     }
 
+    /// Refuses a directory whose data an empty store would hide.
+    pub(super) fn check_unused(&self) -> Result<(), HostError> {
+        const ETCD: &str = "the data of etcd, which kvraft cannot read";
+        let signs = [
+            ("member/wal", ETCD),
+            ("member/snap", ETCD),
+            ("snap/db", ETCD),
+            ("default/member/wal", ETCD),
+            ("default.etcd", ETCD),
+            ("cluster.toml", "a cluster for `kvctl cluster up`"),
+            ("data/host.json", "the directory of a node, in `data`"),
+        ];
+        match signs.iter().find(|(sign, _)| self.0.join(sign).exists()) {
+            Some((_, what)) if !self.0.join("host.json").exists() && self.identity()?.is_none() => {
+                let path = self.0.display();
+                Err(HostError::Refused(format!("{path} contains {what}: give another --data")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the owner of the log, or `None` if there is no log.
     pub fn identity(&self) -> Result<Option<Identity>, HostError> {
         let log = self.log();
@@ -111,7 +132,8 @@ impl DataDirectory {
             // Recovery repairs the headers, or explains the damage.
             (false, Some(membership)) => Ok(Some(membership.identity())),
             (false, None) => Err(HostError::Refused(format!(
-                "{} is damaged or from a newer version: move it away, and this host joins again",
+                "{} is damaged or from a newer version. If the other hosts have a quorum, move it \
+                 away, and this host joins again",
                 log.display()
             ))),
         }

@@ -94,6 +94,7 @@ impl Host {
             }),
         };
         let tls = config.tls.as_ref().map(|tls| credentials(&tls.directory, &own)).transpose()?;
+        data.check_unused()?;
         data.create()?;
         let cluster_file = ClusterFile::open(match options.cluster_file {
             Some(path) => std::path::absolute(path)?,

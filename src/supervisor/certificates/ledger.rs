@@ -114,7 +114,7 @@ impl Ledger {
             return Err(TlsError::new(&path, "a newer kvraft wrote it: use that one"));
         }
         let damaged = |error| {
-            let advice = "restore it, or delete its directory while the cluster is down";
+            let advice = "restore it, or move its directory away while the cluster is down";
             TlsError::new(&path, format!("it is damaged ({error}): {advice}"))
         };
         serde_json::from_slice(&bytes).map(Some).map_err(damaged)
