@@ -38,8 +38,8 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
     (
         "api",
         &[
-            &["connection_limit", "keys", "login", "origin_policy", "tls", "unix_time"],
-            &["access", "evidence"],
+            &["connection_limit", "keys", "login", "tls", "unix_time"],
+            &["access", "evidence", "origin_policy"],
             &["observe"],
             &["rpc", "grpc"],
             &["control"],

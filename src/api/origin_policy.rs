@@ -18,6 +18,8 @@ use http::header::{CONTENT_TYPE, HOST, ORIGIN};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::Full;
 
+use crate::tls::Credentials;
+use kvraft_engine::config::HostPort;
 use kvraft_engine::config::clients::Clients;
 
 const UNKNOWN_HOST: &str = "the Host header names an unknown host: use localhost or an IP address, \
@@ -30,12 +32,25 @@ const UNKNOWN_ORIGIN: &str = "a page from another origin may not use this server
 pub struct OriginPolicy {
     origins: Vec<String>,
     hosts: Vec<String>,
+    credentials: Option<Credentials>,
 }
 
 impl OriginPolicy {
     pub fn new(clients: &Clients) -> OriginPolicy {
         let origins = clients.allowed_origins.iter().map(|it| canonical_origin(it)).collect();
-        OriginPolicy { origins, hosts: clients.allowed_hosts.clone() }
+        OriginPolicy { origins, hosts: clients.allowed_hosts.clone(), credentials: None }
+    }
+
+    /// Also accepts the names in the server's current certificate.
+    pub fn with_certificate(self, credentials: Option<Credentials>) -> OriginPolicy {
+        OriginPolicy { credentials, ..self }
+    }
+
+    fn is_in_certificate(&self, name: &str) -> bool {
+        let certificate = self.credentials.as_ref().and_then(Credentials::certificate);
+        certificate
+            .zip(HostPort::parse(name, 1).ok())
+            .is_some_and(|(it, host)| it.is_for_host(&host))
     }
 
     /// Returns the response to a request that must not be served. `scheme` is `http` or `https`.
@@ -74,6 +89,7 @@ impl OriginPolicy {
         name.parse::<IpAddr>().is_ok()
             || name.eq_ignore_ascii_case("localhost")
             || self.hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
+            || self.is_in_certificate(name)
     }
 }
 

@@ -40,7 +40,6 @@ use kvraft_api::observe::log::{self, LogContext};
 use kvraft_api::observe::trace;
 use kvraft_api::observe::{MetricsToken, Registry, VERSION};
 use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_api::tls::Credentials;
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Config, Lease, Lie, Signer};
 use kvraft_engine::config::{LogFormat, NodeConfig};
@@ -240,12 +239,7 @@ fn open<C: WireFormat>(
     inbox: Rc<Inbox<C>>,
     disk_waker: &DiskWaker,
 ) -> Result<NodeParts<C, FileDisk>, NodeError> {
-    let security = NodeSecurity::load(&config)?;
-    security
-        .credentials
-        .iter()
-        .filter(|_| host.is_some())
-        .for_each(Credentials::name_peers_by_host);
+    let security = NodeSecurity::load(&config, host.map(|it| &it.host))?;
     let audit = Rc::new(AuditFiles::new(&config));
     let access = AccessControl::new(&config, audit.clone());
     let mut access = access.map_err(|error| unusable_file(&config, "issue tokens at", error))?;

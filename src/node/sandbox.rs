@@ -96,6 +96,7 @@ fn restrict(config: &NodeConfig, more: &[PathBuf]) -> Result<SandboxSupport, Rul
     let mut readable: Vec<PathBuf> = SYSTEM_PATHS.map(PathBuf::from).into();
     readable.extend_from_slice(more);
     readable.extend(config.tls.iter().flat_map(|tls| certificate_directories(&tls.directory)));
+    readable.extend(config.tls.iter().flat_map(|tls| renewals(&tls.directory, &config.directory)));
     readable.extend(config.clients.tokens.jwt_key.clone());
     readable.extend(config.clients.metrics_token_file.clone());
     let mut sockets = Vec::new();
@@ -115,6 +116,18 @@ fn certificate_directories(directory: &Path) -> Vec<PathBuf> {
     let files = entries.filter_map(|entry| entry.path().canonicalize().ok());
     let parents = files.filter_map(|file| Some(file.parent()?.to_owned()));
     parents.chain([directory.to_owned()]).collect()
+}
+
+/// Returns the directories in which new certificates appear if a link on the way to `directory` is
+/// pointed at a sibling of its target. None of them may hold the node's `data`, or an authority.
+fn renewals(directory: &Path, data: &Path) -> Vec<PathBuf> {
+    let directory: PathBuf = directory.components().collect();
+    let data = data.canonicalize().unwrap_or_else(|_| data.to_owned());
+    let links = directory.ancestors().take(2).filter(|path| path.is_symlink());
+    let parents = links.filter_map(|link| Some(link.canonicalize().ok()?.parent()?.to_owned()));
+    let real = directory.canonicalize().unwrap_or_default();
+    let is_beside_authority = real.with_file_name("authority.json").exists();
+    parents.filter(|parent| !data.starts_with(parent) && !is_beside_authority).collect()
 }
 
 /// Paths that do not exist are ignored.

@@ -47,7 +47,6 @@ use kvraft_api::observe::{
     self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
     Registry, TlsMetrics,
 };
-use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_api::rpc::{self, Limits, Server, ServerOptions, Socket, listen_within};
 use kvraft_engine::config::{Address, NodeConfig};
@@ -305,7 +304,7 @@ async fn serve_grpc<C: WireFormat, D: Disk + 'static>(
     let registry = node.registry.clone();
     let page: MetricsPage = Rc::new(move || observe::metrics(&registry, &*probe));
     let server = grpc::Server::new(GrpcLimits::default(), backends, page, node.calls.clone());
-    let server = server.with_policy(OriginPolicy::new(&node.config.clients)).with_native(native);
+    let server = server.with_policy(node.security.origin_policy(&node.config)).with_native(native);
     let server =
         server.with_access(node.access.clone()).with_metrics_token(node.metrics_token.clone());
     let server = Rc::new(server.with_tls(node.security.grpc.clone()));
@@ -327,7 +326,7 @@ pub async fn serve_http(
         let (registry, probe) = (registry.clone(), probe.clone());
         let (address, limits) = (config.http, HttpLimits::default());
         let access = HttpAccess {
-            policy: OriginPolicy::new(&config.clients),
+            policy: security.origin_policy(config),
             acceptor: security.http.clone(),
             routes_need_certificate: security.needs_client_certificates,
             metrics_token: metrics_token.clone(),

@@ -3,9 +3,12 @@
 use std::io;
 use std::rc::Rc;
 
+use kvraft_api::origin_policy::OriginPolicy;
 use kvraft_api::rpc::TransportError;
-use kvraft_api::tls::{Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles};
-use kvraft_engine::config::{Address, NodeConfig, TlsMode};
+use kvraft_api::tls::{
+    Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles, use_for_host,
+};
+use kvraft_engine::config::{Address, HostPort, NodeConfig, TlsMode};
 
 /// Credentials of a node, and the acceptor of each port.
 #[derive(Debug)]
@@ -21,12 +24,17 @@ pub(crate) struct NodeSecurity {
 }
 
 impl NodeSecurity {
-    pub fn load(config: &NodeConfig) -> Result<NodeSecurity, TransportError> {
+    /// `host` is the address of a standalone node.
+    pub fn load(
+        config: &NodeConfig,
+        host: Option<&HostPort>,
+    ) -> Result<NodeSecurity, TransportError> {
         let settings = config.tls.as_ref().filter(|tls| tls.mode != TlsMode::Off);
         let loaded = settings.map(|tls| Credentials::load(TlsFiles::in_directory(&tls.directory)));
         let credentials =
             loaded.transpose().map_err(|error| unusable_file(config, "serve TLS at", error))?;
         credentials.iter().for_each(Credentials::log_certificate);
+        credentials.iter().zip(host).for_each(|(it, host)| use_for_host(it, host));
         let mode = settings.map_or(TlsMode::Off, |tls| tls.mode);
         let acceptor = |protocol, client_auth| {
             let allows_plain = mode != TlsMode::Require;
@@ -48,6 +56,10 @@ impl NodeSecurity {
             mode,
             needs_client_certificates,
         })
+    }
+
+    pub fn origin_policy(&self, config: &NodeConfig) -> OriginPolicy {
+        OriginPolicy::new(&config.clients).with_certificate(self.credentials.clone())
     }
 
     /// Returns the credentials for connections to peers, if those use TLS.

@@ -94,6 +94,13 @@ fn host(name: &GeneralName) -> Option<String> {
     }
 }
 
+/// Returns the extended key usage that the certificate lacks to serve and to connect, if any.
+pub(super) fn missing_usage(der: &[u8]) -> Option<&'static str> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let usage = certificate.extended_key_usage().ok()??.value;
+    (!usage.server_auth).then_some("serverAuth").or((!usage.client_auth).then_some("clientAuth"))
+}
+
 /// Returns the subject's common name if it is a valid name of a user. A subject with several is
 /// ambiguous, and names no user.
 pub(super) fn user_name(der: &[u8]) -> Option<String> {

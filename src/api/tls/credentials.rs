@@ -12,6 +12,7 @@ use rustls::{ClientConfig, Error, InconsistentKeys};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
+use super::certificate::missing_usage;
 use super::files::FileStamps;
 use super::remote::RemoteCertificates;
 use super::trust::{PROVIDER, Trust};
@@ -19,6 +20,7 @@ use super::{
     CertificateInfo, MaybeTlsStream, Protocol, TlsError, TlsFiles, explain, read_certificates,
     read_keys,
 };
+use kvraft_engine::config::HostPort;
 
 const LOG_TARGET: &str = "kvraft::tls";
 
@@ -37,6 +39,8 @@ struct State {
     problem: Option<TlsError>,
     remotes: RemoteCertificates,
     names_peers_by_host: bool,
+    /// Address at which peers reach this program, if it is a standalone node.
+    own_host: Option<HostPort>,
 }
 
 /// Credentials for one handshake.
@@ -62,8 +66,15 @@ impl Credentials {
         // A rotation may have replaced the key after the certificate was read.
         let current = read().or_else(|_: TlsError| read())?;
         let remotes = RemoteCertificates::default();
-        let state =
-            State { files, stamps, current, problem: None, remotes, names_peers_by_host: false };
+        let state = State {
+            files,
+            stamps,
+            current,
+            problem: None,
+            remotes,
+            names_peers_by_host: false,
+            own_host: None,
+        };
         Ok(Credentials(Arc::new(Mutex::new(state))))
     }
 
@@ -184,6 +195,17 @@ impl Credentials {
     }
 }
 
+/// Makes these the credentials of the standalone node at `host`.
+pub fn use_for_host(credentials: &Credentials, host: &HostPort) {
+    credentials.name_peers_by_host();
+    credentials.lock().own_host = Some(host.clone());
+}
+
+/// Checks that a node can both serve and connect. The error completes "the certificate …".
+pub fn check_usages(credentials: &Credentials) -> Result<(), String> {
+    credentials.snapshot().identity.map_or(Ok(()), |identity| identity.check_usages())
+}
+
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Credentials").field(&self.lock().files).finish()
@@ -204,11 +226,12 @@ impl State {
         }
     }
 
-    /// Refuses to replace a valid certificate by an invalid one.
+    /// Refuses to replace a valid certificate by one that others would refuse.
     fn replace_identity(&mut self, new: Option<Arc<Identity>>) -> Result<(), TlsError> {
+        let host = self.own_host.as_ref();
         let Snapshot { trust, identity } = &mut self.current;
         if let (Some(old), Some(new), Some((path, _))) = (&identity, &new, &self.files.identity)
-            && let Err(why) = trust.verify(&new.key.cert)
+            && let Err(why) = trust.verify(&new.key.cert).and_then(|()| new.may_replace(old, host))
             && trust.verify(&old.key.cert).is_ok()
         {
             return Err(TlsError::new(path, format!("the certificate {} {why}", new.info)));
@@ -232,6 +255,32 @@ impl Snapshot {
 }
 
 impl Identity {
+    fn check_usages(&self) -> Result<(), String> {
+        match self.key.cert.first().and_then(|der| missing_usage(der)) {
+            Some(usage) => Err(format!("lacks the extended key usage {usage}, which a node needs")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks that the peers that accept `old` accept this one too.
+    fn may_replace(&self, old: &Identity, host: Option<&HostPort>) -> Result<(), String> {
+        let (names, old_names) = (&self.info.peer_names, &old.info.peer_names);
+        match host {
+            Some(host) if !self.info.is_for_host(host) => {
+                Err(format!("is {}, but this host is {}", self.info.describe_hosts(), host.host()))
+            }
+            None if old_names.is_empty() => Ok(()),
+            None if !names
+                .iter()
+                .any(|it| old_names.iter().any(|old| old.cluster == it.cluster)) =>
+            {
+                Err(format!("is {}", self.info.describe_peer_names()))
+            }
+            _ if old.check_usages().is_ok() => self.check_usages(),
+            _ => Ok(()),
+        }
+    }
+
     fn read(files: &TlsFiles) -> Result<Option<Arc<Identity>>, TlsError> {
         let Some((certificate, key)) = &files.identity else { return Ok(None) };
         Ok(Some(Arc::new(Identity::read_pair(certificate, key)?)))

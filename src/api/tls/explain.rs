@@ -26,8 +26,25 @@ pub(super) fn invalid_certificate(error: &Error) -> String {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "is not from a trusted authority: it may belong to another cluster".to_owned()
         }
-        other => format!("is not valid: {other}"),
+        CertificateError::Other(other) if other.to_string() == "CaUsedAsEndEntity" => {
+            "is that of an authority (CA:TRUE): sign a separate one with it, or use `kvctl certs`"
+                .to_owned()
+        }
+        CertificateError::Other(other) => format!("is not valid: {}", in_words(other)),
+        other => format!("is not valid: {}", in_words(other)),
     }
+}
+
+/// Turns the name of a variant, which the libraries print for most errors, into words.
+fn in_words(error: impl ToString) -> String {
+    let text = error.to_string();
+    if !text.starts_with(char::is_uppercase) {
+        return text;
+    }
+    let name = text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default();
+    let letters = name.trim_end_matches("Context").chars();
+    let spaced = letters.flat_map(|c| [c.is_uppercase().then_some(' '), Some(c)]).flatten();
+    spaced.skip(1).collect::<String>().to_lowercase()
 }
 
 /// Replaces the text of an error that TLS caused, and leaves other errors as they are.

@@ -34,7 +34,7 @@ pub(crate) use acceptor::is_native;
 pub use acceptor::{AcceptError, Acceptor, ClientAuth, Protocol, ServerTls};
 pub use certificate::CertificateInfo;
 pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
-pub use credentials::Credentials;
+pub use credentials::{Credentials, check_usages, use_for_host};
 pub(crate) use files::read_text;
 pub use files::{TlsError, TlsFiles, read_certificates, read_keys};
 pub use peer_name::PeerName;

@@ -1,5 +1,6 @@
 //! Trusted authorities with their revocation lists, as read at one moment.
 
+use std::cmp::Reverse;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use rustls::client::WebPkiServerVerifier;
@@ -13,6 +14,7 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use super::files::read_revocation_lists;
 use super::{CertificateInfo, TlsError, TlsFiles, explain, read_certificates};
@@ -41,7 +43,13 @@ impl Trust {
             roots.add(certificate).map_err(|error| TlsError::new(&files.ca, error))?;
         }
         let (roots, path) = (Arc::new(roots), files.revocation_lists());
-        let lists = read_revocation_lists(&path)?;
+        let mut lists = read_revocation_lists(&path)?;
+        // The verifier uses only the first list of each authority.
+        lists.reverse();
+        lists.sort_by_cached_key(|der| {
+            let list = CertificateRevocationList::from_der(der).ok();
+            Reverse(list.map(|(_, it)| (it.last_update().timestamp(), it.crl_number().cloned())))
+        });
         let wrong = |error| {
             TlsError::new(
                 &path,

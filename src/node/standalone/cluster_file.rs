@@ -3,6 +3,7 @@
 //! It is empty, or contains `cluster = ID`. Where a node cannot write such a file, as in a pod, the
 //! operator supplies one with `found_until = UNIX_SECONDS`, after which no cluster is founded.
 
+use std::cell::Cell;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -27,6 +28,7 @@ pub struct ClusterFile {
     path: PathBuf,
     /// Opened before the sandbox forbids it; `None` if the file is read-only.
     writable: Option<File>,
+    last_read: Cell<Memory>,
 }
 
 impl ClusterFile {
@@ -49,21 +51,29 @@ impl ClusterFile {
                 )));
             }
         };
-        Ok(ClusterFile { path, writable })
+        let memory = read_toml(&path).map_err(|error| HostError::Refused(error.to_string()))?;
+        Ok(ClusterFile { path, writable, last_read: Cell::new(memory) })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    pub fn read(&self) -> Result<Memory, HostError> {
-        read_toml(&self.path).map_err(|error| HostError::Refused(error.to_string()))
+    /// Returns the contents, or the earlier ones if the file has become unusable.
+    pub fn read(&self) -> Memory {
+        self.last_read.update(|earlier| read_toml(&self.path).unwrap_or(earlier));
+        self.last_read.get()
+    }
+
+    /// True if the operator maintains the file, and not the node.
+    pub fn is_operators(&self) -> bool {
+        self.writable.is_none() || self.read().found_until.is_some()
     }
 
     /// Records `cluster`, unless the operator supplies the file.
     pub fn remember(&self, cluster: ClusterId) -> Result<(), HostError> {
         let Some(file) = &self.writable else { return Ok(()) };
-        let memory = self.read()?;
+        let memory = self.read();
         if memory.found_until.is_some() || memory.cluster == Some(cluster) {
             return Ok(());
         }
@@ -73,6 +83,7 @@ impl ClusterFile {
              cluster = {:<20}\n",
             cluster.0
         );
+        self.last_read.set(Memory { cluster: Some(cluster), ..memory });
         let write = || {
             file.write_all_at(text.as_bytes(), 0)?;
             file.set_len(text.len() as u64)?;
@@ -114,7 +125,7 @@ mod tests {
     fn a_remembered_cluster_or_a_past_deadline_prevents_founding() {
         let directory = tempfile::tempdir().unwrap();
         let file = ClusterFile::open(directory.path().join("cluster")).unwrap();
-        let obstacle = |millis| file.obstacle(file.read().unwrap(), millis);
+        let obstacle = |millis| file.obstacle(file.read(), millis);
         assert_eq!(obstacle(0), None);
         file.remember(ClusterId(88)).unwrap();
         file.remember(ClusterId(7)).unwrap();

@@ -11,7 +11,7 @@ use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Secur
 use crate::NodeError;
 use crate::hosting::KnownHosts;
 use kvraft_api::control::unix_millis;
-use kvraft_api::tls::{Credentials, TlsFiles};
+use kvraft_api::tls::{Credentials, TlsFiles, check_usages, use_for_host};
 use kvraft_consensus::types::ClusterId;
 use kvraft_engine::config::{
     Address, CLIENT_PORT, HostPort, NodeConfig, NodeTls, PEER_PORT, TlsMode, read_toml,
@@ -93,7 +93,11 @@ impl Host {
                 directory: std::path::absolute(directory)?,
             }),
         };
-        let tls = config.tls.as_ref().map(|tls| credentials(&tls.directory, &own)).transpose()?;
+        let tls = config
+            .tls
+            .as_ref()
+            .map(|tls| credentials(&tls.directory, &own, peers.len() > 1))
+            .transpose()?;
         data.check_unused()?;
         data.create()?;
         let cluster_file = ClusterFile::open(match options.cluster_file {
@@ -113,16 +117,21 @@ impl Host {
         })
     }
 
-    /// Returns the paths outside the data directory that are read while the node runs. They are
-    /// directories, because editors and Kubernetes replace a file instead of changing it.
+    /// Returns the paths outside the data directory that are read while the node runs. They include
+    /// the directories of the operator's files, because editors and Kubernetes replace a file
+    /// instead of changing it.
     pub fn readable_paths(&self) -> Vec<PathBuf> {
-        let peers = match &self.source {
-            PeerSource::File(path) => std::path::absolute(path).ok(),
-            PeerSource::List(_) => None,
+        let (clients, cluster_file) = (&self.config.clients, self.cluster_file.path());
+        let peers = if let PeerSource::File(path) = &self.source { Some(&**path) } else { None };
+        let supplied = Some(cluster_file).filter(|_| self.cluster_file.is_operators());
+        let secrets = [&clients.tokens.jwt_key, &clients.metrics_token_file].map(Option::as_deref);
+        let files = [peers, supplied].into_iter().chain(secrets).flatten();
+        let files = files.flat_map(|it| [it.canonicalize(), std::path::absolute(it)]).flatten();
+        let widen = |file: PathBuf| match file.parent() {
+            Some(directory) if directory != Path::new("/") => directory.to_owned(),
+            _ => file,
         };
-        let files = peers.into_iter().chain([self.cluster_file.path().to_owned()]);
-        let files = files.flat_map(|file| file.canonicalize().ok().into_iter().chain([file]));
-        files.filter_map(|file| Some(file.parent()?.to_owned())).collect()
+        files.map(widen).chain([cluster_file.to_owned()]).collect()
     }
 
     pub fn config_of(&self, Identity { cluster, node }: Identity) -> NodeConfig {
@@ -154,7 +163,7 @@ impl Host {
         let path = self.data.path().display();
         let record = self.data.generation()?;
         if let Some(own) =
-            self.cluster_file.read()?.cluster.filter(|own| !record.fits(cluster, *own))
+            self.cluster_file.read().cluster.filter(|own| !record.fits(cluster, *own))
         {
             return Err(HostError::Refused(format!(
                 "{path} has the data of cluster {}, but {} says that this host belongs to cluster \
@@ -251,7 +260,11 @@ fn read_settings(file: Option<&Path>) -> Result<NodeConfig, String> {
     config.validate().map(|()| config).map_err(|why| wrong(&why))
 }
 
-fn credentials(directory: &Path, own: &HostPort) -> Result<Credentials, HostError> {
+fn credentials(
+    directory: &Path,
+    own: &HostPort,
+    has_peers: bool,
+) -> Result<Credentials, HostError> {
     let credentials = Credentials::load(TlsFiles::in_directory(directory)).map_err(|error| {
         HostError::Refused(format!("{error}; `kvctl certs hosts` creates certificates"))
     })?;
@@ -263,7 +276,13 @@ fn credentials(directory: &Path, own: &HostPort) -> Result<Credentials, HostErro
             own.host()
         )));
     }
-    credentials.name_peers_by_host();
+    if let Some(why) = check_usages(&credentials).err().filter(|_| has_peers) {
+        return Err(HostError::Refused(format!(
+            "the certificate in {} {why}",
+            directory.display()
+        )));
+    }
+    use_for_host(&credentials, own);
     Ok(credentials)
 }
 

@@ -96,7 +96,7 @@ impl Lobby {
         own: &Founder,
     ) -> Result<Result<(Membership, Generation), String>, HostError> {
         let host = self.host.clone();
-        let memory = host.cluster_file.read()?;
+        let memory = host.cluster_file.read();
         let obstacle = host.cluster_file.obstacle(memory, unix_millis());
         let description =
             host.describe(HostState::Empty { disk: own.disk, obstacle, backup: None });
@@ -147,7 +147,7 @@ impl Lobby {
             host.known.foreign.set(foreign.max(record.rivals.len()));
             if record.is_pending {
                 match start_restored(&host.own, &record, since.elapsed(), &answers) {
-                    RestoreStep::Start => record.activate(host.cluster_file.read()?.cluster),
+                    RestoreStep::Start => record.activate(host.cluster_file.read().cluster),
                     RestoreStep::Join(cluster) => {
                         let why = "another host has started from the same backup";
                         return host.leave_for(cluster, why).map(|()| false);
@@ -202,7 +202,7 @@ impl Lobby {
             return Ok(());
         }
         let config = &self.host.config;
-        let security = NodeSecurity::load(config)?;
+        let security = NodeSecurity::load(config, Some(&self.host.own))?;
         let peers = bind_peers(config, &security).await?;
         let waiting = self.waiting.clone();
         let peers =
