@@ -117,7 +117,7 @@ struct HostArguments {
     /// Use no TLS, even with --tls: any program that reaches a port has full access.
     #[arg(long, env = "KVRAFT_INSECURE", value_parser = BoolishValueParser::new())]
     insecure: bool,
-    /// Address to listen at [default: 0.0.0.0, or a loopback address if the entry is one].
+    /// Address to listen at [default: 0.0.0.0; :: for IPv6; the entry itself if it is loopback].
     #[arg(long, value_name = "IP", env = "KVRAFT_LISTEN")]
     listen: Option<IpAddr>,
     /// Port to listen at for peers [default: that of this host's entry].

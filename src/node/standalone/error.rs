@@ -12,6 +12,9 @@ pub enum HostError {
     /// An operator must act before another start can succeed.
     #[error("{0}")]
     Refused(String),
+    /// Another start may succeed once the machine has finished booting.
+    #[error("{0}")]
+    NotYet(String),
     #[error("cannot {what} {}: {source}", path.display())]
     File { what: &'static str, path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -23,7 +26,7 @@ impl HostError {
     pub fn exit_code(&self) -> u8 {
         match self {
             HostError::Refused(_) => EXIT_CONFIGURATION,
-            HostError::File { .. } => 1,
+            HostError::NotYet(_) | HostError::File { .. } => 1,
             HostError::Node(error) => error.exit_code(),
         }
     }

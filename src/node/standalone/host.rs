@@ -1,12 +1,13 @@
 //! A host with its settings and files, whatever id its node has at the moment.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::cluster_file::ClusterFile;
 use super::data_directory::Membership;
 use super::survey::Surveyor;
+use super::systemd::Systemd;
 use super::{DataDirectory, HostError, HostOptions, LOG_TARGET, PeerSource, Security, peer_list};
 use crate::NodeError;
 use crate::hosting::KnownHosts;
@@ -55,6 +56,7 @@ pub struct Host {
     pub cluster_file: ClusterFile,
     pub known: Rc<KnownHosts>,
     pub surveyor: Surveyor,
+    pub systemd: Systemd,
     source: PeerSource,
 }
 
@@ -62,9 +64,16 @@ impl Host {
     /// Checks the options and creates the missing files.
     pub fn prepare(options: HostOptions) -> Result<Host, HostError> {
         let peers = peer_list::read(&options.peers).map_err(HostError::Refused)?;
-        let own =
-            peer_list::find_own(&peers, options.host.as_deref()).map_err(HostError::Refused)?;
         let data = DataDirectory::at(&options.data)?;
+        let own =
+            peer_list::find_own(&peers, options.host.as_deref()).map_err(|why| {
+                match data.membership().ok().flatten().map(|it| it.host) {
+                    Some(host) if peers.contains(&host) && options.host.is_none() => {
+                        HostError::NotYet(format!("{why}; or the address of {host} is not up yet"))
+                    }
+                    _ => HostError::Refused(why),
+                }
+            })?;
         let mut config = read_settings(options.settings.as_deref()).map_err(HostError::Refused)?;
         // Nodes that share a machine differ in their port for peers, and the others follow it.
         let peer_port = options.peer_port.unwrap_or(own.port());
@@ -113,6 +122,7 @@ impl Host {
             cluster_file,
             known: Rc::new(KnownHosts { listed: peers.into(), ..KnownHosts::default() }),
             surveyor: Surveyor::new(tls),
+            systemd: Systemd::connect(),
             source: options.peers,
         })
     }
@@ -239,8 +249,16 @@ fn default_listen(own: &HostPort) -> IpAddr {
         Some(ip) if ip.is_loopback() => ip,
         Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         None if own.host() == "localhost" => Ipv4Addr::LOCALHOST.into(),
+        None if has_only_ipv6(own.host()) => Ipv6Addr::UNSPECIFIED.into(),
         _ => Ipv4Addr::UNSPECIFIED.into(),
     }
+}
+
+/// Loopback addresses do not count, because Debian gives a machine's own name one.
+fn has_only_ipv6(name: &str) -> bool {
+    let found = (name, 0).to_socket_addrs().into_iter().flatten().map(|it| it.ip());
+    let (v6, v4): (Vec<_>, Vec<_>) = found.partition(IpAddr::is_ipv6);
+    !v6.is_empty() && v4.iter().all(IpAddr::is_loopback)
 }
 
 /// Returns the default settings, changed by those in `file`.

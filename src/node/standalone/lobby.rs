@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::data_directory::Membership;
 use super::description;
 use super::host::Host;
-use super::{HostError, LOG_TARGET, notify_systemd};
+use super::{HostError, LOG_TARGET};
 use crate::NodeError;
 use crate::host_metrics::HostMetrics;
 use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
@@ -191,7 +191,7 @@ impl Lobby {
         if is_new || self.logged.elapsed() >= REMINDER_INTERVAL {
             self.logged = Instant::now();
             tracing::warn!(target: LOG_TARGET, "waiting: {reason}");
-            notify_systemd(&format!("waiting: {reason}"));
+            self.host.systemd.notify(&format!("waiting: {reason}"));
         }
         sleep(RETRY_DELAY).await;
         Ok(())

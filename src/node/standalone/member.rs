@@ -11,10 +11,10 @@ use futures::FutureExt;
 use futures::future::OptionFuture;
 use tokio::sync::watch;
 
+use super::LOG_TARGET;
 use super::admission::Admission;
 use super::description::{self, read_host};
 use super::host::Host;
-use super::{LOG_TARGET, notify_systemd};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
 use kvraft_api::access::Remote;
 use kvraft_consensus::types::LogIndex;
@@ -133,7 +133,8 @@ impl Running {
         let votes =
             |it: &kvraft_consensus::Configuration| it.voters.contains(&member.membership.node);
         if !votes(&state.applied) || !votes(&state.status.consensus.configuration) {
-            return Err("this node has no vote".to_owned());
+            let diagnosis = member.diagnosis.borrow().as_ref().map(|it| format!("; {it}"));
+            return Err(format!("this node has no vote{}", diagnosis.unwrap_or_default()));
         }
         member.was_member.set(true);
         Ok(())
@@ -168,7 +169,7 @@ impl Running {
                     Err(why) => format!("not ready: {why}"),
                 };
                 tracing::info!(target: LOG_TARGET, "{text}");
-                notify_systemd(&text);
+                member.host.systemd.notify(&text);
             }
             // Not before: the volume might be one of another cluster.
             if readiness.is_ok()

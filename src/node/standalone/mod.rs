@@ -14,6 +14,7 @@ mod member;
 mod options;
 mod peer_list;
 mod survey;
+mod systemd;
 
 use std::rc::Rc;
 
@@ -73,6 +74,8 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
 fn watch_signals() -> std::io::Result<watch::Receiver<bool>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    // Renewal hooks send SIGHUP. The node needs none to read its files, and the handler stays.
+    drop(signal(SignalKind::hangup())?);
     let (stop, stopping) = watch::channel(false);
     tokio::spawn(async move {
         tokio::select! {
@@ -120,13 +123,4 @@ async fn run_once(
         _ => return Ok(host.data.is_in_maintenance()),
     }
     Ok(true)
-}
-
-/// Tells systemd, if it listens, that the sockets are open and what the node does. A leader is not
-/// required, because the first host's start would then block until the others run.
-fn notify_systemd(status: &str) {
-    use sd_notify::NotifyState::{Ready, Status};
-    if let Err(error) = sd_notify::notify(&[Ready, Status(status)]) {
-        tracing::warn!(target: LOG_TARGET, "cannot notify systemd: {error}");
-    }
 }
