@@ -27,6 +27,7 @@ Examples:
   kvctl audit --denied --since 1h
   kvctl audit --user alice -n 1000
   kvctl audit --admin -o json               who changed users, roles and members
+  kvctl audit --data /var/lib/kvraft/data   on each host of a standalone cluster
 
 JSON fields, one line each: schema_version, time, node, user, api (grpc, json, native, control),
 from, action, targets, index (of the log), allowed (null: not decided), error")]
@@ -43,6 +44,9 @@ pub struct Audit {
     /// Node whose records to show [default: all nodes]
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
+    /// Directory of a standalone node on this machine, instead of a cluster
+    #[arg(long, value_name = "DIR", conflicts_with = "node")]
+    pub data: Option<PathBuf>,
     /// Number of most recent records to show
     #[arg(short = 'n', long, default_value_t = 50, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
@@ -91,19 +95,32 @@ pub fn run(global: &Global, command: &Audit) -> CommandResult {
     Ok(0)
 }
 
-/// Returns the current and the rotated files of the selected logs.
-fn files(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Failure> {
+fn entries(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// Returns the directories of the selected nodes.
+fn node_directories(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Failure> {
+    if let Some(data) = &command.data {
+        let failed = |why| format!("{} is not a readable node directory: {why}", data.display());
+        fs::metadata(data.join("host.json")).map_err(|error| Failure::failed(failed(error)))?;
+        return Ok(vec![data.clone()]);
+    }
     let directory = connection::directory(global)?;
     if !directory.cluster_toml().exists() {
-        return Err(connection::no_cluster(global, &directory));
+        let standalone = "on the host of a standalone node: kvctl audit --data DIR";
+        return Err(connection::no_cluster(global, &directory).next(standalone));
     }
-    let entries =
-        |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
-    let nodes: Vec<_> = match command.node.map(|id| (id, directory.node(id).path().to_owned())) {
-        None => entries(directory.nodes()).collect(),
-        Some((_, path)) if path.exists() => vec![path],
-        Some((id, _)) => return Err(Failure::usage(format!("there is no node {id}"))),
-    };
+    match command.node.map(|id| (id, directory.node(id).path().to_owned())) {
+        None => Ok(entries(directory.nodes()).collect()),
+        Some((_, path)) if path.exists() => Ok(vec![path]),
+        Some((id, _)) => Err(Failure::usage(format!("there is no node {id}"))),
+    }
+}
+
+/// Returns the current and the rotated files of the selected logs.
+fn files(global: &Global, command: &Audit) -> Result<Vec<PathBuf>, Failure> {
+    let nodes = node_directories(global, command)?;
     let logs: &[AuditLog] = if command.admin { &[AuditLog::Admin] } else { &AuditLog::ALL };
     let is_selected = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -36,9 +36,17 @@ pub struct Variable {
 }
 
 pub async fn run(global: &Global, _: Env) -> CommandResult {
-    let status = super::cluster::status(global).await?;
-    let tls = tls_files(&status)?;
-    let variables = variables(&status, tls.as_ref());
+    let (endpoints, tls) = if global.remote.replaces_local_cluster() {
+        let tls = global.tls.credentials(None)?;
+        global.remote.check_schemes(tls.as_ref())?;
+        let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
+        (urls(hosts, tls.is_some()), tls.map(|it| it.files()))
+    } else {
+        let status = super::cluster::status(global).await?;
+        let tls = tls_files(&status)?;
+        (endpoints(&status, tls.is_some()), tls)
+    };
+    let variables = variables_for(&endpoints, tls.as_ref());
     if variables.is_empty() {
         let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
         let flag = global.flag();
@@ -47,7 +55,7 @@ pub async fn run(global: &Global, _: Env) -> CommandResult {
     }
     match global.output {
         Format::Json => output::json(&EnvOutput { variables })?,
-        Format::Name => endpoints(&status, tls.is_some()).iter().try_for_each(output::line)?,
+        Format::Name => endpoints.iter().try_for_each(output::line)?,
         Format::Table => variables.iter().try_for_each(|it| output::line(export(it)))?,
     }
     Ok(0)
@@ -67,7 +75,10 @@ pub fn tls_files(status: &ClusterStatus) -> Result<Option<TlsFiles>, Failure> {
 
 /// Returns the variables read by etcd's tools, or nothing if no node serves etcd's API.
 pub fn variables(status: &ClusterStatus, tls: Option<&TlsFiles>) -> Vec<Variable> {
-    let endpoints = endpoints(status, tls.is_some());
+    variables_for(&endpoints(status, tls.is_some()), tls)
+}
+
+fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec<Variable> {
     if endpoints.is_empty() {
         return Vec::new();
     }
@@ -83,11 +94,18 @@ pub fn variables(status: &ClusterStatus, tls: Option<&TlsFiles>) -> Vec<Variable
 pub fn file_variables(tls: Option<&TlsFiles>, names: [&'static str; 3]) -> Vec<Variable> {
     let Some(TlsFiles { ca, identity }) = tls else { return Vec::new() };
     let identity = identity.iter().flat_map(|(certificate, key)| [certificate, key]);
-    let paths = [ca].into_iter().chain(identity).map(|path| path.display().to_string());
+    let paths = [ca]
+        .into_iter()
+        .chain(identity)
+        .map(|it| std::path::absolute(it).unwrap_or_else(|_| it.clone()).display().to_string());
     names.into_iter().zip(paths).map(|(name, value)| Variable { name, value }).collect()
 }
 
 fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
+    urls(status.nodes.iter().filter_map(|node| node.grpc), has_tls)
+}
+
+fn urls(addresses: impl Iterator<Item = impl std::fmt::Display>, has_tls: bool) -> Vec<String> {
     let scheme = if has_tls { "https://" } else { "" };
-    status.nodes.iter().filter_map(|node| Some(format!("{scheme}{}", node.grpc?))).collect()
+    addresses.map(|address| format!("{scheme}{address}")).collect()
 }

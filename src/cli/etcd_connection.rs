@@ -97,6 +97,12 @@ impl EtcdConnection<'_> {
             (Kind::Refused, _) => Exit::Failed,
         };
         let failure = Failure::new(exit, error.to_string());
+        if error.text == "etcdserver: not capable" {
+            return failure.next(
+                "this needs a newer version of the state machine: upgrade every node, and run \
+                 none with --max-version",
+            );
+        }
         if error.code == Code::Unimplemented {
             return failure.next("the server does not support this call: check its version");
         }

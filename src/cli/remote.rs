@@ -147,9 +147,7 @@ fn use_of(command: &Command) -> Use {
         C::Cluster(_) | C::Snapshot(_) | C::Certs(_) | C::Audit(_) | C::Log(_) | C::Sim(_) => {
             Use::Local
         }
-        C::Replay(_) | C::Check(_) | C::Ops(_) | C::Doctor(_) | C::Env(_) | C::Completions(_) => {
-            Use::Local
-        }
+        C::Replay(_) | C::Check(_) | C::Ops(_) | C::Doctor(_) | C::Completions(_) => Use::Local,
         _ => Use::Client,
     }
 }

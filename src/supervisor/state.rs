@@ -148,13 +148,13 @@ pub enum StateError {
     #[error("cannot {what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "{} is damaged ({why}): restore it, or delete the cluster's directory",
+        "{} is damaged ({why}): restore it, or move the cluster's directory away",
         path.display()
     )]
     Damaged { path: PathBuf, why: String },
     #[error(
         "{} is missing although {} exists: it is the only record of which nodes were initialised; \
-         restore it, or delete the cluster's directory",
+         restore it, or move the cluster's directory away",
         missing.display(), there.display()
     )]
     Missing { missing: PathBuf, there: PathBuf },

@@ -38,7 +38,7 @@ Examples:
 
 JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`)")]
 pub struct Restore {
-    /// Snapshot written by `snapshot save`
+    /// Snapshot written by `snapshot save`, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Number of nodes in the new cluster

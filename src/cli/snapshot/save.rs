@@ -10,7 +10,8 @@
 //! disk.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,7 +30,7 @@ use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
 use kvraft_api::control::{
-    NodeClient, NodeState, NodeStatus, SnapshotDescription, SupervisorClient,
+    NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
 };
 use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
 use kvraft_engine::kv::Query;
@@ -58,10 +59,10 @@ Examples:
 JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
 this revision), seconds")]
 pub struct Save {
-    /// File to write
+    /// File to write, or - for standard output
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Node that takes the snapshot [default: the leader]
+    /// Node that takes the snapshot [default: the leader, or any node that answers]
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
     /// Replace an existing file
@@ -78,6 +79,12 @@ pub struct Save {
     pub timeout: Duration,
 }
 
+impl Save {
+    fn is_streamed(&self) -> bool {
+        self.file == Path::new("-")
+    }
+}
+
 /// JSON output of the command.
 #[derive(Serialize)]
 struct SnapshotSaveOutput {
@@ -92,7 +99,11 @@ struct SnapshotSaveOutput {
 
 pub async fn run(global: &Global, command: Save) -> CommandResult {
     let began = Instant::now();
-    refuse_to_overwrite(&command.file, command.force)?;
+    if !command.is_streamed() {
+        refuse_to_overwrite(&command.file, command.force)?;
+    } else if io::stdout().is_terminal() || command.keep.is_some() {
+        return Err(Failure::usage("- needs a pipe or a redirection, and excludes --keep"));
+    }
     let passphrase = command.passphrase_file.as_deref().map(read_passphrase).transpose()?;
     let mut interrupt = Interrupt::new()?;
     let printed = tokio::select! {
@@ -108,6 +119,7 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
         })?;
     }
     match global.output {
+        _ if command.is_streamed() => {}
         Format::Json => output::json(&printed)?,
         Format::Name => output::line(printed.file.display().to_string())?,
         Format::Table => output::line(format!(
@@ -139,7 +151,7 @@ async fn save(
 ) -> Result<SnapshotSaveOutput, Failure> {
     let deadline = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
-    let file = temp_file_beside(&command.file)?;
+    let file = (!command.is_streamed()).then(|| temp_file_beside(&command.file)).transpose()?;
     let progress = Progress::spinner("reading the newest revision");
     let revision = newest_revision(global, command.timeout).await?;
     progress.message("waiting for an up-to-date node");
@@ -160,8 +172,17 @@ async fn save(
         }
     }
     drop(progress);
-    let facts = copy(&client, &status, file.as_file(), passphrase).await?;
-    persist(file, &command.file, command.force)?;
+    let facts = match file {
+        None => {
+            let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(unwritable)?;
+            copy(&client, &status, &stdout.into(), passphrase).await?
+        }
+        Some(file) => {
+            let facts = copy(&client, &status, file.as_file(), passphrase).await?;
+            file.as_file().sync_all().map_err(unwritable)?;
+            persist(file, &command.file, command.force).map(|()| facts)?
+        }
+    };
     let SnapshotDescription { index, term, bytes } = facts;
     let seconds = began.elapsed().as_secs_f64();
     let file = command.file.clone();
@@ -193,7 +214,12 @@ async fn wait_for_revision(
         if let Some(wanted) = wanted.filter(|wanted| status.node(*wanted).is_none()) {
             return Err(Failure::usage(format!("there is no node {wanted}")));
         }
-        let node = wanted.or(status.leader).and_then(|id| status.node(id));
+        // The leader may be out of reach, as through a tunnel to one node.
+        let running = status.nodes.iter().filter(|node| node.state == State::Running);
+        let rank = |it: &&NodeState| {
+            (Some(it.node) == status.leader, it.report.as_ref().map(|report| report.revision))
+        };
+        let node = wanted.map_or(running.max_by_key(rank), |id| status.node(id));
         if let Some(node) = node
             && let Ok(client) = cluster::node_client(global, node).await
             && let Ok(fresh) = client.status(STATUS_TIMEOUT).await
@@ -202,7 +228,7 @@ async fn wait_for_revision(
             return Ok((node.clone(), fresh));
         }
         if Instant::now() >= deadline {
-            let which = wanted.map_or_else(|| "a leader".to_owned(), |id| format!("node {id}"));
+            let which = wanted.map_or_else(|| "a node".to_owned(), |id| format!("node {id}"));
             let text = format!("timed out waiting for {which} to apply all acknowledged writes");
             return Err(Failure::new(Exit::NoQuorum, text));
         }
@@ -231,6 +257,10 @@ pub(crate) fn temp_file_beside(path: &Path) -> Result<NamedTempFile, Failure> {
     })
 }
 
+fn unwritable(error: io::Error) -> Failure {
+    Failure::failed(format!("cannot write the snapshot: {error}"))
+}
+
 /// Copies the newest snapshot of the node and verifies it on the way.
 async fn copy(
     client: &NodeClient,
@@ -249,8 +279,6 @@ async fn copy(
         Failure::failed(format!("the snapshot of node {} is damaged: {what}", status.node))
             .next("save another node's snapshot with --node")
     };
-    let unwritable =
-        |error: io::Error| Failure::failed(format!("cannot write the snapshot: {error}"));
     let encryptor = passphrase.map(|passphrase| Encryptor::new(passphrase, file));
     let mut encryptor = encryptor.transpose().map_err(unwritable)?;
     let mut check = SnapshotVerifier::default();
@@ -270,7 +298,6 @@ async fn copy(
     }
     check.finish().map_err(damaged)?;
     encryptor.map_or(Ok(()), Encryptor::finish).map_err(unwritable)?;
-    file.sync_all().map_err(unwritable)?;
     Ok(facts)
 }
 

@@ -39,13 +39,19 @@ pub struct Decryption {
 /// Snapshot that can be read without a passphrase.
 pub struct Source {
     given: PathBuf,
-    /// Decrypted copy. It is only in memory, where the state must fit anyway.
-    decrypted: Option<File>,
+    /// Decrypted or piped copy. It is only in memory, where the state must fit anyway.
+    copy: Option<File>,
 }
 
 impl Source {
     pub fn open(path: &Path, decryption: &Decryption) -> Result<Source, Failure> {
         let (given, name) = (path.to_owned(), path.display());
+        let piped = (path == Path::new("-")).then(|| {
+            in_memory(|mut copy| std::io::copy(&mut std::io::stdin(), &mut copy).map(drop))
+        });
+        let unreadable = |error| Failure::failed(format!("cannot read standard input: {error}"));
+        let piped = piped.transpose().map_err(unreadable)?;
+        let path = &piped.as_ref().map_or(given.clone(), path_of);
         let (file, passphrase) = match (open_encrypted(path), &decryption.passphrase_file) {
             (Some(file), Some(passphrase)) => (file, read_passphrase(passphrase)?),
             (Some(_), None) => {
@@ -56,16 +62,13 @@ impl Source {
                 if passphrase.is_some() && path.is_file() {
                     output::warn(format!("{name} is not encrypted"));
                 }
-                return Ok(Source { given, decrypted: None });
+                return Ok(Source { given, copy: piped });
             }
         };
         let _progress = Progress::spinner("decrypting");
-        let copy = || -> std::io::Result<File> {
-            let decrypted = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
-            decrypt(&passphrase, file, &decrypted).map(|()| decrypted)
-        };
+        let copy = in_memory(|copy| decrypt(&passphrase, file, copy));
         let failed = |error| Failure::failed(format!("cannot decrypt {name}: {error}"));
-        Ok(Source { given, decrypted: Some(copy().map_err(failed)?) })
+        Ok(Source { given, copy: Some(copy.map_err(failed)?) })
     }
 
     /// Calls `read` with a path of the snapshot. Its errors name the file that the user gave.
@@ -73,16 +76,23 @@ impl Source {
         &self,
         read: impl FnOnce(&Path) -> Result<T, BackupError>,
     ) -> Result<T, BackupError> {
-        let Some(decrypted) = &self.decrypted else { return read(&self.given) };
-        read(Path::new(&format!("/proc/self/fd/{}", decrypted.as_raw_fd()))).map_err(
-            |it| match it {
-                BackupError::Damaged { what, .. } => {
-                    BackupError::Damaged { path: self.given.clone(), what }
-                }
-                other => other,
-            },
-        )
+        let Some(copy) = &self.copy else { return read(&self.given) };
+        read(&path_of(copy)).map_err(|it| match it {
+            BackupError::Damaged { what, .. } => {
+                BackupError::Damaged { path: self.given.clone(), what }
+            }
+            other => other,
+        })
     }
+}
+
+fn in_memory(fill: impl FnOnce(&File) -> std::io::Result<()>) -> std::io::Result<File> {
+    let file = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
+    fill(&file).map(|()| file)
+}
+
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Returns the file, positioned after its magic, if it is encrypted.
