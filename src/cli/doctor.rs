@@ -138,7 +138,8 @@ fn print(check: &DoctorCheck) -> Result<(), Failure> {
         CheckStatus::Fail => ("FAIL", AnsiColor::Red),
     };
     let style = Style::new().fg_color(Some(colour.into()));
-    output::line(format!("{style}{word}{style:#}  {:<12} {}", check.name, check.finding))?;
+    let finding = output::escaped(&check.finding);
+    output::styled_line(format!("{style}{word}{style:#}  {:<12} {finding}", check.name))?;
     match &check.advice {
         Some(advice) => output::line(format!("                    → {advice}")),
         None => Ok(()),

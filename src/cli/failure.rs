@@ -97,12 +97,13 @@ impl Failure {
         if self.quiet {
             return;
         }
+        use crate::output::escaped;
         use anstyle::{AnsiColor, Style};
         let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
         let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
-        anstream::eprintln!("{red}error:{red:#} {}", self.message);
+        anstream::eprintln!("{red}error:{red:#} {}", escaped(&self.message));
         for hint in &self.hints {
-            anstream::eprintln!("{cyan}next:{cyan:#} {hint}");
+            anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(hint));
         }
     }
 }

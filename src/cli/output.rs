@@ -65,8 +65,25 @@ pub fn json_text<T: Serialize>(content: &T) -> Result<String, Failure> {
         .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))
 }
 
-/// Prints one line of text. Colours are dropped if the terminal does not support them.
+/// Escapes the control characters with which text from a file or a node could steer a terminal.
+pub fn escaped(text: impl AsRef<str>) -> String {
+    let mut shown = String::new();
+    for c in text.as_ref().chars() {
+        match c.is_control() && !matches!(c, '\n' | '\t') {
+            true => shown.extend(c.escape_debug()),
+            false => shown.push(c),
+        }
+    }
+    shown
+}
+
+/// Prints one line of text.
 pub fn line(text: impl AsRef<str>) -> Result<(), Failure> {
+    styled_line(escaped(text))
+}
+
+/// Prints a line with colours, if the terminal supports them. Its other text must be [`escaped`].
+pub fn styled_line(text: impl AsRef<str>) -> Result<(), Failure> {
     let mut out = anstream::stdout().lock();
     writeln!(out, "{}", text.as_ref()).and_then(|()| out.flush()).map_err(|e| Failure::output(&e))
 }
@@ -79,13 +96,13 @@ pub fn write(bytes: &[u8]) -> Result<(), Failure> {
 
 /// Prints a message that is not an error to standard error.
 pub fn note(text: impl AsRef<str>) {
-    anstream::eprintln!("{}", text.as_ref());
+    anstream::eprintln!("{}", escaped(text));
 }
 
 /// Prints a warning to standard error.
 pub fn warn(text: impl AsRef<str>) {
     let yellow = anstyle::Style::new().bold().fg_color(Some(anstyle::AnsiColor::Yellow.into()));
-    anstream::eprintln!("{yellow}warning:{yellow:#} {}", text.as_ref());
+    anstream::eprintln!("{yellow}warning:{yellow:#} {}", escaped(text));
 }
 
 /// Creates a table with a header and no borders.
@@ -98,6 +115,14 @@ pub fn table(head: &[&str]) -> Table {
 
 /// Prints a table. Columns are separated by two spaces; lines have no trailing spaces.
 pub fn print_table(table: &mut Table) -> Result<(), Failure> {
+    print_rows(table, |row| line(row))
+}
+
+/// Prints a table with `print`.
+pub fn print_rows(
+    table: &mut Table,
+    print: fn(&str) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let columns = table.column_count();
     for index in 0..columns {
         if let Some(column) = table.column_mut(index) {
@@ -105,7 +130,7 @@ pub fn print_table(table: &mut Table) -> Result<(), Failure> {
         }
     }
     for row in table.lines() {
-        line(row.trim_end())?;
+        print(row.trim_end())?;
     }
     Ok(())
 }

@@ -343,3 +343,15 @@ fn a_node_that_a_fault_keeps_down_is_not_reported_as_corrupted() {
     let refusal = home.run(&["chaos", "corrupt", "3"]);
     assert!(refusal.code != 0 && refusal.err.contains("keeps node 3 down"), "{}", refusal.err);
 }
+
+#[test]
+fn control_characters_in_a_history_do_not_reach_the_terminal() {
+    let home = Home::new();
+    let line = |rest| format!(r#"{{"process":0,"f":"read","key":"k\u001b[35m","type":{rest}}}"#);
+    let history = home.path().join("history.jsonl");
+    std::fs::write(&history, [r#""invoke""#, r#""ok","value":"v""#].map(line).join("\n")).unwrap();
+    let mut check = home.command(&["check", history.to_str().unwrap()]);
+    check.env("CLICOLOR_FORCE", "1").env_remove("NO_COLOR");
+    let shown = decode_output(check.output().unwrap()).out;
+    assert!(shown.contains(r"k\u{1b}[35m") && !shown.contains('\x1b'), "{shown:?}");
+}

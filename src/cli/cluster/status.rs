@@ -115,10 +115,10 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
             Some(remote) => remote.endpoint(node.node).map_or("-".to_owned(), |it| it.to_string()),
             None => endpoint(status, &node.client),
         };
-        let cells = row(node, client, is_byzantine);
+        let cells = row(node, output::escaped(client), is_byzantine);
         table.add_row(columns().map(|at| cells[at].clone()).collect::<Vec<_>>());
     }
-    output::print_table(&mut table)?;
+    output::print_rows(&mut table, |row| output::styled_line(row))?;
     if let Some(remote) = remote {
         stray_endpoints(remote).into_iter().for_each(output::warn);
         disk::warn_about_hosts(status);

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::Level;
 
+use crate::output::escaped;
 use kvraft_api::observe::log::format_fields;
 use kvraft_consensus::types::NodeId;
 
@@ -66,14 +67,15 @@ impl LogLine {
         let message = match (&self.fields, split_text_line(&self.text)) {
             (Some(fields), _) => format_fields(fields),
             (None, Some((_, _, message))) => message.to_owned(),
-            (None, None) => return format!("{source} │ {}", self.text),
+            (None, None) => return format!("{source} │ {}", escaped(&self.text)),
         };
         let colour = match &self.level[..] {
             "ERROR" => Style::new().fg_color(Some(AnsiColor::Red.into())),
             "WARN" => Style::new().fg_color(Some(AnsiColor::Yellow.into())),
             _ => Style::new(),
         };
-        format!("{source} │ {} {colour}{:>5}{colour:#} {message}", self.time, self.level)
+        let [time, level, message] = [&self.time, &self.level, &message].map(escaped);
+        format!("{source} │ {time} {colour}{level:>5}{colour:#} {message}")
     }
 }
 

@@ -130,6 +130,6 @@ impl LogFiles {
 fn print(global: &Global, line: &LogLine) -> Result<(), Failure> {
     match global.output {
         Format::Json => output::json_line(line),
-        Format::Table | Format::Name => output::line(line.render()),
+        Format::Table | Format::Name => output::styled_line(line.render()),
     }
 }
