@@ -23,11 +23,11 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
         root.put(put("app/large", &"v".repeat(100_000))).await.unwrap();
         bob.range(get("app/large")).await.unwrap();
         let refused = bob.range(get("app/none")).await.unwrap_err();
-        let why = "etcdserver: too many requests: the user's limit is 100 bytes per second";
+        let why = "etcdserver: too many requests";
         assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, why));
 
         let refused = until("no refusal", async || carol.range(get("app/k")).await.err()).await;
-        assert!(refused.message().ends_with("1 requests per second"), "{refused}");
+        assert_eq!(refused.message(), why);
         until("no recovery", async || carol.range(get("app/k")).await.ok()).await;
         alice.range(get("app/large")).await.unwrap();
 
@@ -36,7 +36,7 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
         first.create_and_wait(watch_stream::key("app/a")).await;
         first.create_and_wait(watch_stream::key("app/b")).await;
         second.create(watch_stream::key("app/c"));
-        assert!(second.next().await.unwrap().cancel_reason.ends_with("limit is 2 watches"));
+        assert!(second.next().await.unwrap().cancel_reason.ends_with(why));
         let cancel = WatchCancelRequest { watch_id: 0 };
         first.send(RequestUnion::CancelRequest(cancel));
         assert!(first.next().await.unwrap().canceled);

@@ -57,6 +57,7 @@ mod startup_grace;
 pub(crate) mod status;
 #[cfg(test)]
 mod stub_backend;
+mod txn_size;
 mod unary;
 mod unvectored;
 mod waiter_queue;

@@ -151,7 +151,10 @@ impl From<AccessError> for Status {
     fn from(error: AccessError) -> Status {
         let code = match &error {
             AccessError::Denied(error) => code_of(*error),
-            AccessError::Limit(_) => Code::ResourceExhausted,
+            // Go clients compare the whole text. The audit log names the limit.
+            AccessError::Limit(_) => {
+                return Status::new(Code::ResourceExhausted, too_many_requests().message());
+            }
             AccessError::Unsupported => return not_capable(),
             AccessError::Replica(response) => return from_response(response),
         };

@@ -8,6 +8,7 @@
 //! rejected as by the library, with its error texts. Only a message that is too large gets etcd's
 //! text.
 
+use std::any::TypeId;
 use std::convert::Infallible;
 use std::io::Read;
 use std::pin::Pin;
@@ -21,7 +22,8 @@ use hyper::body::Frame;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::status;
+use super::pb::etcdserverpb::TxnRequest;
+use super::{status, txn_size};
 
 /// Maximum size of a request message. Same as etcd's: its limit on a request plus 512 KiB.
 pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
@@ -32,7 +34,7 @@ pub const PREFIX_BYTES: usize = 5;
 /// Receives the single message of a call.
 pub async fn receive<M>(headers: &HeaderMap, mut body: Body) -> Result<M, Status>
 where
-    M: prost::Message + Default,
+    M: prost::Message + Default + 'static,
 {
     let encoding = headers.get("grpc-encoding").filter(|it| *it != "identity");
     if let Some(encoding) = encoding.filter(|it| *it != "gzip") {
@@ -59,7 +61,7 @@ where
     let mut bytes = match arrived {
         ReceiveBuffer::Empty => return Err(Status::internal("Missing request message.")),
         ReceiveBuffer::Frame(bytes) => bytes,
-        ReceiveBuffer::Frames(bytes) => bytes.freeze(),
+        ReceiveBuffer::Frames(bytes) => bytes.into(),
     };
     let whole = match Prefix::of(&bytes, may_be_compressed)? {
         Some(Prefix { is_compressed, length }) if bytes.len() - PREFIX_BYTES == length => {
@@ -68,6 +70,9 @@ where
         }
         _ => return Err(Status::internal("Unexpected EOF decoding stream.")),
     };
+    if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
+        txn_size::check(&whole)?;
+    }
     let decoded = M::decode(whole);
     decoded.map_err(|error| Status::internal(format!("grpc: error unmarshalling request: {error}")))
 }
@@ -77,19 +82,22 @@ enum ReceiveBuffer {
     Empty,
     /// Single frame, which is not copied.
     Frame(Bytes),
-    Frames(BytesMut),
+    Frames(Vec<u8>),
 }
 
 impl ReceiveBuffer {
     fn append(self, data: Bytes) -> ReceiveBuffer {
         match self {
             ReceiveBuffer::Empty => ReceiveBuffer::Frame(data),
-            ReceiveBuffer::Frame(first) => {
-                let mut all = BytesMut::from(&first[..]);
-                all.extend_from_slice(&data);
-                ReceiveBuffer::Frames(all)
-            }
+            ReceiveBuffer::Frame(first) => ReceiveBuffer::Frames(first.to_vec()).append(data),
             ReceiveBuffer::Frames(mut all) => {
+                // Doubling stops at the announced length, or a message could take twice its size.
+                if all.len() + data.len() > all.capacity()
+                    && let Ok(Some(prefix)) = Prefix::of(&all, true)
+                {
+                    let left = (PREFIX_BYTES + prefix.length).saturating_sub(all.len());
+                    all.reserve_exact(left.min(all.len()).max(data.len()));
+                }
                 all.extend_from_slice(&data);
                 ReceiveBuffer::Frames(all)
             }

@@ -45,12 +45,18 @@ pub async fn serve(
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut stream = WatchStream::new(backend, access);
     let mut is_open = true;
+    let began_without_login = !stream.access.connection.is_enabled();
     loop {
         let has_more = stream.has_more();
         let waits_for_hub = stream.progress_target.is_some();
         tokio::select! {
             (permit, read_permit) = ready(&replies, &stream), if has_more => {
                 let Ok(permit) = permit else { return Ok(()) };
+                // A client with a password has no token yet. After this error it connects again,
+                // logs in, and resumes its watches.
+                if began_without_login && stream.access.is_denied(Requirement::Login) {
+                    return Err(Status::unavailable("authentication was enabled: log in"));
+                }
                 let message = stream.next();
                 let should_yield = message.is_none() || read_permit.is_some();
                 if let Some(message) = message {
