@@ -262,3 +262,17 @@ fn a_trial_reports_a_liar_that_it_has_not_injected() {
     let report = home.json(&words("verify --duration 1s --clients 2 --faults none")).to_string();
     assert!(report.contains("still active: ") && report.contains(r#""kind":"liar""#), "{report}");
 }
+
+#[test]
+fn a_liar_under_two_names_is_one_witness() {
+    let home = Home::new();
+    home.ok(&words("cluster up --consensus bft -n 4 --transport tcp"));
+    home.ok(&words("put k true"));
+    home.ok(&words("chaos liar 1 --deceive-clients"));
+    let status = home.json(&["cluster", "status"]);
+    let port = |at: usize| status["nodes"][at]["client"].as_str().unwrap().rsplit(':').next();
+    let [liar, honest] = [0, 1].map(|at| format!("localhost:{0},127.0.0.1:{0}", port(at).unwrap()));
+    // Each of the two nodes is alone with its answer.
+    let read = home.run(&words(&format!("get k --timeout 2s --endpoints {liar},{honest}")));
+    assert_eq!((read.code, &read.out[..]), (3, ""));
+}

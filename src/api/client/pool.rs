@@ -110,6 +110,17 @@ impl Endpoint {
         self.hello.borrow().clone()
     }
 
+    /// Returns the address in a form that is the same for all names of one socket.
+    pub(super) fn socket(&self) -> Address {
+        match &*self.address.borrow() {
+            Address::Tcp(at) if at.ip().is_unspecified() => {
+                Address::Tcp((Ipv4Addr::LOCALHOST, at.port()).into())
+            }
+            Address::Tcp(at) => Address::Tcp((at.ip().to_canonical(), at.port()).into()),
+            Address::Unix(path) => Address::Unix(path.clone()),
+        }
+    }
+
     /// Marks the endpoint as suspect, because a call timed out.
     pub(super) fn suspect(&self) {
         self.suspect.set(true);
@@ -220,7 +231,10 @@ impl Pool {
         let (mut changes, began, mut has_asked) = (self.watch(), Instant::now(), false);
         loop {
             let is_recent = |e: &&Rc<Endpoint>| e.heard.get() + REFRESH_INTERVAL >= began;
-            let recent = self.endpoints.iter().filter(is_recent).filter_map(|e| e.hello());
+            let mut recent: Vec<_> = self.endpoints.iter().filter(is_recent).collect();
+            recent.sort_by_key(|e| e.socket().to_string());
+            recent.dedup_by_key(|e| e.socket());
+            let recent = recent.iter().filter_map(|e| e.hello());
             let mut indexes: Vec<_> = recent.map(|hello| hello.applied_index).collect();
             indexes.sort_unstable();
             // With fewer reports, a liar could choose an index that is too old for a session.

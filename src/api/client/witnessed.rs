@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::call::{AttemptResult, Attempts, MAX_BACKOFF, first_timeout, try_once};
@@ -144,10 +144,21 @@ impl Client {
         let (pool, end) = (&self.inner.pool, attempts.started_at() + self.inner.options.timeout);
         let request = &tally.request().clone();
         let shared = RefCell::new(attempts);
-        let ask = |endpoint| self.ask_one(endpoint, request, &shared);
+        let ask = |endpoint| self.ask_one(endpoint, request, &shared).map(move |it| (endpoint, it));
         let mut calls: FuturesUnordered<_> = pool.endpoints.iter().map(|it| ask(&**it)).collect();
         let mut objections = Vec::new();
-        while let Ok(Some(response)) = timeout_at(end, calls.next()).await {
+        let mut counted: Vec<(&Endpoint, Response)> = Vec::new();
+        while let Ok(Some((endpoint, response))) = timeout_at(end, calls.next()).await {
+            // One node may be listed under two names. A claimed id drops only an equal answer, so
+            // that a liar cannot silence another node.
+            let is_repeat = |(other, answer): &(&Endpoint, Response)| {
+                other.socket() == endpoint.socket()
+                    || other.node() == endpoint.node() && *answer == response
+            };
+            if counted.iter().any(is_repeat) {
+                continue;
+            }
+            counted.push((endpoint, response.clone()));
             match response {
                 Response::Written(bytes) | Response::Answer(bytes) => {
                     if let Some(end) = tally.add(bytes) {
