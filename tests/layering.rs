@@ -184,6 +184,7 @@ fn bugs(name: &str, text: &str) -> Vec<String> {
         let code = line.split("//").next().unwrap_or_default();
         let code = code.replace("has_access(AccessBug::", "has(Bug::");
         let code = code.replace("has_byzantine(", "has(").replace("ByzantineBug::", "Bug::");
+        let code = code.replace("has_host(HostBug::", "has(Bug::");
         let asked =
             if honours { code.replace("has_bug(", "has(").matches("has(Bug::").count() } else { 0 };
         let named = code.matches("Bug::").count() - code.matches("EnabledBug::").count();

@@ -186,6 +186,18 @@ fn runs_with_users_break_nothing_and_catch_each_bug_of_access_control() {
     }
 }
 
+#[test]
+fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
+    use kvraft_sim::hosts::{SEEDS, search_for};
+    let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
+    SEEDS.take(24).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    for bug in kvraft::known_bugs::HostBug::ALL {
+        let search = search_for(*bug);
+        let mut seeds = SEEDS.take(search.seeds as usize);
+        assert!(seeds.any(|seed| sim::run(seed, &search.plan).broken.is_some()), "{bug:?}");
+    }
+}
+
 /// The shrunk schedule must fail in the same way as the original.
 #[test]
 fn a_failure_is_shrunk() {

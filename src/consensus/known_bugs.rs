@@ -18,6 +18,7 @@
 mod access;
 mod byzantine;
 mod descriptions;
+mod hosts;
 
 use std::fmt;
 use std::str::FromStr;
@@ -25,6 +26,7 @@ use std::str::FromStr;
 pub use access::AccessBug;
 pub use byzantine::ByzantineBug;
 pub use descriptions::{BugDescription, describe};
+pub use hosts::HostBug;
 use serde::{Deserialize, Serialize};
 
 /// Declares the known bugs.
@@ -140,17 +142,29 @@ pub struct EnabledBug {
     /// Not stored, for the same reason.
     #[serde(skip)]
     byzantine_bug: Option<ByzantineBug>,
+    #[serde(skip)]
+    host_bug: Option<HostBug>,
 }
 
 impl EnabledBug {
     /// Returns a value without a bug.
     pub const fn none() -> EnabledBug {
-        EnabledBug { bug: None, access_bug: None, byzantine_bug: None }
+        EnabledBug { bug: None, access_bug: None, byzantine_bug: None, host_bug: None }
     }
 
     /// Returns a value with one enabled bug.
     pub const fn only(bug: Bug) -> EnabledBug {
         EnabledBug { bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns a value with one enabled bug of hosts.
+    pub const fn only_host(bug: HostBug) -> EnabledBug {
+        EnabledBug { host_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_host(self, bug: HostBug) -> bool {
+        self.host_bug == Some(bug)
     }
 
     /// Returns a value with one enabled bug of access control.

@@ -3,7 +3,7 @@
 //! The choice is made in this crate, so that the simulator is compiled with this crate's
 //! optimisation and not with that of its caller.
 
-use super::{Report, Schedule, SimulationOptions, draw, simplex, simulate};
+use super::{Report, Schedule, SimulationOptions, draw, hosts, simplex, simulate};
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::raft::Raft;
 use kvraft_simplex::Simplex;
@@ -32,6 +32,8 @@ impl Simulate for Algorithm {
         let mut schedule = draw(seed, plan);
         if self == Algorithm::Bft {
             simplex::adapt(&mut schedule);
+        } else if hosts::has_hosts(&schedule) {
+            (schedule.faults, schedule.clients) = Default::default();
         }
         schedule
     }

@@ -23,8 +23,8 @@
 //! [`faults`], [`clients`], [`properties`] (invariants), [`liveness`] (liveness once the faults
 //! end), [`trace_logs`] (logs in the trace), [`saved_run`] (runs in files). The [`scenario_runner`]
 //! runs [scenarios](kvraft_scenario) written by users, and a [`script`] lets a test drive a run.
-//! Some seeds have [`users`] with different rights. Everything that depends on the consensus core
-//! is behind [`SimulatedCore`], which [`raft`] and [`simplex`] implement.
+//! Some seeds have [`users`] with different rights, and some standalone [`hosts`]. Everything that
+//! depends on the consensus core is behind [`SimulatedCore`], for [`raft`] and [`simplex`].
 //!
 //! # Caveats
 //! The simulator finds only what it can produce. It does not cover races between threads (the
@@ -41,6 +41,7 @@ pub mod fault_combinations;
 pub mod fault_patterns;
 pub mod faults;
 pub mod format;
+pub mod hosts;
 pub mod liveness;
 pub mod node;
 pub mod node_step;
@@ -124,6 +125,9 @@ fn simulate<C: SimulatedCore>(schedule: Schedule, tracing: bool) -> Report {
         findings: Vec::new(),
         story: Vec::new(),
     };
+    if C::HAS_LEADER && hosts::has_hosts(&schedule) {
+        return hosts::simulate::<C>(&schedule, tracing, report);
+    }
     let fault_phase = schedule.duration;
     let mut simulation = match begin::<C>(schedule, tracing) {
         Ok(simulation) => simulation,

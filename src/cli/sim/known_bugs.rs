@@ -8,19 +8,20 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use kvraft_consensus::known_bugs::{
-    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug,
+    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug,
 };
 use kvraft_consensus::raft::Raft;
 use kvraft_sim::bug_search::{BugSearch, search_for_access};
-use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions};
+use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;
 
-/// Known bug of Raft and storage, of access control, or of Byzantine consensus.
+/// Known bug of Raft and storage, of access control, of Byzantine consensus, or of hosts.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
     Access(AccessBug),
     Byzantine(ByzantineBug),
+    Host(HostBug),
 }
 
 /// Number of the first bug of access control.
@@ -29,17 +30,21 @@ const FIRST_ACCESS_NUMBER: u32 = 101;
 /// Number of the first bug of Byzantine consensus.
 const FIRST_BYZANTINE_NUMBER: u32 = 201;
 
+/// Number of the first bug of hosts.
+const FIRST_HOST_NUMBER: u32 = 301;
+
 impl KnownBug {
     pub fn all() -> impl Iterator<Item = KnownBug> {
         let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
         let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
-        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access).chain(byzantine)
+        let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
+        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access).chain(byzantine).chain(hosts)
     }
 
     /// Returns the algorithm with which the bug is searched.
     fn algorithm(self) -> Algorithm {
         match self {
-            KnownBug::Raft(_) | KnownBug::Access(_) => Algorithm::Raft,
+            KnownBug::Raft(_) | KnownBug::Access(_) | KnownBug::Host(_) => Algorithm::Raft,
             KnownBug::Byzantine(_) => Algorithm::Bft,
         }
     }
@@ -49,6 +54,7 @@ impl KnownBug {
             KnownBug::Raft(bug) => bug.slug(),
             KnownBug::Access(bug) => bug.slug(),
             KnownBug::Byzantine(bug) => bug.slug(),
+            KnownBug::Host(bug) => bug.slug(),
         }
     }
 
@@ -57,6 +63,7 @@ impl KnownBug {
             KnownBug::Raft(bug) => bug.number(),
             KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
             KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
+            KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
         }
     }
 
@@ -65,6 +72,7 @@ impl KnownBug {
             KnownBug::Raft(bug) => known_bugs::describe(bug),
             KnownBug::Access(bug) => bug.describe(),
             KnownBug::Byzantine(bug) => bug.describe(),
+            KnownBug::Host(bug) => bug.describe(),
         }
     }
 
@@ -73,6 +81,7 @@ impl KnownBug {
             KnownBug::Raft(bug) => Raft::search_for(bug),
             KnownBug::Access(bug) => search_for_access(bug),
             KnownBug::Byzantine(bug) => Simplex::search_for(bug),
+            KnownBug::Host(bug) => hosts::search_for(bug),
         }
     }
 
@@ -80,7 +89,8 @@ impl KnownBug {
     fn first_seed(self, command: &Sim) -> u64 {
         match self {
             KnownBug::Raft(_) | KnownBug::Byzantine(_) => command.from,
-            KnownBug::Access(_) => super::with_users(command.from),
+            KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
+            KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
         }
     }
 }

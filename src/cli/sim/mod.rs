@@ -41,6 +41,7 @@ Examples:
   kvctl sim --life life.json --trace   repeat the saved run, even if seed 7 has changed since
   kvctl sim --scenario ops/scenarios/half-dead-leader.toml --seeds 100
   kvctl sim --users                    run seeds whose clients have different rights
+  kvctl sim --hosts                    run seeds with an operator's procedures and slow links
   kvctl sim --consensus bft            run seeds in which nodes lie
   kvctl sim --bug figure-8             enable a known bug and show its effect
   kvctl sim --bugs                     check that each known bug is caught, with no false alarms
@@ -71,6 +72,11 @@ pub struct Sim {
     /// change
     #[arg(long, conflicts_with_all = ["seed", "life", "scenario", "bug", "bugs"])]
     pub users: bool,
+    /// Run the seeds from 8000000000000000 on, in which an operator wipes, restores and recovers
+    /// standalone hosts, or their links are slow
+    #[arg(long, conflicts_with_all = ["seed", "life", "scenario", "bug", "bugs", "users",
+                                      "consensus"])]
+    pub hosts: bool,
     /// Seed to run alone
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "from", "bugs"])]
     pub seed: Option<u64>,
@@ -191,7 +197,9 @@ impl Sim {
 
 pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
     if command.users {
-        command.from = with_users(command.from);
+        command.from = seed_in(kvraft_sim::users::SEEDS, command.from);
+    } else if command.hosts {
+        command.from = seed_in(kvraft_sim::hosts::SEEDS, command.from);
     }
     if command.is_byzantine() {
         command.prepare_byzantine()?;
@@ -226,9 +234,8 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
     run_one(global, &command, schedule, replay).await
 }
 
-/// Returns the seed with users that corresponds to `seed`.
-fn with_users(seed: u64) -> u64 {
-    let seeds = kvraft_sim::users::SEEDS;
+/// Returns the one of `seeds` that corresponds to `seed`.
+fn seed_in(seeds: std::ops::Range<u64>, seed: u64) -> u64 {
     seeds.start + seed % (seeds.end - seeds.start)
 }
 

@@ -276,6 +276,9 @@ fn print_findings(findings: &[Finding]) -> Result<(), Failure> {
 
 /// Prints the nodes, clients and faults of a run before its trace.
 pub fn print_schedule(schedule: &Schedule) -> Result<(), Failure> {
+    if kvraft_sim::hosts::has_hosts(schedule) && schedule.clients.is_empty() {
+        return line("What happens on the hosts:\n");
+    }
     let clients = schedule.clients.len();
     let nodes = crate::output::nodes(schedule.nodes);
     line(&format!("{nodes}, {clients} clients, and these faults:"))?;

@@ -14,6 +14,7 @@
 
 use super::{ActiveReplica, Replica};
 use crate::storage::Disk;
+use kvraft_consensus::known_bugs::HostBug;
 use kvraft_consensus::types::{Instant, LogIndex, RequestId};
 use kvraft_consensus::{Consensus, Input};
 
@@ -43,6 +44,7 @@ pub fn is_passed<C: Consensus, D: Disk>(replica: &Replica<C, D>) -> bool {
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     pub(super) fn has_passed_barrier(&self) -> bool {
         matches!(self.barrier, StartBarrier::At(at) if at <= self.machine.applied_index())
+            || self.bugs.has_host(HostBug::ServesWhileReplaying)
     }
 
     pub(super) fn request_barrier(&mut self, now: Instant) {

@@ -1,0 +1,82 @@
+//! The two connections from one host to another: in order, with a bandwidth and a delay.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::{SimulatedCore, format};
+use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
+use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_engine::link::rate::Rate;
+use kvraft_engine::link::{Class, Policy};
+use kvraft_engine::replica::PeerMessage;
+use kvraft_engine::storage::Identity;
+use kvraft_engine::transport::{ResendFilter, delivery_timeout, is_congested};
+
+/// Message with its sender and its receiver.
+pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);
+
+/// Message on the main connection that the sender does not know to be delivered.
+struct Call {
+    class: Class,
+    bytes: usize,
+    returns: Instant,
+    deadline: Instant,
+}
+
+pub struct Link<C: SimulatedCore> {
+    /// Only the rate and the delay apply.
+    policy: Policy,
+    rate: Rate,
+    resends: ResendFilter<C>,
+    calls: VecDeque<Call>,
+    /// Messages by the time of their arrival.
+    arrivals: VecDeque<(Instant, Envelope<C::Message>)>,
+    pub sent_bytes: usize,
+}
+
+impl<C: SimulatedCore> Link<C> {
+    pub fn new(bytes_per_second: Option<u64>, delay: Duration) -> Link<C> {
+        let policy = Policy { rate: bytes_per_second, delay, ..Policy::default() };
+        let (rate, resends, calls, arrivals) = Default::default();
+        Link { policy, rate, resends, calls, arrivals, sent_bytes: 0 }
+    }
+
+    /// Loses everything that is on its way.
+    pub fn close(&mut self) {
+        *self =
+            Link { sent_bytes: self.sent_bytes, ..Link::new(self.policy.rate, self.policy.delay) };
+    }
+
+    pub fn send(&mut self, now: Instant, envelope: Envelope<C::Message>, bugs: EnabledBug) {
+        let (from, to, mut message) = envelope;
+        let (class, _) = format::class_and_size::<C>(&message);
+        if class == Class::Bulk && !bugs.has_host(HostBug::ResendsInFlight) {
+            let undelivered = self.calls.iter().filter(|call| call.class == class).count();
+            let Some(unsent) = self.resends.admit(message, undelivered) else { return };
+            message = unsent;
+        }
+        let (_, bytes) = format::class_and_size::<C>(&message);
+        let backlog = bytes + self.calls.iter().map(|call| call.bytes).sum::<usize>();
+        let bypasses = is_congested(backlog) && !bugs.has_host(HostBug::HeartbeatBehindBulk);
+        let lane = if bypasses { class } else { Class::Bulk };
+        let arrives = self.rate.sent_at(&self.policy, lane, bytes, now) + self.policy.delay;
+        if lane == Class::Bulk {
+            let counted = if bugs.has_host(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
+            let (returns, deadline) =
+                (arrives + self.policy.delay, now + delivery_timeout(counted));
+            self.calls.push_back(Call { class, bytes, returns, deadline });
+        }
+        let position = self.arrivals.partition_point(|(at, _)| *at <= arrives);
+        self.arrivals.insert(position, (arrives, (from, to, message)));
+        self.sent_bytes += bytes;
+    }
+
+    /// Returns the next message that has arrived.
+    pub fn receive(&mut self, now: Instant) -> Option<Envelope<C::Message>> {
+        while self.calls.pop_front_if(|call| call.returns <= now).is_some() {}
+        if self.calls.front().is_some_and(|call| call.deadline < now) {
+            self.close();
+        }
+        self.arrivals.pop_front_if(|(at, _)| *at <= now).map(|(_, envelope)| envelope)
+    }
+}

@@ -1,0 +1,80 @@
+//! Runs with standalone hosts: an operator's procedures in any order, or a slow link.
+//!
+//! The hosts run real replicas, and take their decisions with the same code as `kvnode run --peers`
+//! ([`kvraft_engine::hosts`], [`kvraft_engine::transport`]). The seed alone decides what happens,
+//! so the schedule lists no faults.
+//!
+//! Time advances in ticks. Disks complete at once and lose nothing, and a host gets the answers of
+//! the others at once; the other runs cover failures of disks and messages.
+
+mod host;
+mod lifecycle;
+mod link;
+mod operator;
+mod slow_link;
+mod world;
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::bug_search::BugSearch;
+use crate::{Report, Rule, Schedule, SimulatedCore, SimulationOptions};
+use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
+use world::World;
+
+/// Seeds whose runs have hosts. Every fourth has a slow link instead of an operator.
+pub const SEEDS: Range<u64> = 8_000_000_000_000_000..9_000_000_000_000_000;
+
+static ONE_HISTORY: Rule = Rule {
+    name: "one history",
+    section: "docs/deploy.md",
+    says: "hosts that reach each other serve one generation, which keeps its writes and issues no \
+           revision again",
+};
+
+static LINK_USE: Rule = Rule {
+    name: "use of the link",
+    section: "docs/deploy.md",
+    says: "a transfer uses 80 % of its link, sends at most 1.2 times its data, and causes no \
+           election",
+};
+
+pub fn has_hosts(schedule: &Schedule) -> bool {
+    SEEDS.contains(&schedule.seed) && schedule.scenario.is_none()
+}
+
+/// Returns the search plan for a bug. It needs [`SEEDS`].
+pub fn search_for(bug: HostBug) -> BugSearch {
+    let bugs = EnabledBug::only_host(bug);
+    let plan = SimulationOptions { nodes: (3, 3), bugs, ..SimulationOptions::default() };
+    BugSearch { plan, seeds: 200, bias: "" }
+}
+
+/// Runs `schedule`, and fills in the empty `report`.
+pub(crate) fn simulate<C: SimulatedCore>(
+    schedule: &Schedule,
+    tracing: bool,
+    report: Report,
+) -> Report {
+    let has_slow_link = schedule.seed % 4 == 3;
+    let nodes = if has_slow_link { 3 } else { schedule.nodes | 1 };
+    let mut world = World::<C>::new(schedule, nodes, tracing);
+    let result = catch_unwind(AssertUnwindSafe(|| match has_slow_link {
+        true => world.test_slow_link(),
+        false => world.operate(schedule.duration),
+    }));
+    let broken = result.unwrap_or_else(|panic| Err(crate::panicked(&*panic))).err();
+    if let Some(broken) = &broken {
+        world.note(format!("✗ {}: {}", broken.rule.name, broken.how));
+    }
+    Report {
+        nodes,
+        broken: broken.map(|broken| (broken, world.now)),
+        steps: world.steps,
+        lived: world.now.0,
+        acknowledged: world.acknowledged,
+        digest: world.random.bits() ^ world.steps,
+        story: world.story.into_lines(),
+        ..report
+    }
+}

@@ -1,0 +1,176 @@
+//! An operator who wipes, restores, recovers and brings back old volumes, in any order.
+
+use std::time::Duration;
+
+use super::host::Log;
+use super::world::World;
+use crate::SimulatedCore;
+use crate::properties::PropertyResult;
+use kvraft_consensus::SnapshotMetadata;
+use kvraft_consensus::known_bugs::HostBug;
+use kvraft_consensus::types::{ClusterId, NodeId, Term};
+use kvraft_engine::hosts::enrolment::voters_at;
+use kvraft_engine::hosts::generation::GenerationRecord;
+use kvraft_engine::hosts::offline::OfflineLog;
+use kvraft_engine::kv::StateMachine;
+use kvraft_engine::kv::revision_bump::bump_revision;
+use kvraft_engine::storage::{Identity, MemoryDisk, SegmentLog};
+
+type Backup = (ClusterId, Term, StateMachine);
+
+impl<C: SimulatedCore> World<C> {
+    /// Takes one step for every two seconds of `duration`, and then restores a backup.
+    pub fn operate(&mut self, duration: Duration) -> PropertyResult {
+        self.has_clients = true;
+        let leader = self.expect_healthy("their start")?;
+        let mut backup = self.back_up(leader).expect("the leader runs");
+        // Volumes that were taken out of each host.
+        let mut shelves: Vec<Vec<Log>> = self.all().map(|_| Vec::new()).collect();
+        for _ in 0..duration.as_secs().div_ceil(2) {
+            let at = self.any_host();
+            self.take_step(at, &mut backup, &mut shelves[at])?;
+            let longest = Duration::from_secs([1, 5, 15][self.random.below(3) as usize]);
+            let pause = self.random.duration(Duration::ZERO..longest);
+            self.run(pause, |_| false)?;
+        }
+        self.restore_everywhere(&backup)
+    }
+
+    fn take_step(
+        &mut self,
+        at: usize,
+        backup: &mut Backup,
+        shelf: &mut Vec<Log>,
+    ) -> PropertyResult {
+        let leader = self.healthy_leader().filter(|_| self.hosts.len() > 1);
+        // In a healthy cluster, some steps must succeed if the operator waits for them.
+        let waits = leader.is_some() && self.random.chance(0.5);
+        match self.random.below(12) {
+            0 => {
+                self.note_at(at, "is stopped");
+                self.set_up(at, false);
+            }
+            1 | 2 => self.reconnect(),
+            3 | 4 => {
+                self.note_at(at, "changes sides in the network");
+                self.hosts[at].side ^= true;
+            }
+            5 => {
+                self.note_at(at, "gets an empty volume");
+                shelf.extend(self.replace_log(at, None));
+                if waits {
+                    self.expect_healthy("one of them was wiped")?;
+                }
+            }
+            6 if !shelf.is_empty() => {
+                self.note_at(at, "gets an earlier volume back");
+                let volume = shelf.swap_remove(self.random.below(shelf.len() as u64) as usize);
+                shelf.extend(self.replace_log(at, Some(volume)));
+            }
+            7 | 8 => {
+                shelf.extend(self.recover(at));
+                if waits {
+                    self.expect_healthy("a recovery")?;
+                }
+            }
+            9 => shelf.extend(self.restore(at, backup)),
+            10 if self.random.chance(0.5) => self.restore_everywhere(backup)?,
+            11 if leader.is_some_and(|leader| leader != at) => self.roll_back(at)?,
+            _ => self.back_up(at).into_iter().for_each(|newer| *backup = newer),
+        }
+        Ok(())
+    }
+
+    fn reconnect(&mut self) {
+        self.note("all hosts run and reach each other".to_owned());
+        for at in self.all() {
+            self.hosts[at].side = false;
+            if !self.hosts[at].is_up {
+                self.set_up(at, true);
+            }
+        }
+    }
+
+    fn back_up(&mut self, at: usize) -> Option<Backup> {
+        let host = Some(&self.hosts[at]).filter(|host| host.serves())?;
+        let (log, replica) = host.log.as_ref().zip(host.replica.as_ref())?;
+        let backup = (log.identity.cluster, replica.applied_term(), replica.machine().clone());
+        self.note_at(at, "saves a backup");
+        Some(backup)
+    }
+
+    /// Raises the revision of `machine` above all that were issued.
+    fn bumped(&self, mut machine: StateMachine) -> StateMachine {
+        if !self.bugs.has_host(HostBug::RevisionsRepeat) {
+            let amount = (self.revision.0 + 1000).saturating_sub(machine.revision().0);
+            bump_revision(&mut machine, amount).expect("revisions stay small");
+        }
+        machine
+    }
+
+    /// Restarts a follower from an old copy. Only a leader that saw it go on can notice that, so
+    /// the cluster is healthy here.
+    fn roll_back(&mut self, at: usize) -> PropertyResult {
+        let Some(copy) = self.hosts[at].log.as_ref().map(Log::copy) else { return Ok(()) };
+        self.run(Duration::from_secs(3), |_| false)?;
+        if self.healthy_leader().is_some_and(|leader| leader != at) {
+            self.note_at(at, "starts from an old copy of its volume");
+            self.replace_log(at, Some(copy));
+            self.expect_healthy("one of them started from an old copy")?;
+        }
+        Ok(())
+    }
+
+    /// Returns the log that the recovery replaces.
+    fn recover(&mut self, at: usize) -> Option<Log> {
+        self.set_up(at, true);
+        let host = &self.hosts[at];
+        let Log { disk, identity, record, .. } = host.log.as_ref()?.copy();
+        let mut log = OfflineLog::open(disk, identity, self.log_options()).expect("it is intact");
+        let (index, runs) = (log.recovered.last_index.next(), &log.recovered.term_runs);
+        let term = runs.last().map_or(log.recovered.snapshot.term, |run| run.1).next();
+        let configuration = voters_at([(identity.node, &host.name)]);
+        let mark = SnapshotMetadata { index, term, configuration };
+        let machine = self.bumped(log.recovered_state(&mark, 0).expect("it is intact"));
+        self.note_at(at, "is recovered");
+        let (cluster, record) = match self.bugs.has_host(HostBug::RecoveryKeepsId) {
+            true => (Some(identity.cluster), record),
+            false => (None, record.recovered(identity.cluster, None)),
+        };
+        self.begin_generation(at, (cluster, identity.node), record, &mark, &machine)
+    }
+
+    fn restore(&mut self, at: usize, (cluster, term, state): &Backup) -> Option<Log> {
+        self.note_at(at, &format!("restores a backup of cluster {}", cluster.0));
+        let machine = self.bumped(state.clone());
+        let configuration = voters_at([(NodeId(1), &self.hosts[at].name)]);
+        let mark = SnapshotMetadata { index: machine.applied_index(), term: *term, configuration };
+        let record = GenerationRecord::restored(*cluster, machine.state_hash());
+        self.begin_generation(at, (None, NodeId(1)), record, &mark, &machine)
+    }
+
+    fn restore_everywhere(&mut self, backup: &Backup) -> PropertyResult {
+        self.reconnect();
+        self.all().for_each(|at| drop(self.restore(at, backup)));
+        self.expect_healthy("a restore on every host").map(drop)
+    }
+
+    /// Gives the host a log that begins with `machine`, by default with a new cluster id.
+    fn begin_generation(
+        &mut self,
+        at: usize,
+        (cluster, node): (Option<ClusterId>, NodeId),
+        record: GenerationRecord,
+        mark: &SnapshotMetadata,
+        machine: &StateMachine,
+    ) -> Option<Log> {
+        let (history, mut disk) = (self.begin_history(), MemoryDisk::new());
+        let identity = Identity { cluster: cluster.unwrap_or(ClusterId(history as u64)), node };
+        let (mut parts, hard_state) = (machine.snapshot(), C::hard_state_in(mark.term)?);
+        SegmentLog::create_empty(&mut disk, identity).expect("the disk is empty");
+        OfflineLog::open(disk.handle(), identity, self.log_options())
+            .and_then(|log| log.install(mark, hard_state, &mut || Ok(parts.next())))
+            .expect("the disk has no faults");
+        self.replace_log(at, Some(Log { disk, identity, founders: Vec::new(), record, history }))
+    }
+}

@@ -1,0 +1,81 @@
+//! Transfers over links of 1 to 100 Mbit/s, with a round trip of up to 200 ms.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::LINK_USE;
+use super::link::Link;
+use super::world::World;
+use crate::SimulatedCore;
+use crate::properties::PropertyResult;
+use kvraft_consensus::types::RequestId;
+use kvraft_engine::replica::{AdminRequest, Event};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl<C: SimulatedCore> World<C> {
+    /// Lets a follower catch up from the log or a snapshot, and then writes one large value.
+    pub fn test_slow_link(&mut self) -> PropertyResult {
+        let megabits = [1, 1, 2, 3, 5, 10, 30, 100][self.random.below(8) as usize];
+        let delay = Duration::from_millis([5, 25, 50, 100][self.random.below(4) as usize]);
+        let value_bytes = [20_000, 200_000, 1_400_000][self.random.below(3) as usize];
+        let (rate, value) = (megabits * 125_000, Bytes::from(vec![7; value_bytes]));
+        let count = (3 * rate as usize).max(3_000_000).div_ceil(value_bytes);
+
+        let leader = self.expect_healthy("their start")?;
+        let follower = (leader + 1) % self.hosts.len();
+        self.set_up(follower, false);
+        for number in 0..count {
+            self.put(leader, number.to_string().into(), value.clone())?;
+            self.run(SECOND, |world| world.acknowledged > number as u64)?;
+        }
+        self.run(3 * SECOND, |_| false)?;
+        if self.random.chance(0.5) {
+            self.note_at(leader, "takes a snapshot");
+            let (ticket, order) = (RequestId(self.steps), AdminRequest::TakeSnapshot);
+            self.turn(leader, Event::Order { ticket, order, timeout: SECOND })?;
+        }
+
+        self.note(format!("the links have {megabits} Mbit/s, and a round trip of {:?}", 2 * delay));
+        self.links.iter_mut().flatten().for_each(|link| *link = Link::new(Some(rate), delay));
+        self.set_up(follower, true);
+        self.hosts[follower].next_survey = self.now;
+        self.expect_transfer((leader, follower), count * value_bytes, (rate, delay))?;
+        self.run(SECOND, |_| false)?;
+        self.links[leader][follower].sent_bytes = 0;
+        self.put(leader, "large".into(), vec![7; 1_000_000].into())?;
+        self.expect_transfer((leader, follower), 1_000_000, (rate, delay))
+    }
+
+    /// Runs until `follower` has applied the leader's log, of which it lacks `bytes`.
+    fn expect_transfer(
+        &mut self,
+        (leader, follower): (usize, usize),
+        bytes: usize,
+        (rate, delay): (u64, Duration),
+    ) -> PropertyResult {
+        let position = |world: &Self| world.hosts[leader].replica.as_ref()?.position();
+        let (before, began) = (position(self).expect("the leader runs"), self.now);
+        let has_arrived = |world: &Self| {
+            let replica = world.hosts[follower].replica.as_ref();
+            replica.is_some_and(|it| it.machine().applied_index() >= before.last_index)
+        };
+        // A heartbeat must find the follower first, and the window needs some round trips to open.
+        let start_up = Duration::from_millis(200) + 12 * delay;
+        let limit = Duration::from_secs_f64(bytes as f64 / (0.8 * rate as f64)) + start_up;
+        self.note_at(follower, &format!("lacks {bytes} bytes"));
+        self.run(limit, has_arrived)?;
+        let (sent, took) = (self.links[leader][follower].sent_bytes, self.now.since(began));
+        self.note_at(leader, &format!("has sent {sent} bytes in {took:?}"));
+        if position(self).is_none_or(|it| (it.role, it.term) != (before.role, before.term)) {
+            LINK_USE.violated("the transfer has deposed the leader")
+        } else if !has_arrived(self) {
+            LINK_USE.violated(format!("{bytes} bytes have not arrived after {took:?}"))
+        } else if sent * 10 > bytes * 12 {
+            LINK_USE.violated(format!("{sent} bytes were sent for {bytes} bytes of data"))
+        } else {
+            Ok(())
+        }
+    }
+}
