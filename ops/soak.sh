@@ -13,6 +13,8 @@ cargo build --locked --release --bin kvctl
 kvctl=${CARGO_TARGET_DIR:-target}/release/kvctl
 say "${SEEDS:-20000} seeds from ${FROM:-0} on"
 "$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 3..7
+say "${SEEDS:-20000} seeds with an operator or slow links"
+"$kvctl" sim --hosts --seeds "${SEEDS:-20000}" --from "${FROM:-0}"
 say "every known bug"
 "$kvctl" sim --bugs --from "${FROM:-0}"
 say "${BFT_SEEDS:-2000} seeds with liars, and their known bugs"

@@ -191,6 +191,8 @@ fn runs_with_hosts_break_nothing_and_catch_each_of_their_bugs() {
     use kvraft_sim::hosts::{SEEDS, search_for};
     let plan = SimulationOptions { nodes: (3, 5), ..Default::default() };
     SEEDS.take(24).for_each(|seed| assert_no_violation(&sim::run(seed, &plan)));
+    // A founder loses its disk before the state machine has its current version.
+    assert_no_violation(&sim::run(SEEDS.start + 252, &SimulationOptions::default()));
     for bug in kvraft::known_bugs::HostBug::ALL {
         let search = search_for(*bug);
         let mut seeds = SEEDS.take(search.seeds as usize);

@@ -139,6 +139,7 @@ pub fn print_summary(
     }
     match &plan.scenario {
         Some(_) => print_expectations(&summary.expectations)?,
+        None if command.hosts => {}
         None => print_coverage(totals, command.is_byzantine())?,
     }
     line(&format!(
@@ -155,8 +156,9 @@ pub fn print_summary(
     for found in &summary.violations {
         print_violation(found)?;
     }
-    // Scenarios, and runs with users or liars, leave out some kinds of events on purpose.
-    warn_of_gaps(totals, plan.scenario.is_none() && !command.users && !command.is_byzantine());
+    // Scenarios, and runs with users, hosts or liars, leave out some kinds of events on purpose.
+    let is_special = command.users || command.hosts || command.is_byzantine();
+    warn_of_gaps(totals, plan.scenario.is_none() && !is_special);
     if totals.interrupted {
         let next = totals.next;
         output::warn(format!("interrupted: these are the results so far; --from {next} resumes"));

@@ -27,7 +27,9 @@ pub fn plan(state: &NodeState, new: &HostPort) -> Result<(NodeId, Vec<Membership
     }
     let needed =
         if PeerUrls::are_in(&address) { MEMBER_URLS_VERSION } else { CLUSTER_INFO_VERSION };
-    if status.machine_version < needed {
+    // A founder that loses its disk at once keeps the version from rising until it is replaced.
+    let is_replacement = configuration.addresses.values().any(|it| *it == address);
+    if status.machine_version < needed && !is_replacement {
         let version = status.machine_version;
         return Err(format!("the state machine has version {version}, but {new} needs {needed}"));
     }
@@ -40,7 +42,11 @@ pub fn plan(state: &NodeState, new: &HostPort) -> Result<(NodeId, Vec<Membership
     if members.len() - changes.len() >= MAX_NODES as usize {
         return Err(format!("the cluster has the maximum of {MAX_NODES} members: remove one"));
     }
-    let last = members.last().copied().unwrap_or_default().max(status.last_member);
+    let mut last = members.last().copied().unwrap_or_default().max(status.last_member);
+    if status.machine_version < CLUSTER_INFO_VERSION {
+        // This version forgets former members, but each one after the founders took an entry.
+        last = last.max(NodeId(u64::from(MAX_NODES) + status.machine_applied.0));
+    }
     let id = NodeId(last.0.checked_add(1).ok_or("no node id is left")?);
     changes.push(MembershipChange::AddLearner { node: id, address });
     Ok((id, changes))
