@@ -1,13 +1,18 @@
-//! `kvctl cluster wait`: waits for a leader, or until all nodes are ready.
+//! `kvctl cluster wait`: waits for a leader, until all nodes are ready, or until one can stop.
 
 use std::time::Duration;
 
 use super::status;
 use crate::Global;
-use crate::failure::{CommandResult, Failure};
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
+use kvraft_api::control::{ClusterStatus, SupervisorClient};
+use kvraft_consensus::types::NodeId;
+use kvraft_engine::config::{HostPort, PEER_PORT};
 use kvraft_supervisor::launch::{self, Until};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Wait until the cluster has a leader, or until every node is ready
 ///
@@ -17,6 +22,7 @@ use kvraft_supervisor::launch::{self, Until};
 Examples:
   kvctl cluster wait                    until every node that should run is ready
   kvctl cluster wait --leader --timeout 2s
+  kvctl cluster wait --can-stop h2 --endpoints h1,h2,h3
 
 JSON fields: same as `kvctl cluster status`")]
 pub struct Wait {
@@ -26,6 +32,13 @@ pub struct Wait {
     /// Wait only for a leader
     #[arg(long, conflicts_with = "ready")]
     pub leader: bool,
+    /// Wait only while the quorum depends on this host, because other voters are not ready
+    /// [default: $KVRAFT_HOST]
+    #[arg(long, value_name = "HOST", conflicts_with_all = ["ready", "leader"])]
+    can_stop: Option<Option<String>>,
+    /// Then wait this much longer, so that a load balancer can drop the host
+    #[arg(long, value_name = "TIME", requires = "can_stop", value_parser = parse_positive_duration)]
+    drain: Option<Duration>,
     /// Time limit for the command
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -33,6 +46,18 @@ pub struct Wait {
 
 pub async fn run(global: &Global, command: Wait) -> CommandResult {
     let supervisor = super::supervisor(global).await?;
+    if let Some(host) = command.can_stop {
+        let host = host.or_else(|| std::env::var("KVRAFT_HOST").ok());
+        let host = host.ok_or_else(|| Failure::usage("--can-stop needs a host"))?;
+        let host = &HostPort::parse(&host, PEER_PORT).map_err(Failure::usage)?;
+        let status = wait_until_spare(global, &supervisor, host, command.timeout).await?;
+        tokio::time::sleep(command.drain.unwrap_or_default()).await;
+        match global.output {
+            Format::Table => output::line(format!("{host} can stop"))?,
+            Format::Json | Format::Name => status::print(global, &status)?,
+        }
+        return Ok(0);
+    }
     let (until, what) = match command.leader {
         true => (Until::Leader, "a leader"),
         false => (Until::Ready, "every node to be ready"),
@@ -51,4 +76,41 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         Format::Json | Format::Name => status::print(global, &status)?,
     }
     Ok(0)
+}
+
+async fn wait_until_spare(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    host: &HostPort,
+    timeout: Duration,
+) -> Result<ClusterStatus, Failure> {
+    let attachment = global.remote.attachment.as_ref();
+    let hosts = attachment.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.hosts();
+    let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
+        return Err(Failure::usage(format!("{host} is not a member"))
+            .next(format!("check the hosts: kvctl{} member list", global.flag())));
+    };
+    let _progress = Progress::spinner("waiting for the other voters");
+    let deadline = tokio::time::Instant::now() + timeout;
+    loop {
+        let status = supervisor.status().await?;
+        if !is_needed(&status, node) {
+            return Ok(status);
+        }
+        if tokio::time::Instant::now() >= deadline {
+            return Err(Failure::new(Exit::NoQuorum, format!("the quorum depends on {host}"))
+                .next(format!("check the nodes: kvctl{} cluster status", global.flag())));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// True if stopping `node` would end a quorum, and waiting for the other members could prevent it.
+fn is_needed(status: &ClusterStatus, node: NodeId) -> bool {
+    let is_ready = |id: &NodeId| status.node(*id).is_some_and(|it| it.is_ready());
+    let Some(report) = status.node(node).and_then(|it| it.report.as_ref()) else { return false };
+    let others = report.voters.iter().filter(|id| **id != node && is_ready(id)).count();
+    is_ready(&node)
+        && 2 * others <= report.voters.len()
+        && !report.voters.iter().chain(&report.learners).all(is_ready)
 }
