@@ -36,6 +36,9 @@ settings: ""
 # Highest version of the state machine to agree to. It keeps a downgrade possible.
 maxVersion: null
 
+# Time for which a deleted pod keeps running while the quorum depends on it.
+stopTimeoutSeconds: 3600
+
 # required: one pod per machine. preferred: pods share a machine if there are too few.
 antiAffinity: required
 
@@ -62,3 +65,5 @@ backup:
   keep: 7
   size: 20Gi
   className: ""
+  # Image of the pod through which you list and fetch the files.
+  image: busybox:1.37

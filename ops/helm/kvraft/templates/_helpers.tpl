@@ -67,6 +67,10 @@ securityContext:
 {{- define "kvraft.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "kvraft.restrictions" . }}
+{{- end }}
+
+{{- define "kvraft.restrictions" -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -74,35 +78,34 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* Variables with which kvctl works in a pod. */}}
+{{/*
+Variables with which kvctl works in a pod. Takes the context and the endpoints, which must include
+pods: the client service reaches none during an outage.
+*/}}
 {{- define "kvraft.clientEnv" -}}
 - name: POD_NAME
   valueFrom:
     fieldRef:
       fieldPath: metadata.name
-- name: KVRAFT_ENDPOINTS
-  value: {{ include "kvraft.name" . }}.{{ include "kvraft.domain" . }}
-{{- if include "kvraft.hasTls" . }}
-- {name: KVRAFT_CACERT, value: /tls/ca.crt}
-- {name: KVRAFT_CERT, value: /tls/tls.crt}
-- {name: KVRAFT_KEY, value: /tls/tls.key}
+- {name: KVRAFT_ENDPOINTS, value: {{ last . | quote }} }
+{{- if include "kvraft.hasTls" (first .) }}
+- {name: KVRAFT_CACERT, value: /root-tls/ca.crt}
+- {name: KVRAFT_CERT, value: /root-tls/tls.crt}
+- {name: KVRAFT_KEY, value: /root-tls/tls.key}
 {{- end }}
 {{- end }}
 
 {{- define "kvraft.mounts" -}}
 - {name: tmp, mountPath: /tmp}
 {{- if include "kvraft.hasTls" . }}
-- {name: tls, mountPath: /tls, readOnly: true}
+- {name: root-tls, mountPath: /root-tls, readOnly: true}
 {{- end }}
 {{- end }}
 
-{{/* Takes the context and the holder of the certificate. */}}
 {{- define "kvraft.volumes" -}}
 - {name: tmp, emptyDir: {}}
-{{- if include "kvraft.hasTls" (first .) }}
-- name: tls
-  secret:
-    secretName: {{ include "kvraft.name" (first .) }}-{{ last . }}
-    defaultMode: 288
+{{- if include "kvraft.hasTls" . }}
+- name: root-tls
+  secret: {secretName: {{ include "kvraft.name" . }}-root, defaultMode: 288}
 {{- end }}
 {{- end }}

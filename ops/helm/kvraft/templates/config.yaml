@@ -7,9 +7,20 @@ metadata:
 data:
   # Nodes read these two files again while they run.
   peers: {{ include "kvraft.peers" . }}
-  cluster: found_until = {{ $allowed | ternary (now | mustDateModify .Values.founding.window | unixEpoch) 0 }}
+  cluster: found_until = 0
   settings.toml: |
     {{- if not (contains "[clients]" .Values.settings) }}
     clients.allowed_hosts = {{ include "kvraft.serviceNames" . }}
     {{- end }}
     {{- .Values.settings | nindent 4 }}
+---
+# Overrides the file above. It is a hook, so that a rollback does not restore an earlier deadline.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "kvraft.name" . }}-founding
+  labels: {{- include "kvraft.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+data:
+  cluster: found_until = {{ $allowed | ternary (now | mustDateModify .Values.founding.window | unixEpoch) 0 }}

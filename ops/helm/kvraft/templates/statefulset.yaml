@@ -1,4 +1,7 @@
 {{- $scheme := include "kvraft.hasTls" . | empty | ternary "HTTP" "HTTPS" }}
+{{- $host := printf "$(POD_NAME).%s-peers.%s" (include "kvraft.name" .) (include "kvraft.domain" .) }}
+{{- /* `helm upgrade --reuse-values` ignores the defaults in values.yaml. */}}
+{{- $stopTimeout := .Values.stopTimeoutSeconds | default 3600 | int }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -20,7 +23,7 @@ spec:
         checksum/settings: {{ sha256sum .Values.settings | quote }}
     spec:
       {{- include "kvraft.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ add $stopTimeout 60 }}
       affinity:
         podAntiAffinity:
           {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "kvraft.selector" . | fromYaml)) }}
@@ -36,8 +39,10 @@ spec:
           {{- include "kvraft.container" . | nindent 10 }}
           command: [kvnode, run]
           env:
-            {{- include "kvraft.clientEnv" . | nindent 12 }}
-            - {name: KVRAFT_HOST, value: $(POD_NAME)}
+            {{- /* A list of all pods would restart them whenever their number changes. */}}
+            {{- $endpoints := printf "%s,%s.%s" $host (include "kvraft.name" .) (include "kvraft.domain" .) }}
+            {{- include "kvraft.clientEnv" (list . $endpoints) | nindent 12 }}
+            - {name: KVRAFT_HOST, value: {{ $host }} }
             - {name: KVRAFT_PEERS_FILE, value: /config/peers}
             - {name: KVRAFT_CLUSTER_FILE, value: /config/cluster}
             - {name: KVRAFT_SETTINGS, value: /config/settings.toml}
@@ -71,19 +76,30 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            # Routes to a pod outlast its deletion for a moment.
+            # A rollout deletes a pod even while another is unready, and routes to a pod outlast
+            # its deletion for a moment.
             preStop:
-              sleep: {seconds: 3}
+              exec:
+                command: [kvctl, cluster, wait, --can-stop, --drain, 3s, --timeout, {{ $stopTimeout }}s]
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             {{- include "kvraft.mounts" . | nindent 12 }}
             - {name: config, mountPath: /config, readOnly: true}
             - {name: data, mountPath: /var/lib/kvraft}
+            {{- if include "kvraft.hasTls" . }}
+            - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
       volumes:
-        {{- include "kvraft.volumes" (list . "node") | nindent 8 }}
+        {{- include "kvraft.volumes" . | nindent 8 }}
+        {{- if include "kvraft.hasTls" . }}
+        - name: tls
+          secret: {secretName: {{ include "kvraft.name" . }}-node, defaultMode: 288}
+        {{- end }}
         - name: config
-          configMap:
-            name: {{ include "kvraft.name" . }}
+          projected:
+            sources:
+              - configMap: {name: {{ include "kvraft.name" . }} }
+              - configMap: {name: {{ include "kvraft.name" . }}-founding, optional: true}
   volumeClaimTemplates:
     - metadata:
         name: data
