@@ -1,16 +1,52 @@
 #!/usr/bin/env bash
-# make kubernetes: checks the Helm chart, and runs its pods under the imitation of a kubelet.
+# make kubernetes: runs a real API server on kvraft, and the Helm chart on a real Kubernetes.
+# TESTS="-k rollback" selects tests.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
+[ "$(id -u)" = 0 ] || die "the kubelet needs root"
 need_namespaces
 place=$target/kubernetes
-PATH="$place/python/bin:$PATH:$place/helm/bin"
-if ! have helm; then
-    have micromamba || die "please install Helm (https://helm.sh), which Debian does not package"
-    micromamba create --quiet --yes --prefix "$place/helm" --channel conda-forge kubernetes-helm
+PATH="$place/python/bin:$place/programs/bin:$place/debian/usr/bin:$place/debian/usr/sbin:$PATH"
+if [ ! -x "$place/programs/bin/kubelet" ]; then
+    have micromamba || die "please install micromamba: Debian packages neither Kubernetes nor Helm"
+    micromamba create --quiet --yes --prefix "$place/programs" --channel conda-forge \
+        kubernetes-{server,node,client}=1.34.3 kubernetes-helm
 fi
+[ -x "$place/debian/usr/sbin/runc" ] ||
+    unpack "$place/debian" containerd runc containernetworking-plugins busybox-static
+have iptables-legacy || apt_install iptables
+have dnsmasq || apt_install dnsmasq-base
 pip_install "$place/python" tests/hosts/requirements.txt
 build_debug
+
+say "images"
+umask 022
+images=$place/images
+rm -rf "$images"
+install -D -s -t "$images/kvraft/usr/bin" "$bin"/{kvctl,kvnode}
+ldd "$bin/kvctl" "$bin/kvnode" | grep -oP '\s\K/\S+' | sort -u |
+    xargs cp -L --parents -t "$images/kvraft"
+bash ops/image.sh "$images/kvraft" test "$images/kvraft.tar" kvnode run
+install -D -t "$images/busybox/usr/bin" "$(find "$place/debian" -path '*bin/busybox')"
+for applet in sleep ls cat; do ln -s busybox "$images/busybox/usr/bin/$applet"; done
+bash ops/image.sh "$images/busybox" test "$images/busybox.tar" sleep 86400
+
+# The kubelet gets a subtree of each cgroup hierarchy, and sees nothing else.
+cgroups=()
+remove_cgroups() {
+    local group
+    for group in "${cgroups[@]}"; do find "$group" -depth -type d -delete; done
+}
+trap remove_cgroups EXIT
+while IFS=: read -r _ controllers path; do
+    parent=/sys/fs/cgroup/${controllers#name=}$path
+    [ -n "$controllers" ] || continue
+    mkdir "$parent/kvraft-$$"
+    cgroups+=("$parent/kvraft-$$")
+    [ "$controllers" != cpuset ] || cp "$parent"/cpuset.{cpus,mems} "$parent/kvraft-$$"
+done </proc/self/cgroup
+
+export KUBERNETES_FILES=$place CGROUPS="${cgroups[*]}"
 # shellcheck disable=SC2086
-test_on_hosts "$place/python/bin/python" test_chart ${TESTS:-}
+test_on_hosts "$place/python/bin/python" test_api_server test_chart ${TESTS:-}

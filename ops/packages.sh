@@ -5,7 +5,6 @@
 . "$(dirname "$0")/common.sh"
 
 need_build_tools
-have umoci || apt_install umoci
 have strip || apt_install binutils
 profile=${PROFILE:-release}
 version=$(cargo pkgid --locked kvraft | sed 's/.*[#@]//')
@@ -44,21 +43,8 @@ sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$(dpkg --print-architecture)/" \
 dpkg-deb --root-owner-group -Zgzip --build "$deb" "$out" >/dev/null
 
 say "container image"
-image=$stage/image:$version
 install -D -t "$stage/root/usr/bin" "$stage/$name"/bin/*
-install -d -m 1777 "$stage/root/tmp" "$stage/root/var/lib/kvraft"
-install -d "$stage/root/etc"
-# Without this file, the resolver would ask DNS before /etc/hosts.
-echo 'hosts: files dns' >"$stage/root/etc/nsswitch.conf"
-tar -C "$stage/root" --owner=0 --group=0 -cf "$stage/layer.tar" .
-umoci init --layout "$stage/image"
-umoci new --image "$image"
-umoci raw add-layer --image "$image" "$stage/layer.tar"
-umoci config --image "$image" --config.user 65532:65532 --config.env PATH=/usr/bin \
-    --config.env KVRAFT_HOME=/tmp/kvraft --config.volume /var/lib/kvraft \
-    --config.cmd kvnode --config.cmd run
-umoci gc --layout "$stage/image"
-tar -C "$stage/image" --owner=0 --group=0 -cf "$out/$name.oci.tar" .
+bash ops/image.sh "$stage/root" "$version" "$out/$name.oci.tar" kvnode run
 
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \

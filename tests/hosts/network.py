@@ -17,6 +17,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 
+BUMP = "--bump-revision", "1000000000", "--mark-compacted"
+
 if os.environ.get("KVRAFT_TEST_NAMESPACES") != "1":
     raise SystemExit("these tests change the network and /etc/hosts: run them with make")
 
@@ -302,6 +304,21 @@ class HostsTest(NetworkTest):
                 self.nodes.pop(name).kill()
             shutil.rmtree(self.data(name))
 
+    def start_alone(self, **options):
+        """Starts a cluster that consists of h1."""
+        self.command[3] = self.environment["KVRAFT_ENDPOINTS"] = "h1"
+        self.start("h1", **options)
+        self.wait_ready("h1")
+
+    def enable_users(self):
+        self.kvctl("user", "add", "root", "--no-password")
+        self.kvctl("user", "grant-role", "root", "root")
+        self.kvctl("auth", "enable")
+
+    def restore(self, name, *options):
+        place = "--data", self.data(name), "--host", name
+        return self.kvctl("snapshot", "restore", "backup.snap", *place, *options)
+
     def probe(self, name, path="ready"):
         return http_get(f"{self.scheme}://{self.network.addresses[name]}:2381/{path}")
 
@@ -315,6 +332,10 @@ class HostsTest(NetworkTest):
         wait_until(f"{name} reports: {reason}", is_named)
         wait_until(f"{name} logs: {reason}", lambda: reason in self.nodes[name].output())
         self.assertEqual(self.probe(name, "health")[0], 200)
+
+    def assert_status_warns(self, text):
+        warnings = lambda: self.kvctl("cluster", "status", check=False).stderr
+        wait_until(f"the status warns: {text}", lambda: text in warnings())
 
     def assert_refuses(self, name, *reasons):
         node = self.nodes.pop(name)

@@ -1,13 +1,17 @@
-"""The Helm chart: its manifests, and their pods under the imitation of a kubelet."""
+"""The Helm chart: its manifests, and a release on a real Kubernetes."""
 
-import base64
-import shutil
+import json
+import subprocess
 import tempfile
 import unittest
 
 import yaml
-from kubelet import CHART, DOMAIN, Cluster, project, render
-from network import Monitor, NetworkTest, run, wait_until
+from kubernetes import KubernetesTest
+from network import BUMP, ROOT, Monitor, run, wait_until
+
+CHART = ROOT / "ops/helm/kvraft"
+DOMAIN = "kv-peers.default.svc.cluster.local"
+DATA = "--data", "/var/lib/kvraft/data"
 
 # The three newest versions of Kubernetes.
 VERSIONS = ["1.35", "1.36", "1.37"]
@@ -16,8 +20,19 @@ EVERYTHING = "--set", "backup.enabled=true,serviceMonitor.enabled=true,maxVersio
 CERT_MANAGER = "--set", "tls.source=cert-manager,tls.issuer.name=ca,antiAffinity=preferred"
 PLAIN = "--set", "tls.source=none,replicas=5,storage.className=fast"
 
-PODS = ["kv-0", "kv-1", "kv-2"]
+ONE_MACHINE = (
+    "image.repository=localhost/kvraft,image.tag=test,antiAffinity=preferred,"
+    "resources.requests.cpu=100m,storage.className=local,"
+    "backup.enabled=true,backup.keep=2,backup.className=local,backup.image=localhost/busybox:test"
+)
+
 FOUNDERS = {"kv-0": 1, "kv-1": 2, "kv-2": 3}
+
+
+def render(*options):
+    """Returns the manifests of the release `kv`, by kind and name."""
+    documents = yaml.safe_load_all(run("helm", "template", "kv", CHART, *options).stdout)
+    return {(it["kind"], it["metadata"]["name"]): it for it in documents if it}
 
 
 class Manifests(unittest.TestCase):
@@ -51,110 +66,127 @@ class Manifests(unittest.TestCase):
             )
 
 
-class Pods(NetworkTest):
-    def setUp(self):
-        super().setUp()
-        self.cluster = Cluster(self.network, self.directory)
-        self.addCleanup(self.cluster.close)
-        admin = self.directory / "Secret/kv-root"
-        self.environment |= {
-            "KVRAFT_ENDPOINTS": ",".join(map(self.host, PODS)),
-            "KVRAFT_CACERT": str(admin / "ca.crt"),
-            "KVRAFT_CERT": str(admin / "tls.crt"),
-            "KVRAFT_KEY": str(admin / "tls.key"),
-        }
-        self.cluster.apply()
-        self.kvctl("put", "greeting", "hello")
+class Release(KubernetesTest):
+    def helm(self, *arguments):
+        run("helm", *arguments, "--timeout", "150s", env=self.environment)
 
-    def tearDown(self):
-        super().tearDown()
-        self.assertEqual(self.cluster.restarted, set())
+    def upgrade(self, *options):
+        self.helm("upgrade", "kv", CHART, "--reuse-values", *options)
 
-    def host(self, pod):
-        return f"{pod}.kv-peers.{DOMAIN}"
+    def inside(self, pod, *arguments, **options):
+        """Runs kvctl in a pod."""
+        options.setdefault("stdin", subprocess.DEVNULL)
+        return self.kubectl("exec", "-i", pod, "--", "kvctl", *arguments, **options)
 
-    def replace(self, *pods, wipe=False):
-        self.cluster.delete(*pods, gracefully=False)
-        for pod in pods if wipe else []:
-            shutil.rmtree(self.directory / f"claims/data-{pod}")
-        self.cluster.create(*pods)
+    def voters(self, count=3):
+        """Waits for a healthy cluster with its data, and returns the id of each pod."""
 
-    def assert_waits(self, pod, reason):
-        probe = lambda: self.cluster.pods[pod].probe("readinessProbe")
-        wait_until(f"{pod} reports: {reason}", lambda: reason in probe()[1])
-        self.assertEqual(probe()[0], 503)
-        self.assertEqual(self.cluster.pods[pod].probe("livenessProbe")[0], 200)
+        def settled():
+            listed = self.inside("kv-0", "member", "list", "-o", "json", check=False)
+            rows = json.loads(listed.stdout)["members"] if listed.returncode == 0 else []
+            return [row["role"] for row in rows] == ["voter"] * count and rows
 
-    def test_all_pods_get_new_addresses(self):
-        self.replace(*PODS)
-        self.cluster.wait_ready(seconds=10)
-        self.assertEqual((self.members(), self.get("greeting")), (FOUNDERS, "hello"))
-        status = run(*self.cluster.pods["kv-1"].exec_command("kvctl", "cluster", "status"))
-        self.assertIn("3 of 3 nodes running", status.stdout)
+        self.kubectl("rollout", "status", "statefulset/kv")
+        self.kubectl("wait", f"--for=jsonpath={{.status.replicas}}={count}", "statefulset/kv")
+        wait_until(f"{count} voters", settled)
+        self.inside("kv-0", "cluster", "wait")
+        self.assertEqual(self.inside("kv-0", "get", "greeting").stdout.strip(), "hello")
+        return {row["host"].split(".")[0]: row["node"] for row in settled()}
 
-    def test_lost_volumes(self):
-        with self.verified_load():
-            self.replace("kv-0", wipe=True)
-            self.cluster.wait_ready()
-        self.assertEqual(self.members(), FOUNDERS | {"kv-0": 4})
-        self.replace("kv-0", "kv-1", wipe=True)
-        self.assert_waits("kv-0", "kvctl cluster recover")
-        self.assert_waits("kv-2", "has no data")
-        recover = "kvctl cluster recover --data /var/lib/kvraft/data --yes".split()
-        run(*self.cluster.pods["kv-2"].exec_command(*recover))
-        self.cluster.wait_ready()
-        members = self.members()
-        self.assertGreater(min(members["kv-0"], members["kv-1"]), 4)
-        self.assertEqual((len(members), self.get("greeting")), (3, "hello"))
-        # An upgrade ends the time for founding at once.
-        self.cluster.apply()
-        self.replace(*PODS, wipe=True)
-        for pod in PODS:
-            self.assert_waits(pod, "Is its volume mounted?")
-        self.assertEqual(list(self.directory.glob("claims/*/data/log")), [])
+    def lose_volumes(self, *pods):
+        self.kubectl("cordon", "machine")
+        self.kubectl("delete", "pvc", "--wait=false", *[f"data-{pod}" for pod in pods])
+        self.kubectl("delete", "pod", "--now", *pods)
+        self.kubectl("uncordon", "machine")
 
-    def test_a_wiped_pod_that_reaches_no_peer_founds_nothing(self):
-        self.cluster.delete("kv-1", "kv-2", gracefully=False)
-        self.replace("kv-0", wipe=True)
-        self.assert_waits("kv-0", "a new cluster needs every host")
-        self.cluster.create("kv-1", "kv-2")
-        self.cluster.wait_ready()
-        self.assertEqual((self.members()["kv-0"], self.get("greeting")), (4, "hello"))
+    def wait_for_status(self, pod, text):
+        def is_shown():
+            status = self.inside(pod, "cluster", "status", check=False)
+            return text in status.stdout + status.stderr
 
-    def test_a_pod_with_the_certificate_of_another_release_is_refused(self):
-        other = render("--namespace", "other")["Secret", "kv-node"]["data"]
-        project(
-            self.directory / "Secret/kv-node", {k: base64.b64decode(v) for k, v in other.items()}
-        )
-        self.replace("kv-2")
-        process = self.cluster.pods["kv-2"].process
-        self.assertEqual(process.child.wait(30), 78)
-        self.assertRegex(
-            process.output(), "is for .*kv-peers.other.* this host is kv-2.kv-peers.default"
-        )
+        wait_until(f"kvctl in {pod} says: {text}", is_shown)
 
-    def test_a_rolling_upgrade_is_valid_and_leaves_at_most_one_pod_unready(self):
-        addresses = set(self.network.addresses.values())
-        ready = lambda: sum(pod.is_ready for pod in list(self.cluster.pods.values()))
-        with self.verified_load(), Monitor(ready) as counts:
-            self.cluster.apply("--set", "settings=keep_entries = 5000")
+    def test_its_whole_life(self):
+        self.start_api_server()
+        self.start_node()
+        steps = [self.install, self.new_addresses, self.rollback, self.rollout]
+        for step in steps + [self.rollout_with_a_missing_pod, self.recovery, self.backups]:
+            print(step.__name__, end=" ", flush=True)
+            try:
+                step()
+            except Exception:
+                print(self.kubectl("get", "pods,pvc,events").stdout)
+                pods = "-l", "app.kubernetes.io/name=kvraft"
+                print(self.kubectl("logs", "--prefix", *pods, check=False).stdout)
+                raise
+
+    def install(self):
+        self.helm("install", "kv", CHART, "--set", ONE_MACHINE, "--wait")
+        self.inside("kv-1", "put", "greeting", "hello")
+        self.inside("kv-1", "user", "add", "root", "--no-password")
+        self.inside("kv-1", "user", "grant-role", "root", "root")
+        self.inside("kv-1", "auth", "enable")
+
+    def new_addresses(self):
+        self.kubectl("delete", "pod", *FOUNDERS)
+        self.assertEqual(self.voters(), FOUNDERS)
+
+    def rollback(self):
+        self.upgrade("--set", "replicas=7")
+        self.voters(7)
+        self.upgrade("--set", "replicas=5")
+        self.voters(5)
+        self.helm("rollback", "kv", "1")
+        self.assertEqual(self.voters(), FOUNDERS)
+        deadlines = {it.get("data", {}).get("cluster") for it in self.objects("configmaps")}
+        self.assertEqual(deadlines - {None}, {"found_until = 0"})
+
+    def rollout(self):
+        ready = lambda: self.objects("statefulsets")[0]["status"].get("readyReplicas", 0)
+        with Monitor(ready) as counts:
+            self.upgrade("--set", "settings=keep_entries = 5000")
+            self.assertEqual(self.voters(), FOUNDERS)
         self.assertEqual(min(counts), 2)
-        self.assertEqual(addresses & set(self.network.addresses.values()), set())
 
-    def test_the_cluster_recovers_from_a_partition(self):
-        leader = PODS[self.json("cluster", "status")["leader"] - 1]
-        with self.verified_load(), self.network.partition(leader):
-            self.assert_waits(leader, "no answer from")
-            self.kvctl("put", "during", "it", "--timeout", "20s")
-        self.cluster.wait_ready()
+    def rollout_with_a_missing_pod(self):
+        self.kubectl("cordon", "machine")
+        self.kubectl("delete", "pod", "kv-0")
+        self.kubectl("rollout", "restart", "statefulset/kv")
+        self.kubectl("wait", "--for=jsonpath={.metadata.deletionTimestamp}", "pod/kv-2")
+        # The deleted pod keeps the quorum for as long as this load runs.
+        self.inside("kv-1", "bench", "--duration", "10s", "--clients", "1")
+        self.inside("kv-1", "put", "during", "rollout")
+        self.kubectl("uncordon", "machine")
+        self.assertEqual(self.voters(), FOUNDERS)
 
-    def test_scaling_and_backups(self):
-        for replicas in 5, 1, 3:
-            self.cluster.apply("--set", f"replicas={replicas},backup.enabled=true,backup.keep=2")
-            self.assertEqual((len(self.members()), self.get("greeting")), (replicas, "hello"))
-        job = self.cluster.manifests["CronJob", "kv-backup"]["spec"]["jobTemplate"]["spec"]
-        for name in "backup-1", "backup-2", "backup-3":
-            self.cluster.run_job(name, job)
-        saved = sorted(self.directory.glob("claims/kv-backups/*"))
-        self.assertEqual([it.name for it in saved], ["backup-2.snap", "backup-3.snap"])
-        self.assertEqual(self.json("snapshot", "inspect", saved[1])["keys"], 1)
+    def recovery(self):
+        self.lose_volumes("kv-0")
+        self.assertGreater(self.voters()["kv-0"], 7)
+        self.lose_volumes("kv-0", "kv-1")
+        self.wait_for_status("kv-0", "kvctl cluster recover")
+        self.inside("kv-2", "cluster", "recover", *DATA, *BUMP, "--yes")
+        self.assertGreater(self.voters()["kv-1"], 7)
+
+    def backups(self):
+        for job in "first", "second", "third":
+            self.kubectl("create", "job", job, "--from=cronjob/kv-backup")
+            self.kubectl("wait", "--for=condition=Complete", f"job/{job}")
+        files = "exec", "deploy/kv-backups", "--"
+        names = self.kubectl(*files, "ls", "-t").stdout.split()
+        self.assertEqual([name.split("-")[0] for name in names], ["third", "second"])
+        backup = self.directory / "backup.snap"
+        fetch = ["kubectl", *files, "cat", names[0]]
+        backup.write_bytes(subprocess.check_output(fetch, env=self.environment))
+        self.inside("kv-0", "put", "greeting", "a mistake")
+        with backup.open() as file:
+            self.inside("kv-0", "snapshot", "inspect", "-", stdin=file)
+
+        self.kubectl("delete", "statefulset", "kv")
+        nodes = "-l", "app.kubernetes.io/instance=kv,app.kubernetes.io/component=node"
+        self.kubectl("delete", "pod,pvc", "--now", *nodes)
+        self.upgrade()
+        self.wait_for_status("kv-0", "Is its volume mounted?")
+        with backup.open() as file:
+            host = "--host", f"kv-0.{DOMAIN}"
+            self.inside("kv-0", "snapshot", "restore", "-", *DATA, *host, *BUMP, stdin=file)
+        self.voters()
