@@ -8,6 +8,7 @@ ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
 .PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
+.PHONY: bench-links
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
@@ -46,7 +47,7 @@ upgrade: ## Upgrade a running cluster under load (RELEASE=808c060 or 030d7f8)
 hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k wiped")
 	@bash ops/hosts.sh
 
-kubernetes: ## Check the Helm chart, and run its pods under the imitation of a kubelet
+kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)
 	@bash ops/kubernetes.sh
 
 packages: ## Build and test a .deb, a tarball, an image and the crates (TESTS=none only builds)
@@ -72,6 +73,9 @@ bench: ## Measure against etcd, side by side (ARGS="--members 3 --seconds 5"; AR
 
 bench-housekeeping: ## Measure snapshots, catch-up and monitoring (ARGS=--help lists all)
 	@bash ops/bench.sh housekeeping $(ARGS)
+
+bench-links: ## Measure catch-up over slow links (TESTS="-k 100mbit")
+	@bash ops/bench-links.sh
 
 docs: ## Build the documentation and say where it is
 	@bash ops/docs.sh

@@ -6,6 +6,7 @@
 need_namespaces
 have curl || apt_install curl
 have tmux || apt_install tmux
+have openssl || apt_install openssl
 has_faketime || apt_install libfaketime
 build_debug
 
@@ -22,5 +23,6 @@ run_one() {
 export -f run_one test_on_hosts
 export bin
 # shellcheck disable=SC2016,SC2086
-python3 -B tests/hosts/list_tests.py test_hosts test_bad_input test_commands ${TESTS:-} |
+python3 -B tests/hosts/list_tests.py test_hosts test_bad_input test_commands test_generations \
+    test_slow_links test_service test_certificates ${TESTS:-} |
     xargs -r -n 1 -P "${THREADS:-$(($(nproc) + 4))}" bash -c 'run_one "$0"'

@@ -180,3 +180,23 @@ fn a_lost_quorum_is_recovered_from_the_survivors() {
     let events = home.ok(&["cluster", "events", "-o", "name", "-n", "500"]);
     assert!(events.contains("cluster-recovered"), "{events}");
 }
+
+#[test]
+fn a_bump_keeps_revisions_growing_across_a_recovery_and_a_restore() {
+    let home = Home::with(3);
+    let run = |line: &str| home.run(&line.split(' ').collect::<Vec<_>>());
+    let ok = |line: &str| home.ok(&line.split(' ').collect::<Vec<_>>());
+    let (file, bump) = (home.path().join("backup.snap"), "--bump-revision 1000 --mark-compacted");
+    ok("put k v");
+    ok("get k --node 1");
+    ok(&format!("snapshot save {}", file.display()));
+    ok("cluster down");
+    ok(&format!("cluster recover --from 1 --yes {bump}"));
+    ok("cluster up");
+    ok(&format!("snapshot restore {} --name new -n 1 {bump}", file.display()));
+    for name in ["default", "new"] {
+        assert_eq!(ok(&format!("get k --name {name}")), "v\n");
+        assert!(home.json(&["put", "k", "w", "--name", name])["revision"].as_u64() > Some(1000));
+        assert!(run(&format!("watch k --rev 3 --name {name}")).err.contains("compacted"));
+    }
+}

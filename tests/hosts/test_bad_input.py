@@ -64,7 +64,7 @@ class BadInput(HostsTest):
         self.start("h1")
         self.assert_waits("h1", "but h2:2380 that of cluster")
         self.assertEqual(memory.read_text(), "")
-        self.assertIn("different clusters", self.kvctl("member", "list", check=False).stderr)
+        self.assert_status_warns("that of cluster")
 
     def test_a_node_with_the_certificate_of_another_is_refused(self):
         self.start_cluster()
@@ -72,13 +72,9 @@ class BadInput(HostsTest):
         self.stop("h3")
         self.start("h3", KVRAFT_TLS=tls / "h2")
         self.assert_refuses("h3", "is for h2, but this host is h3")
-        # A running node takes over new files, so its peers must check too.
-        self.start("h3")
-        self.wait_ready("h3")
-        self.stop("h1")
-        for file in "tls.key", "tls.crt":
-            shutil.copy(tls / "h2" / file, tls / "h3" / file)
-        self.start("h1")
+        # A node that believes to be on h2 accepts that certificate, so its peers must check too.
+        (self.data("h3") / "host.json").unlink()
+        self.start("h3", KVRAFT_TLS=tls / "h2", KVRAFT_HOST="h2")
         log = self.nodes["h1"].output
         wait_until("h1 refuses h3's messages", lambda: "but its certificate" in log())
         self.assertRegex(log(), "claims to be node 3 at .*h3:2380, but its certificate .* for h2")

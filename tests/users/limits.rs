@@ -1,4 +1,4 @@
-//! Limits of each user.
+//! Limits of each user, and the memory that requests take.
 
 use kvraft::grpc::pb::etcdserverpb::WatchCancelRequest;
 use kvraft::grpc::pb::etcdserverpb::watch_request::RequestUnion;
@@ -49,4 +49,15 @@ fn a_user_at_its_limits_is_refused_and_others_are_not() {
     // Both protocols share a user's limits.
     let ended = it.run_as("bob", "get app/k --timeout 10s");
     assert!(ended.code == 3 && ended.err.contains("100 bytes per second"), "{}", ended.err);
+}
+
+#[test]
+fn a_hundred_large_puts_at_once_fit_into_limited_memory() {
+    let it = UserCluster::of(1);
+    it.ok("chaos memory 1 --limit 384MiB");
+    let (token, request) = (it.token("root"), put("k", &"v".repeat(1 << 20)));
+    it.over_grpc(async |client| {
+        let root = client.with_token(Some(&token));
+        futures::future::try_join_all((0..100).map(|_| root.put(request.clone()))).await.unwrap();
+    });
 }

@@ -41,6 +41,16 @@ fn enabling_authentication_ends_anonymous_watches_and_observers() {
 }
 
 #[test]
+fn a_watch_with_a_password_resumes_after_authentication_is_enabled() {
+    let it = UserCluster::of(1);
+    it.ok_as("root", "auth disable");
+    let watch = it.watch_as_alice();
+    it.ok("auth enable");
+    it.ok_as("root", "put app/k afterwards");
+    wait_until("the watch has ended", || watch.output().contains("afterwards"));
+}
+
+#[test]
 #[ignore = "needs curl"]
 fn a_restart_without_a_leader_does_not_bring_old_rights_back() {
     let it = UserCluster::of(3);

@@ -309,6 +309,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_sandbox_hides_the_neighbours_of_the_data() {
+        let parent = tempfile::tempdir().unwrap();
+        let peers = PeerSource::List("127.0.0.1".to_owned());
+        let options = HostOptions::new(peers, parent.path().join("data"), Security::Insecure);
+        let paths = Host::prepare(options).unwrap().readable_paths();
+        assert_eq!(paths, [parent.path().join("data.cluster")]);
+    }
+
+    #[test]
     fn settings_change_the_defaults_but_not_the_identity() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
