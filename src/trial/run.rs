@@ -152,7 +152,7 @@ impl Trial {
     fn fault_of_another(&self, fault: &Fault) -> InjectedFault {
         let millis = fault.since_millis.saturating_sub(self.history_handle.began_unix_millis());
         InjectedFault {
-            kind: fault.wish.to_string().split(' ').take(1).collect(),
+            kind: fault.kinds().join(", "),
             what: fault.to_string(),
             id: Some(fault.id),
             begun: millis * 1_000_000,

@@ -22,4 +22,5 @@ mod sim;
 mod top;
 mod verify;
 mod verify_can_fail;
+mod verify_final_checks;
 mod verify_workloads;

@@ -234,3 +234,14 @@ fn a_click_makes_a_node_lie_and_the_page_shows_its_conviction() {
     page.until("document.querySelector('#node-3').textContent.includes('convicted')");
     page.until("document.querySelector('#teach').textContent.includes('Node 3 has signed two')");
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_report_of_a_byzantine_trial_names_no_leaderships() {
+    let home = Home::byzantine();
+    let run = home.json(&["verify", "--duration", "1s", "--clients", "2", "--faults", "none"]);
+    let mut page =
+        Browser::open(&format!("file://{}", run["report"].as_str().unwrap()), (1400, 900));
+    page.until("document.body.innerText.includes('faults injected')");
+    assert_eq!(page.evaluate("document.body.innerText.includes('leaderships')"), false);
+}

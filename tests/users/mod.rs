@@ -1,7 +1,7 @@
 //! Users, tokens, limits and the audit log on real clusters. `tests/etcd/auth` compares the rights
 //! themselves with etcd's.
 
-mod user_cluster;
+pub mod user_cluster;
 
 mod audit;
 mod commands;

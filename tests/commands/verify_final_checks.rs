@@ -1,0 +1,126 @@
+//! The checks at the end of `kvctl verify` fail on a live cluster that breaks them.
+
+use std::fs;
+use std::process::{Child, Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use crate::kvctl_home::{Home, decode_output, wait_until};
+use crate::users::user_cluster::UserCluster;
+
+const VERIFY: &str = "verify --faults none --workloads register --rate 50 --duration 2m -o json";
+
+/// Election timeouts with which node 2 always campaigns first.
+const TIMEOUTS: &str = "
+[node.1]
+election_timeout_min_millis = 15000
+election_timeout_max_millis = 16000
+[node.2]
+election_timeout_min_millis = 1500
+election_timeout_max_millis = 2000
+[node.3]
+election_timeout_min_millis = 4000
+election_timeout_max_millis = 16000
+";
+
+fn ok(home: &Home, line: &str) -> String {
+    home.ok(&line.split(' ').collect::<Vec<_>>())
+}
+
+fn start(home: &Home) -> Child {
+    start_as(home, home.command(&VERIFY.split(' ').collect::<Vec<_>>()))
+}
+
+fn start_as(home: &Home, mut command: Command) -> Child {
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_for_progress(home);
+    child
+}
+
+fn wait_for_progress(home: &Home) {
+    let revision = || {
+        let status = home.json(&["cluster", "status"]);
+        let nodes = status["nodes"].as_array().unwrap().iter();
+        let running = nodes.filter(|it| it["state"] == "running");
+        running.filter_map(|it| it["report"]["revision"].as_u64()).max().unwrap_or(0)
+    };
+    let before = revision();
+    wait_until("the clients do not write", || revision() > before + 30);
+}
+
+fn assert_broken(verify: Child, checks: &[&str]) {
+    kill(Pid::from_raw(verify.id() as i32), Signal::SIGTERM).unwrap();
+    let ended = decode_output(verify.wait_with_output().unwrap());
+    assert_eq!(ended.code, 4, "{}{}", ended.out, ended.err);
+    let all = &serde_json::from_str::<Value>(&ended.out).unwrap()["expectations"];
+    for name in checks {
+        let is_broken = |it: &Value| it["name"] == *name && it["held"] == "no";
+        assert!(all.as_array().unwrap().iter().any(is_broken), "{name}: {all:#}");
+    }
+}
+
+#[test]
+fn a_node_that_stays_cut_off() {
+    let home = Home::with(3);
+    let verify = start(&home);
+    ok(&home, "chaos isolate 3");
+    ok(&home, "put k v --timeout 30s");
+    wait_until("node 3 stays ready", || home.json(&["cluster", "status"])["ready"] == false);
+    assert_broken(verify, &["recovery", "final reads", "equal replicas"]);
+}
+
+#[test]
+fn users_with_more_rights_than_the_trial_has_granted() {
+    let it = UserCluster::of(1);
+    let verify = start_as(&it.home, it.kvctl_as("root", &format!("{VERIFY} --users")));
+    for user in it.ok_as("root", "user list -o name").lines() {
+        it.ok_as("root", &format!("user grant-role {user} root"));
+    }
+    wait_for_progress(&it.home);
+    assert_broken(verify, &["rights"]);
+}
+
+#[test]
+fn voters_that_forget_a_term() {
+    let home = Home::with(3);
+    ok(&home, "cluster down");
+    let file = home.path().join("default/cluster.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + TIMEOUTS).unwrap();
+    ok(&home, "cluster up");
+    let logs = [2, 3].map(|node| home.path().join(format!("default/nodes/{node}/log")));
+    for log in &logs {
+        let copied = Command::new("cp").arg("-r").args([log, &log.with_extension("old")]).status();
+        assert!(copied.unwrap().success());
+    }
+    ok(&home, "leader transfer 1");
+    let verify = start(&home);
+    ok(&home, "node stop 1 2 3 --yes");
+    for log in &logs {
+        fs::remove_dir_all(log).unwrap();
+        fs::rename(log.with_extension("old"), log).unwrap();
+    }
+    ok(&home, "node start 2 3");
+    ok(&home, "cluster wait");
+    wait_for_progress(&home);
+    assert_broken(verify, &["one leader a term"]);
+}
+
+#[test]
+fn a_lie_that_no_fault_explains() {
+    let home = Home::byzantine();
+    ok(&home, "chaos liar 3 --equivocate");
+    let file = home.path().join("default/events.jsonl");
+    let events = || fs::read_to_string(&file).unwrap();
+    wait_until("the liar is not convicted", || {
+        ok(&home, "put k v --timeout 30s");
+        events().contains("liar-convicted")
+    });
+    ok(&home, "chaos heal");
+    ok(&home, "cluster down");
+    let others: String = events().split_inclusive('\n').filter(|it| !it.contains("wish")).collect();
+    fs::write(&file, others).unwrap();
+    ok(&home, "cluster up");
+    assert_broken(start(&home), &["evidence"]);
+}
