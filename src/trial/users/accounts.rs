@@ -113,8 +113,11 @@ impl Accounts {
 
     async fn try_remove(&self) -> Result<(), Error> {
         let (admin, own) = (&self.admin_client, format!("{NAME}-"));
-        for role in admin.role_list().await?.iter().filter(|name| name.starts_with(&own)) {
-            ensure(AuthError::RoleNotFound, async || admin.role_delete(role).await).await?;
+        // The request of an aborted task may add a role after the first listing.
+        for _ in 0..2 {
+            for role in admin.role_list().await?.iter().filter(|name| name.starts_with(&own)) {
+                ensure(AuthError::RoleNotFound, async || admin.role_delete(role).await).await?;
+            }
         }
         if self.record.enabled {
             ensure(AuthError::NotEnabled, async || admin.auth_disable().await).await?;
