@@ -32,8 +32,11 @@ fn alter_request(property: Property, method: &str, frame: Bytes) -> Bytes {
         (Property::Locks, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| it.compare.clear()),
         (Property::Transactions, "Txn") => rewrite(frame, |it: &mut pb::TxnRequest| {
             use pb::request_op::Request::RequestPut;
-            let put = it.success.iter().rposition(|op| matches!(op.request, Some(RequestPut(_))));
-            drop(put.map(|at| it.success.remove(at)));
+            // Dropping the put would also violate the order of revisions, which is reported first.
+            if let Some(RequestPut(put)) = it.success.last_mut().and_then(|op| op.request.as_mut())
+            {
+                put.value = "forged".into();
+            }
         }),
         _ => frame,
     }
@@ -137,15 +140,16 @@ async fn assert_caught(property: Property) {
          --rate 60 --duration 4s -o json"
     );
     // On a busy machine, a short run may end before the fault has done harm.
-    for _ in 0..3 {
+    let mut found = Vec::new();
+    for _ in 0..6 {
         let output = kvctl(verify.clone()).await;
         let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-        let mut violations = report["check"]["violations"].as_array().unwrap().iter();
-        if violations.any(|it| it["property"] == property.name()) {
+        found.extend(report["check"]["violations"].as_array().unwrap().clone());
+        if found.iter().any(|it| it["property"] == property.name()) {
             return assert_eq!(output.status.code(), Some(4));
         }
     }
-    panic!("no violation of {property:?} was found");
+    panic!("no violation of {property:?} is among {found:#?}");
 }
 
 #[tokio::test]
