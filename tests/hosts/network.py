@@ -331,7 +331,8 @@ class HostsTest(NetworkTest):
         is_named = lambda: (answer := self.probe(name))[0] == 503 and reason in answer[1]
         wait_until(f"{name} reports: {reason}", is_named)
         wait_until(f"{name} logs: {reason}", lambda: reason in self.nodes[name].output())
-        self.assertEqual(self.probe(name, "health")[0], 200)
+        # A host that stops its node opens its ports again.
+        wait_until(f"{name} is alive", lambda: self.probe(name, "health")[0] == 200)
 
     def assert_status_warns(self, text):
         warnings = lambda: self.kvctl("cluster", "status", check=False).stderr
