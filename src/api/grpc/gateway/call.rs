@@ -33,8 +33,8 @@ impl Gateway {
         permit: Arc<CallPermit>,
     ) -> Result<HttpResponse, Status> {
         let (parts, body) = request.into_parts();
-        let message = message(method, body, self.limit).await?;
-        let body = Body::new(Full::new(framed(&message)?));
+        // Only the framed copy may stay in memory while the call waits.
+        let body = Body::new(Full::new(framed(&message(method, body, self.limit).await?)?));
         let answer = self.call(method, &parts.headers, body, Arc::clone(&permit)).await?;
         let (output, is_long) = (method.output, answer.len() > CHUNK_BYTES);
         let open = move || JsonEncoder::new(descriptors(), output, answer);
