@@ -1,4 +1,4 @@
-//! What the process on a host does with the answers of the others.
+//! A host's reaction to the answers of the others.
 
 use std::time::Duration;
 

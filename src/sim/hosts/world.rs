@@ -22,7 +22,7 @@ const TICK: Duration = Duration::from_millis(5);
 /// Time for which two generations may serve although they reach each other.
 const MAX_OVERLAP: Duration = Duration::from_secs(3);
 
-/// What one generation has done.
+/// Record of one generation.
 #[derive(Default)]
 struct History {
     /// Hash of the state at each index that a node has reached.
