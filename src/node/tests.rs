@@ -199,9 +199,11 @@ fn a_peer_is_reached_at_the_first_url_that_works() {
             addresses: [(THEM, urls)].into(),
             ..Configuration::default()
         });
-        drop(wrong.accept().await.unwrap());
+        // A sender opens two connections.
+        drop([wrong.accept().await.unwrap(), wrong.accept().await.unwrap()]);
         let peer = Rc::new(Peer::default());
         let served = answer(right.accept().await.unwrap(), &peer);
+        answer(right.accept().await.unwrap(), &peer);
         let is_connected = || peers.links().all(|(_, link)| link.connected.get());
         until(is_connected).await;
         // The connection breaks. The next one goes to the URL that worked.
