@@ -23,7 +23,7 @@ ops: ## Start Prometheus with alerts and dashboards (ARGS="--windows short")
 down: ## Stop the cluster and keep its data
 	@bash ops/down.sh
 
-test: ## Run the tests that need only Rust (CRATE=engine, TESTS="raft::")
+test: ## Run the tests that need only Rust (CRATE=replica, TESTS="raft::")
 	@bash ops/test.sh
 
 lint: ## Check format, lints and documentation

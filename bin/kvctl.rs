@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use kvraft_api::observe::build_info;
+use kvraft_observe::build_info;
 
 /// Memory allocator. With the system's, the simulator spends an eighth of its time allocating.
 #[cfg(feature = "jemalloc")]

@@ -6,11 +6,12 @@ use std::process::ExitCode;
 
 use clap::builder::{BoolishValueParser, RangedI64ValueParser};
 use clap::{Args, Parser, Subcommand, value_parser};
+
 use kvraft::config::{ConfigError, Members, NodeConfig};
 use kvraft::node::{self, EXIT_CONFIGURATION, NodeError};
-use kvraft_api::observe::build_info;
 use kvraft_node::standalone::{self, DataDirectory, HostError, HostOptions, PeerSource, Security};
 use kvraft_node::{LostLog, StartRecord};
+use kvraft_observe::build_info;
 
 /// Memory allocator. Each turn of a busy node's event loop allocates and frees thousands of small
 /// blocks. jemalloc does this with about a tenth less CPU time than the system allocator, and holds

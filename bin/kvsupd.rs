@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+
 use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
 use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
-use kvraft_api::observe::build_info;
+use kvraft_observe::build_info;
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# make test: the tests that need only Rust and a C compiler. CRATE=engine runs those of one crate,
+# make test: the tests that need only Rust and a C compiler. CRATE=replica runs those of one crate,
 # and TESTS="raft:: paper::" those whose name contains one of the words.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
@@ -8,7 +8,7 @@ need_build_tools
 read -ra filters <<<"${TESTS:-}"
 
 if [ -n "${CRATE:-}" ]; then
-    [ -f "src/$CRATE/Cargo.toml" ] || die "there is no crate in src/$CRATE; try CRATE=engine"
+    [ -f "src/$CRATE/Cargo.toml" ] || die "there is no crate in src/$CRATE; try CRATE=replica"
     # The root package selects the features of a whole run, so no dependency is rebuilt. --benches
     # selects the crate's tests, but no target of the root package.
     step "tests of $CRATE" run_tests -p kvraft -p "kvraft-$CRATE" --benches -- "${filters[@]}"

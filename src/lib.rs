@@ -63,11 +63,11 @@ pub use exports::{
 #[cfg(all(not(doc), feature = "programs"))]
 pub use exports::{cli, node, scenario, sim, trial};
 #[doc(inline)]
-pub use kvraft_api::{KeyValueClient, Login};
+pub use {kvraft_net::login::Login, kvraft_protocol::KeyValueClient};
 // The documentation shows these modules without their former names, and omits the others.
 #[cfg(doc)]
 #[doc(inline)]
 pub use {
-    kvraft_api::{client, etcd_client, tls},
-    kvraft_checker as verify, kvraft_consensus as consensus,
+    kvraft_checker as verify, kvraft_client as client, kvraft_consensus as consensus,
+    kvraft_etcd_client as etcd_client, kvraft_net::tls,
 };

@@ -1,8 +1,6 @@
 //! Rules for the source that the compiler does not check.
 //!
-//! The manifests decide which crate may use which. This test adds:
-//!
-//! - Inside the crates with several parts, a module uses only modules of lower layers.
+//! - Crates depend on each other in the documented order, and modules form no cycles.
 //! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
 //! - Outside `consensus`, only a few adapter files name Raft.
 //! - Only the simulator, and nodes built with the feature `museum`, enable a known bug.
@@ -13,6 +11,7 @@
 //! The test does not see what dependencies do, or what their macros expand to.
 
 mod cores;
+mod dependencies;
 mod scan;
 
 use std::fs;
@@ -20,40 +19,17 @@ use std::path::{Path, PathBuf};
 
 use scan::{Reference, references};
 
-/// Modules of the crates with several parts, from the lowest layer to the highest.
-const LAYERS: &[(&str, &[&[&str]])] = &[
-    (
-        "engine",
-        &[
-            &["quota", "retention"],
-            &["config"],
-            &["codec"],
-            &["kv", "storage", "link"],
-            &["record"],
-            &["chaos"],
-            &["replica"],
-            &["deprecated", "hosts", "transport"],
-        ],
-    ),
-    (
-        "api",
-        &[
-            &["connection_limit", "keys", "login", "tls", "unix_time"],
-            &["access", "evidence", "origin_policy"],
-            &["observe"],
-            &["rpc", "grpc"],
-            &["control"],
-            &["client", "etcd_client"],
-            &["key_value", "deprecated"],
-        ],
-    ),
-];
-
 /// Code in which the same input always gives the same output.
 const DETERMINISTIC: &[&str] = &[
     "src/checker/",
     "src/consensus/",
-    "src/engine/",
+    "src/chaos/",
+    "src/hosts/",
+    "src/kv/",
+    "src/protocol/",
+    "src/record/",
+    "src/replica/",
+    "src/storage/",
     "src/scenario/",
     "src/sim/",
     "src/simplex/",
@@ -62,8 +38,7 @@ const DETERMINISTIC: &[&str] = &[
 
 /// Exceptions to [`DETERMINISTIC`].
 const USES_THE_SYSTEM: &[&str] = &[
-    "src/engine/storage/file_disk",
-    "src/engine/config/",
+    "src/storage/file_disk",
     "src/consensus/build.rs",
     "src/simplex/build.rs",
     "src/simplex/tests/",
@@ -115,7 +90,7 @@ const LINES: usize = 500;
 const WHY_LONG: &str = "Why this file is long:";
 
 #[test]
-fn dependencies_point_down_and_the_core_is_deterministic() {
+fn the_core_is_deterministic() {
     let files = sources(&["src", "bin"]);
     assert!(files.len() > 10, "the test must find the sources, found {files:?}");
     let broken: Vec<String> =
@@ -131,13 +106,8 @@ const ENABLES_BUGS: &[&str] =
 const ONLY_WITH_MUSEUM: &str = "src/node/known_bug.rs";
 
 /// Code that may test whether a bug is enabled.
-const HONOUR_BUGS: &[&str] = &[
-    "src/consensus/",
-    "src/engine/storage/",
-    "src/engine/replica/",
-    "src/engine/kv/",
-    "src/simplex/",
-];
+const HONOUR_BUGS: &[&str] =
+    &["src/consensus/", "src/storage/", "src/replica/", "src/kv/", "src/simplex/"];
 
 #[test]
 fn no_node_can_be_given_a_bug() {
@@ -227,39 +197,18 @@ fn is_released_api(path: &Path) -> bool {
     path.ends_with("api.rs") && path.ancestors().any(|it| it.ends_with("tests/released"))
 }
 
-/// Returns the crate and module path of a file: `src/engine/kv/mod.rs` is `[kv]` in `engine`.
-fn module_of(name: &str) -> (String, Vec<String>) {
+/// Returns the crate and module path of a file: `src/kv/auth/mod.rs` is `[kv, auth]`.
+fn module_of(name: &str) -> Vec<String> {
     let inside = name.strip_prefix("src/").unwrap_or(name).trim_end_matches(".rs");
-    let mut module: Vec<String> = inside.split('/').map(str::to_owned).collect();
-    let member = module.remove(0);
-    module.pop_if(|last| last == "mod" || last == "lib");
-    (member, module)
+    inside.trim_end_matches("/mod").trim_end_matches("/lib").split('/').map(str::to_owned).collect()
 }
 
 /// Returns the paths that a file must not use.
 fn violations(name: &str, text: &str) -> Vec<String> {
-    let (member, module) = module_of(name);
-    let references = references(&module, text);
     let mut found = Vec::new();
-    if let Some((_, layers)) = LAYERS.iter().find(|(name, _)| *name == member)
-        && let Some(own) = module.first()
-    {
-        let layer = |module: &str| layers.iter().position(|layer| layer.contains(&module));
-        let Some(own_layer) = layer(own) else {
-            return vec![format!("{name}: `{own}` has no layer in tests/layering.rs")];
-        };
-        for Reference { line, path } in &references {
-            if let [root, target, ..] = &path[..]
-                && root == "crate"
-                && target != own
-                && layer(target).is_none_or(|layer| layer >= own_layer)
-            {
-                found.push(format!("{name}:{line}: `{own}` must not use `{}`", path.join("::")));
-            }
-        }
-    }
     let is_in = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if is_in(DETERMINISTIC) && !is_in(USES_THE_SYSTEM) {
+        let references = references(&module_of(name)[1..], text);
         found.extend(references.iter().filter_map(|Reference { line, path }| {
             let why = forbidden(path)?;
             Some(format!("{name}:{line}: deterministic code uses {why}: `{}`", path.join("::")))
@@ -307,47 +256,15 @@ mod the_test_itself {
     }
 
     #[test]
-    fn upward_dependencies_are_found_however_they_are_written() {
+    fn comments_and_strings_are_allowed() {
         for text in [
-            "use crate::node::Shell;",
-            "use crate::{types::Term, node::{self, Shell}};",
-            "fn f() { crate::rpc::listen(); }",
-            "use super::super::node;",
-            "mod tests { use super::super::super::node::X; }",
-            "pub use crate :: /* hidden */ supervisor as s;",
-            "use crate::*;",
-            "use crate::nowhere::X;",
-            "type T = Vec<crate::cli::Table>;",
-            "macro_rules! m { () => { $crate::node::f() } }",
-        ] {
-            assert!(is_refused("src/engine/kv/command.rs", text), "{text}");
-        }
-        assert!(
-            is_refused("src/engine/kv/mod.rs", "use super::storage::Disk;"),
-            "neighbours in a layer"
-        );
-        assert!(is_refused("src/api/rpc/mod.rs", "use crate::client::Client;"));
-        assert!(is_refused("src/engine/new/mod.rs", ""), "a module without a layer");
-    }
-
-    #[test]
-    fn downward_dependencies_comments_and_strings_are_allowed() {
-        for text in [
-            "use crate::codec::{A, B};",
-            "use crate::kv::Machine; use super::Outcome; use self::inner::X;",
-            "mod tests { use super::*; use super::super::Machine; }",
-            "// use crate::node::Shell;\n/* crate::cli /* nested */ crate::rpc */",
-            "/// See [`crate::node::Shell`].\nfn f() {}",
-            r####"const A: &str = "crate::node"; const B: &str = r#"crate::rpc""#;"####,
-            "let c = '\"'; let d = b'\\''; fn f<'a>(x: &'a str) {} // crate::node",
+            "// use std::fs;\n/* std::net */",
+            r####"const A: &str = "std::fs"; const B: &str = r#""std::net"#;"####,
+            "let c = '\"'; let d = b'\\''; fn f<'a>(x: &'a str) {} // \" std::fs",
             "use std::time::Duration; let t = x.tokio; let rand = rand + 1;",
             "use std::collections::{BTreeMap, VecDeque}; use std::io;",
         ] {
-            assert_eq!(
-                violations("src/engine/kv/command.rs", text),
-                Vec::<String>::new(),
-                "{text}"
-            );
+            assert_eq!(violations("src/kv/command.rs", text), Vec::<String>::new(), "{text}");
         }
         assert!(!is_refused("bin/kvctl.rs", "fn main() { kvraft::cli::main() }"));
         assert!(!is_refused("src/lib.rs", "pub mod node;"));
@@ -373,7 +290,7 @@ mod the_test_itself {
             "use std::os::unix::net::UnixStream;",
             "use std::io; fn f() { io::stdout().flush() }",
         ] {
-            for module in ["consensus", "checker", "sim", "engine/kv", "engine/storage"] {
+            for module in ["consensus", "checker", "sim", "kv", "storage"] {
                 assert!(is_refused(&format!("src/{module}/mod.rs"), text), "{module}: {text}");
             }
             assert!(!is_refused("src/node/lib.rs", text), "the shell may: {text}");
@@ -390,20 +307,18 @@ mod the_test_itself {
         let chosen = "let bugs = EnabledBug::only(bug);";
         assert!(bugs("src/consensus/raft/safety.rs", honest).is_empty());
         assert_eq!(bugs("src/consensus/raft/safety.rs", "let b = Bug::NoSessions;").len(), 1);
-        assert_eq!(bugs("src/engine/replica/mod.rs", chosen).len(), 1);
+        assert_eq!(bugs("src/replica/mod.rs", chosen).len(), 1);
         assert_eq!(bugs("src/node/run.rs", honest).len(), 1, "a node honours none");
         assert_eq!(bugs("bin/kvnode.rs", chosen).len(), 1);
         assert!(bugs("src/sim/steering.rs", chosen).is_empty());
-        assert!(bugs("src/engine/kv/tests/version.rs", chosen).is_empty());
+        assert!(bugs("src/kv/tests/version.rs", chosen).is_empty());
     }
 
     #[test]
     fn the_place_of_a_violation_is_named() {
-        let broken = violations(
-            "src/engine/link/mod.rs",
-            "//! Prose.\n\nuse std::fmt;\nuse crate::rpc::X;\n",
-        );
-        assert_eq!(broken, ["src/engine/link/mod.rs:4: `link` must not use `crate::rpc::X`"]);
+        let broken =
+            violations("src/chaos/link/mod.rs", "//! Prose.\n\nuse std::fmt;\nuse std::fs;\n");
+        assert_eq!(broken, ["src/chaos/link/mod.rs:4: deterministic code uses files: `std::fs`"]);
     }
 
     #[test]

@@ -5,8 +5,9 @@ use bytes::Bytes;
 use super::history::{
     Call, Change, Found, History, HistoryPosition, KeyKind, Operation, Outcome, Step, TxnAction,
 };
-use super::judge::{Expiry, Property};
+use super::judge::leases::Expiry;
 use super::multi_key::ALIVE;
+use super::property::Property;
 use super::register::{self, Action};
 use super::shrink::IndexedOperation;
 

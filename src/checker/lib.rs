@@ -27,6 +27,7 @@ pub mod judge;
 pub mod linearizable;
 pub mod model;
 pub mod multi_key;
+mod property;
 pub mod register;
 pub mod shrink;
 pub mod values;

@@ -10,10 +10,10 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format, Progress};
 use super::units::{self, short_duration};
-use kvraft_api::client::load_generator::{self, Mix, Report, Workload};
-use kvraft_api::client::{Client, Options};
-use kvraft_api::control::State;
-use kvraft_api::observe::build_info;
+use kvraft_client::load_generator::{self, Mix, Report, Workload};
+use kvraft_client::{Client, Options};
+use kvraft_control::State;
+use kvraft_observe::build_info;
 
 /// Measure the cluster with a closed loop of clients
 ///

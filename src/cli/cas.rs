@@ -12,9 +12,9 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::output::{self, Format};
 use super::put::read_value;
-use kvraft_api::client::CasResponse;
+use kvraft_client::CasResponse;
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::{Expected, KeyValue};
+use kvraft_kv::{Expected, KeyValue};
 
 /// Set a key only if it is in the expected state (compare and swap)
 ///

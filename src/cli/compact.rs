@@ -6,10 +6,10 @@ use super::Global;
 use super::connection::{self, ConnectOptions};
 use super::failure::CommandResult;
 use super::output::{self, Format};
-use kvraft_api::client::ClientError;
+use kvraft_client::ClientError;
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::{Operation, Query, Refusal};
-use kvraft_engine::replica::Consistency;
+use kvraft_kv::{Operation, Query, Refusal};
+use kvraft_protocol::Consistency;
 
 /// Discard all revisions before a given one; they can then be neither read nor watched
 ///

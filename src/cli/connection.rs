@@ -3,19 +3,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::Global;
 use super::failure::{Exit, Failure};
-use super::units;
-use kvraft_api::client::{
-    Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options,
-};
-use kvraft_api::control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
-use kvraft_api::keys::public_keys_file;
-use kvraft_api::tls::Credentials;
+use super::{Global, units};
+use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
+use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
-use kvraft_engine::kv::Refusal;
+use kvraft_control::{ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
+use kvraft_evidence::keys::public_keys_file;
+use kvraft_kv::Refusal;
+use kvraft_net::tls::Credentials;
 
 /// Options for reaching the nodes of a cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -50,10 +47,10 @@ pub fn parse_node(text: &str) -> Result<NodeId, String> {
 }
 
 impl ReadOptions {
-    pub fn consistency(&self) -> kvraft_engine::replica::Consistency {
+    pub fn consistency(&self) -> kvraft_protocol::Consistency {
         match self.stale {
-            true => kvraft_engine::replica::Consistency::Stale,
-            false => kvraft_engine::replica::Consistency::Linearizable,
+            true => kvraft_protocol::Consistency::Stale,
+            false => kvraft_protocol::Consistency::Linearizable,
         }
     }
 }
@@ -214,7 +211,7 @@ fn select_addresses(
 
 /// Returns true if `address` accepts connections.
 pub async fn is_listening(address: &Address) -> bool {
-    kvraft_api::rpc::connect(address).await.is_ok()
+    kvraft_rpc::connect(address).await.is_ok()
 }
 
 impl ClusterConnection<'_> {
@@ -372,7 +369,7 @@ fn quorum_rule(nodes: &[(NodeId, State)], voters: &[NodeId], model: FaultModel) 
 /// healthy.
 fn node_unavailable(
     global: &Global,
-    target: &kvraft_api::control::NodeState,
+    target: &kvraft_control::NodeState,
     status: &ClusterStatus,
 ) -> Failure {
     let quorum = if status.serves() { "has a quorum" } else { "has no quorum" };
@@ -387,7 +384,7 @@ fn node_unavailable(
 }
 
 /// Returns the command that brings a node back.
-fn recovery_command(global: &Global, node: &kvraft_api::control::NodeState) -> Option<String> {
+fn recovery_command(global: &Global, node: &kvraft_control::NodeState) -> Option<String> {
     let (flag, id) = (global.flag(), node.node);
     match node.state {
         State::Stopped | State::CrashLooping => Some(format!("kvctl{flag} node start {id}")),

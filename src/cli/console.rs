@@ -13,10 +13,10 @@ use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::{Global, cluster, connection};
-use kvraft_api::tls::{TlsFiles, cluster_mode};
-use kvraft_engine::config::replace_file;
-use kvraft_supervisor::certificates::SUPERVISOR;
-use kvraft_supervisor::console::Token;
+use kvraft_ca::SUPERVISOR;
+use kvraft_config::replace_file;
+use kvraft_console::Token;
+use kvraft_net::tls::{TlsFiles, cluster_mode};
 
 /// Open the live console in the browser
 ///

@@ -11,7 +11,7 @@ use super::key_encoding::{Encoding, JsonKey};
 use super::key_range::{RangeEnd, SelectedKeys};
 use super::output::{self, Format};
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::{
+use kvraft_kv::{
     DeleteRangeRequest, Operation, OperationResult, RequestOp, ResponseOp, Transaction,
 };
 
@@ -104,7 +104,7 @@ pub async fn run(global: &Global, command: Del) -> CommandResult {
             (Format::Name, true) => output::line(shown)?,
             _ => {}
         }
-        let kvraft_api::client::DeleteResponse { existed, revision } = deleted;
+        let kvraft_client::DeleteResponse { existed, revision } = deleted;
         printed.push(DeletedKey { key: JsonKey(key), existed, revision });
     }
     let deleted = printed.iter().filter(|key| key.existed).count();

@@ -13,11 +13,12 @@ use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, short_size, unix_millis};
-use kvraft_api::control::SupervisorClient;
-use kvraft_engine::config::{ClusterDirectory, Home};
+use kvraft_ca as certificates;
+use kvraft_config::{ClusterDirectory, Home};
+use kvraft_control::SupervisorClient;
 use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
-use kvraft_supervisor::spawn::program;
-use kvraft_supervisor::{certificates, leak_check};
+use kvraft_process::spawn::program;
+use kvraft_supervisor::leak_check;
 
 /// Number of open files that a node with many clients may need.
 const MIN_OPEN_FILES: u64 = 1_024;

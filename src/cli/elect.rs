@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::Global;
 use super::etcd_connection::{self, EtcdConnectOptions, key_value, parse_ttl};
 use super::failure::{CommandResult, Failure};
-use super::held_lease;
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format};
-use kvraft_api::etcd_client::{ElectionEvent, KeyValue};
+use super::{Global, held_lease};
+use kvraft_etcd_client::{ElectionEvent, KeyValue};
 
 /// Campaign in an election and lead until Ctrl-C, or watch the leader
 ///

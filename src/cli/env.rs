@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
-use kvraft_api::control::ClusterStatus;
-use kvraft_api::tls::{TlsFiles, cluster_credentials};
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
+use kvraft_control::ClusterStatus;
+use kvraft_net::tls::{TlsFiles, cluster_credentials};
 
 /// Print the environment variables that point etcd's tools to this cluster
 ///

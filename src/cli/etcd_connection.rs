@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::failure::{Exit, Failure};
 use super::{Global, connection, units};
-use kvraft_api::etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
+use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
 use kvraft_consensus::types::{LeaseId, Revision};
-use kvraft_engine::config::{ClusterDirectory, Endpoint, NodeConfig};
-use kvraft_engine::kv;
+use kvraft_etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
+use kvraft_kv as kv;
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]

@@ -7,13 +7,12 @@ use std::path::PathBuf;
 
 use tempfile::NamedTempFile;
 
-use super::Global;
 use super::connection::{self, ConnectOptions, ReadOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::JsonPair;
-use super::output;
 use super::scan::Pages;
 use super::snapshot::save;
+use super::{Global, output};
 use leases::LeaseTtls;
 
 /// Write all records as JSON Lines in key order

@@ -17,10 +17,10 @@
 use std::fmt::Display;
 use std::io;
 
-use kvraft_api::client::ClientError;
-use kvraft_api::control::ControlError;
-use kvraft_api::tls::TlsError;
-use kvraft_engine::config::{ConfigError, LayoutError};
+use kvraft_client::ClientError;
+use kvraft_config::{ConfigError, LayoutError};
+use kvraft_control::ControlError;
+use kvraft_net::tls::TlsError;
 use kvraft_supervisor::launch::LaunchError;
 
 /// Result of a command: the exit code of a success (almost always 0), or the failure.
@@ -90,21 +90,6 @@ impl Failure {
     pub fn output(error: &io::Error) -> Failure {
         let failure = Failure::failed(format!("cannot write to standard output: {error}"));
         Failure { quiet: error.kind() == io::ErrorKind::BrokenPipe, ..failure }
-    }
-
-    /// Prints the message and the hints to standard error.
-    pub fn print(&self) {
-        if self.quiet {
-            return;
-        }
-        use crate::output::escaped;
-        use anstyle::{AnsiColor, Style};
-        let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
-        let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
-        anstream::eprintln!("{red}error:{red:#} {}", escaped(&self.message));
-        for hint in &self.hints {
-            anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(hint));
-        }
     }
 }
 

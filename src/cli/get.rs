@@ -11,8 +11,8 @@ use super::listing::Listing;
 use super::output::{self, Format};
 use super::scan::print_count;
 use kvraft_consensus::types::{NodeId, Revision};
-use kvraft_engine::kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
-use kvraft_engine::replica::Consistency;
+use kvraft_kv::{Answer, Query, RangeRequest, SortOrder, SortTarget, after};
+use kvraft_protocol::Consistency;
 
 /// Print the value of a key, or a range of keys with their values
 ///
@@ -188,7 +188,7 @@ fn advance(request: &mut RangeRequest, answer: &Answer, first: Revision) -> bool
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::kv::KeyValue;
+    use kvraft_kv::KeyValue;
 
     fn answer(key: &'static str, more: bool) -> Answer {
         let item = KeyValue {

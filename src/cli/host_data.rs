@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep};
 
 use super::failure::Failure;
 use super::output::{self, Progress};
-use kvraft_api::control::NodeClient;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::NodeClient;
 use kvraft_node::standalone::{DataDirectory, HostError, MaintenanceLock};
 use kvraft_node::{DirectoryLock, LockError};
 

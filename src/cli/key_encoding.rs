@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::failure::Failure;
 use kvraft_consensus::types::LeaseId;
-use kvraft_engine::kv::KeyValue;
+use kvraft_kv::KeyValue;
 
 /// Encoding of keys on the command line and in tables.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::Args)]

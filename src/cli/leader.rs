@@ -8,8 +8,8 @@ use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::units::parse_positive_duration;
 use super::{Global, cluster, connection, member};
-use kvraft_api::control::LeaderTransfer;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::LeaderTransfer;
 
 /// Subcommands of `kvctl leader`.
 #[derive(Debug, clap::Subcommand)]

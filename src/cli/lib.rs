@@ -1,8 +1,8 @@
 //! Command line of kvctl.
 //!
 //! Each command has its own file. A command parses its arguments, calls the library and prints the
-//! result. The state of nodes comes from [`control`](kvraft_api::control), the outcome of requests
-//! from [`client`](kvraft_api::client). This crate decides only what users and scripts see. That
+//! result. The state of nodes comes from [`control`](kvraft_control), the outcome of requests
+//! from [`client`](kvraft_client). This crate decides only what users and scripts see. That
 //! is a contract: the output formats in `output`, the exit codes in `failure` and the fields
 //! documented in the help of each command.
 
@@ -72,7 +72,7 @@ use clap::{Args, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use failure::{CommandResult, Failure};
-use kvraft_engine::config::ClusterName;
+use kvraft_config::ClusterName;
 use login_options::LoginOptions;
 use output::Format;
 use remote::{Remote, RemoteArguments};
@@ -83,7 +83,7 @@ use tls_options::TlsOptions;
 #[command(
     name = "kvctl",
     version,
-    long_version = kvraft_api::observe::build_info::long_version(),
+    long_version = kvraft_observe::build_info::long_version(),
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = true,

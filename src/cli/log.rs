@@ -8,8 +8,8 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::{Global, node_or_directory};
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_engine::storage::inspect::{InspectedRecord, Inspection, inspect};
-use kvraft_engine::storage::{LogError, ReadOnlyDisk};
+use kvraft_storage::inspect::{InspectedRecord, Inspection, inspect};
+use kvraft_storage::{LogError, ReadOnlyDisk};
 
 /// Maximum number of attempts. A running node creates and deletes segments during the inspection.
 const MAX_ATTEMPTS: u32 = 5;
@@ -222,7 +222,7 @@ fn build_output(
     }
 }
 
-fn segment_row(seen: kvraft_engine::storage::inspect::InspectedSegment) -> SegmentRow {
+fn segment_row(seen: kvraft_storage::inspect::InspectedSegment) -> SegmentRow {
     SegmentRow {
         file: seen.file,
         sequence: seen.sequence,
@@ -235,7 +235,7 @@ fn segment_row(seen: kvraft_engine::storage::inspect::InspectedSegment) -> Segme
     }
 }
 
-fn snapshot_row(seen: kvraft_engine::storage::inspect::InspectedSnapshot) -> SnapshotRow {
+fn snapshot_row(seen: kvraft_storage::inspect::InspectedSnapshot) -> SnapshotRow {
     SnapshotRow {
         file: seen.file,
         index: seen.index,
@@ -245,7 +245,7 @@ fn snapshot_row(seen: kvraft_engine::storage::inspect::InspectedSnapshot) -> Sna
     }
 }
 
-fn damage_row(damaged: kvraft_engine::storage::DamagedEntry) -> DamageRow {
+fn damage_row(damaged: kvraft_storage::DamagedEntry) -> DamageRow {
     DamageRow {
         index: damaged.index,
         term: damaged.term,

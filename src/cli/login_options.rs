@@ -3,11 +3,10 @@
 use std::io::{BufRead, IsTerminal, Read};
 use std::sync::{Arc, OnceLock};
 
-use super::Global;
 use super::failure::{Exit, Failure};
-use super::output;
-use kvraft_api::Login;
-use kvraft_engine::kv::auth::AuthError;
+use super::{Global, output};
+use kvraft_kv::auth::AuthError;
+use kvraft_net::login::Login;
 
 const USER_VARIABLE: &str = "KVRAFT_USER";
 const PASSWORD_VARIABLE: &str = "KVRAFT_PASSWORD";

@@ -14,11 +14,11 @@ use super::node::{NodeTarget, parse_target};
 use super::output::{self, Format, Progress};
 use super::units::{parse_positive_duration, short_duration, since};
 use super::{Global, cluster, connection};
-use kvraft_api::control::{
+use kvraft_config::{Address, HostPort};
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_control::{
     ClusterStatus, ControlError, MembershipIntent, NodeStatus, State, SupervisorClient,
 };
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_engine::config::{Address, HostPort};
 
 /// Interval between updates of the progress line.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -326,7 +326,7 @@ async fn list(global: &Global) -> CommandResult {
 
 fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
     let leads = view.filter(|view| Some(view.node) == status.leader);
-    let is_byzantine = status.consensus().is_byzantine();
+    let has_leader = status.consensus().capabilities().stable_leader;
     let mut rows: Vec<MemberRow> = Vec::new();
     for node in &status.nodes {
         let id = node.node;
@@ -337,7 +337,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
             _ => "none",
         };
         let matched = leads.and_then(|view| match view.node == id {
-            _ if is_byzantine => node.report.as_ref().map(|report| report.durable_index),
+            _ if !has_leader => node.report.as_ref().map(|report| report.durable_index),
             true => Some(view.last_index),
             false => view.peers.iter().find(|peer| peer.node == id).map(|peer| peer.match_index),
         });
@@ -395,7 +395,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
 fn print_table(status: &ClusterStatus, rows: &[MemberRow]) -> Result<(), Failure> {
     let mut table =
         output::table(&["id", "role", "state", "match", "lag", "address", "membership"]);
-    let leader = status.leader.filter(|_| !status.consensus().is_byzantine());
+    let leader = status.leader.filter(|_| status.consensus().capabilities().stable_leader);
     for row in rows {
         let none = || "-".to_owned();
         let address = row.address.as_ref().map(|it| cluster::short_address(status, it));

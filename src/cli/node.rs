@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format, Progress};
 use super::{Global, cluster, connection};
-use kvraft_api::control::{Action, ControlError, SupervisorClient};
+use kvraft_chaos as chaos;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos;
+use kvraft_control::{Action, ControlError, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 
 /// Time allowed for an election if a role depends on the leader.

@@ -9,7 +9,7 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format, Progress};
 use super::units::{short_duration, since};
 use super::{Global, cluster};
-use kvraft_api::control::{
+use kvraft_control::{
     AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
 };
 

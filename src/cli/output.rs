@@ -233,3 +233,20 @@ pub fn nodes(count: impl std::fmt::Display) -> String {
         count => format!("{count} nodes"),
     }
 }
+
+impl Failure {
+    /// Prints the message and the hints to standard error.
+    pub fn print(&self) {
+        if self.quiet {
+            return;
+        }
+        use crate::output::escaped;
+        use anstyle::{AnsiColor, Style};
+        let red = Style::new().bold().fg_color(Some(AnsiColor::Red.into()));
+        let cyan = Style::new().bold().fg_color(Some(AnsiColor::Cyan.into()));
+        anstream::eprintln!("{red}error:{red:#} {}", escaped(&self.message));
+        for hint in &self.hints {
+            anstream::eprintln!("{cyan}next:{cyan:#} {}", escaped(hint));
+        }
+    }
+}

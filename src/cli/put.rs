@@ -13,8 +13,8 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::{Encoding, JsonItem, JsonKey, parse_lease, printable};
 use super::output::{self, Format};
 use kvraft_consensus::types::{LeaseId, Revision};
-use kvraft_engine::kv::limits::MAX_REQUEST_BYTES;
-use kvraft_engine::kv::{
+use kvraft_kv::limits::MAX_REQUEST_BYTES;
+use kvraft_kv::{
     KeyValue, Operation, OperationResult, PutRequest, RequestOp, ResponseOp, Transaction,
 };
 
@@ -138,7 +138,7 @@ pub async fn run(global: &Global, command: Put) -> CommandResult {
     Ok(0)
 }
 
-fn put_result(outcome: kvraft_engine::kv::Outcome) -> Result<PutResult, Failure> {
+fn put_result(outcome: kvraft_kv::Outcome) -> Result<PutResult, Failure> {
     let revision = outcome.revision;
     match outcome.effect {
         OperationResult::Put { existed } => Ok(PutResult { revision, existed, prev: None }),

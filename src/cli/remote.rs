@@ -12,8 +12,8 @@ use super::interrupt::Interrupt;
 use super::output::Progress;
 use super::snapshot::Snapshot;
 use super::{Command, Global, dispatch};
-use kvraft_api::tls::Credentials;
-use kvraft_engine::config::{CLIENT_PORT, Endpoint, HostPort};
+use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
+use kvraft_net::tls::Credentials;
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
 
 const HEADING: &str = "Global options";

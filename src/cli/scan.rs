@@ -11,10 +11,10 @@ use super::failure::{CommandResult, Failure};
 use super::key_encoding::Encoding;
 use super::listing::Listing;
 use super::output::{self, Format};
-use kvraft_api::client::{Range, prefix_end};
+use kvraft_client::{Range, prefix_end};
 use kvraft_consensus::types::{NodeId, Revision};
-use kvraft_engine::kv::Answer;
-use kvraft_engine::replica::Consistency;
+use kvraft_kv::Answer;
+use kvraft_protocol::Consistency;
 
 /// List keys and values in key order
 ///

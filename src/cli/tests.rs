@@ -5,8 +5,8 @@ use clap::{CommandFactory, Parser};
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
 use super::{Arguments, Command, Format};
+use kvraft_chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
     Arguments::try_parse_from(line.split_whitespace())

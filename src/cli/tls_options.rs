@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use super::failure::Failure;
-use kvraft_api::tls::{Credentials, TlsFiles, cluster_credentials};
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
+use kvraft_net::tls::{Credentials, TlsFiles, cluster_credentials};
 
 const HEADING: &str = "Global options";
 

@@ -3,7 +3,7 @@
 //! `TRACEPARENT` names the parent span. The nodes receive it and continue the trace. With the
 //! feature `otel` and a collector, the command adds its own span, or starts a new trace.
 
-use kvraft_api::observe::trace;
+use kvraft_net::trace;
 
 /// Time allowed for exporting spans to the collector.
 #[cfg(feature = "otel")]
@@ -21,7 +21,7 @@ pub async fn traced<C: Future>(command: C) -> C::Output {
 pub async fn traced<C: Future>(command: C) -> C::Output {
     use std::time::SystemTime;
 
-    use trace::export::{self, Span, SpanRole};
+    use kvraft_observe::export::{self, Span, SpanRole};
 
     use super::output;
     use kvraft_consensus::types::TraceContext;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-pub use kvraft_api::control::unix_millis;
 pub use kvraft_text::units::{
-    parse_date, parse_duration, parse_fraction, parse_jump, parse_positive_duration, parse_rate,
-    parse_size, short_duration, short_size, timestamp,
+    parse_date, parse_duration, parse_positive_duration, parse_size, short_duration, short_size,
+    timestamp,
 };
+pub use kvraft_text::unix_millis;
 
 /// Returns the time elapsed since a Unix time in milliseconds, or zero if it is in the future.
 pub fn since(unix: u64) -> Duration {

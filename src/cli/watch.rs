@@ -9,8 +9,8 @@ use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::key_range::KeyRangeArgs;
 use super::output::{self, Format};
-use kvraft_api::etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
 use kvraft_consensus::types::Revision;
+use kvraft_etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
 
 /// Print each change of a key, or of a range of keys, as it happens
 ///

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::FaultModel;
+use crate::fault_model::Capabilities;
 
 /// Consensus algorithm of a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,10 @@ impl Algorithm {
             Algorithm::Raft => FaultModel::Crash,
             Algorithm::Bft => FaultModel::Byzantine,
         }
+    }
+
+    pub fn capabilities(self) -> Capabilities {
+        self.fault_model().capabilities()
     }
 
     pub fn is_byzantine(self) -> bool {

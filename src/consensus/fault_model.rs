@@ -9,7 +9,46 @@ pub enum FaultModel {
     Byzantine,
 }
 
+/// What a cluster can rely on and offer under a fault model. Code above the core asks for the
+/// capability that it needs, instead of asking which core runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// One member leads until it fails. Otherwise the members propose in turn.
+    pub stable_leader: bool,
+    /// Name of the logical clock, for people.
+    pub term_name: &'static str,
+    /// Messages and writes are signed, so members have keys, and a lie can be proved.
+    pub signatures: bool,
+    /// An index and a term identify an entry, so one peer's copy of it can be believed.
+    pub log_matching: bool,
+    /// Each member may take a snapshot at any index.
+    pub independent_snapshots: bool,
+    /// This and the following features rest on the word of a single member.
+    pub leases: bool,
+    pub users: bool,
+    pub membership_changes: bool,
+    /// The version of the state machine can rise.
+    pub upgrades: bool,
+}
+
 impl FaultModel {
+    #[inline]
+    pub const fn capabilities(self) -> Capabilities {
+        let trusts = matches!(self, FaultModel::Crash);
+        Capabilities {
+            stable_leader: trusts,
+            term_name: if trusts { "term" } else { "view" },
+            signatures: !trusts,
+            log_matching: trusts,
+            independent_snapshots: trusts,
+            leases: trusts,
+            users: trusts,
+            membership_changes: trusts,
+            upgrades: trusts,
+        }
+    }
+
     /// Returns how many of `voters` may be faulty while the group stays correct and available.
     pub fn tolerated(self, voters: usize) -> usize {
         match self {

@@ -61,17 +61,19 @@ pub mod raft;
 mod role;
 mod signed_command;
 mod signer;
+mod snapshot_transfer;
 mod to_bytes;
 pub mod types;
 
 pub use algorithm::Algorithm;
 pub use config::{Config, Lease};
-pub use fault_model::FaultModel;
+pub use fault_model::{Capabilities, FaultModel};
 pub use lie::Lie;
 pub use message_summary::{EntrySpan, MessageSummary};
 pub use role::Role;
 pub use signed_command::SignedCommand;
 pub use signer::{CommandCheck, Signer};
+pub use snapshot_transfer::{SnapshotChunk, SnapshotTransfer};
 pub use to_bytes::ToBytes;
 
 /// The part of any core's hard state that tools show and check. Raft's hard state has nothing else.
@@ -362,14 +364,6 @@ pub struct SnapshotMetadata {
     pub term: Term,
     /// Configuration in effect at `index`.
     pub configuration: Configuration,
-}
-
-/// Part of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct SnapshotChunk {
-    pub data: Bytes,
-    /// True for the last chunk.
-    pub done: bool,
 }
 
 /// Single change of the members.

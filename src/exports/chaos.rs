@@ -1,4 +1,4 @@
-pub use kvraft_engine::chaos::{
+pub use kvraft_chaos::{
     ClockFault, ClusterProgress as Standing, ClusterProgress, ClusterView as View, ClusterView,
     DirectedLink as Directed, DirectedLink, Fault, FaultId, FaultSpec as Wish, FaultSpec,
     FaultTable as Table, FaultTable, FaultTableEntry as TableFault, FaultTableEntry, Flap, HIDDEN,

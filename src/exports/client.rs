@@ -1,5 +1,5 @@
 pub use self::load_generator as load;
-pub use kvraft_api::client::{
+pub use kvraft_client::{
     Address, Answer, Bytes, CasResponse as Swap, CasResponse, Client, ClientError, Consistency,
     DeleteResponse as Deleted, DeleteResponse, EndpointState, EndpointStatus, Expected,
     FailureDetails as Trouble, FailureDetails, GetResponse as Got, GetResponse, Hello, KeyValue,
@@ -9,7 +9,7 @@ pub use kvraft_api::client::{
 };
 
 pub mod load_generator {
-    pub use kvraft_api::client::load_generator::{
+    pub use kvraft_client::load_generator::{
         Mix, Report, Target, Workload, drive, fill, key, run, value,
     };
 }

@@ -1,4 +1,4 @@
-pub use kvraft_engine::config::{
+pub use kvraft_config::{
     Address, AddressError, AuditLevel, AuditSettings, CLIENT_PORT, ClusterConfig, ClusterDirectory,
     ClusterName, ConfigError, Durability, Endpoint, Home, HostPort, LayoutError, LimitSettings,
     LogFormat, MAX_NODES, Member, Members, NodeConfig, NodeDirectory, NodeSettings as Tuned,
@@ -9,5 +9,5 @@ pub use kvraft_engine::config::{
 };
 
 pub mod clients {
-    pub use kvraft_engine::config::clients::Clients;
+    pub use kvraft_config::clients::Clients;
 }

@@ -1,3 +1,3 @@
-pub use kvraft_api::connection_limit::{
+pub use kvraft_net::connection_limit::{
     Connection, Connections, FIRST_REQUEST_GRACE, MAX_CLOSING, RequestGuard,
 };

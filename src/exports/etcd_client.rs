@@ -1,4 +1,4 @@
-pub use kvraft_api::etcd_client::{
+pub use kvraft_etcd_client::{
     Bytes, Client, Code, ConnectError, Consistency, ElectionEvent as Observed, ElectionEvent,
     Error, Event, GrantedLease as Granted, GrantedLease, KeepAlive, KeyValue, Kind, Leadership,
     LeaseId, LeaseLost as Lost, LeaseLost, Observer, Options, Permission, PermissionType, Revision,

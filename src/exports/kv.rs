@@ -1,5 +1,5 @@
 pub use self::cluster_info as roster;
-pub use kvraft_engine::kv::{
+pub use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate as AlarmOrder, AlarmUpdate, Announcement, Answer,
     COMMAND_VERSION, CancelCheck as Patience, CancelCheck, Change, Command, Compare, CompareResult,
     CompareTarget, DecodeError, DeleteRangeRequest, Expected, KeyValue, LeaseCheckpoint,
@@ -11,7 +11,7 @@ pub use kvraft_engine::kv::{
 };
 
 pub mod auth {
-    pub use kvraft_engine::kv::auth::{
+    pub use kvraft_kv::auth::{
         AuthError, AuthOperation, AuthStore, Caller, EntryResult, Envelope, MAX_NAME_BYTES,
         PasswordHash, Permission, PermissionKind, ROOT, Receipt, Requirement, Role, Token,
         TokenHash, User, validate_name,
@@ -19,18 +19,20 @@ pub mod auth {
 }
 
 pub mod cluster_info {
-    pub use kvraft_engine::kv::cluster_info::{ClusterInfo as Roster, ClusterInfo, Member};
+    pub use kvraft_kv::Member;
+    pub use kvraft_kv::cluster_info::{ClusterInfo as Roster, ClusterInfo};
 }
 
 pub mod hash {
-    pub use kvraft_engine::kv::hash::{
+    pub use kvraft_kv::hash::of_member;
+    pub use kvraft_kv::hash::{
         Digest, of_alarm, of_change, of_compacted, of_counters, of_item, of_last_member, of_lease,
-        of_member, of_old_version as of_past, of_old_version, of_result, of_session, of_version,
+        of_old_version as of_past, of_old_version, of_result, of_session, of_version,
     };
 }
 
 pub mod limits {
-    pub use kvraft_engine::kv::limits::{
+    pub use kvraft_kv::limits::{
         BOUNDED_WORK_VERSION, ITEM_OVERHEAD_BYTES, MAX_ALARMS, MAX_ANNOUNCED, MAX_ANSWER_BYTES,
         MAX_ANSWER_PAYLOAD_BYTES, MAX_LEASE_TTL, MAX_NAME_BYTES, MAX_OUTCOME_BYTES,
         MAX_QUERY_BYTES, MAX_REQUEST_BYTES, MAX_RESULT_PAYLOAD_BYTES, MAX_TRANSACTION_DEPTH,
@@ -41,26 +43,26 @@ pub mod limits {
 }
 
 pub mod session {
-    pub use kvraft_engine::kv::session::{
+    pub use kvraft_kv::session::{
         SessionMetadata as SessionMark, SessionMetadata, Sessions, result_bytes,
     };
 }
 
 pub mod snapshot {
-    pub use kvraft_engine::kv::snapshot::{
+    pub use kvraft_kv::snapshot::{
         FORMAT as FORM, FORMAT, MAX_PART_BYTES, MachineSnapshot, PART_BYTES, SnapshotError,
     };
 }
 
 pub mod store {
-    pub use kvraft_engine::kv::store::{
+    pub use kvraft_kv::store::{
         KeyVersion as Item, KeyVersion, Lease, LeaseKeys, Leases, Position, RevisionLog as History,
         RevisionLog, SWEEP_PER_ENTRY, Store, StoredChange as KeptChange, StoredChange,
     };
 }
 
 pub mod version {
-    pub use kvraft_engine::kv::version::{
+    pub use kvraft_kv::version::{
         AUTH_VERSION, CLUSTER_INFO_VERSION as MEMBERS_ARE_KNOWN, CLUSTER_INFO_VERSION,
         FIRST_VERSION, HISTORY_VERSION as KEYS_HAVE_A_PAST, HISTORY_VERSION, LATEST_VERSION,
         MEMBER_URLS_VERSION,

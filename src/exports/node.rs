@@ -90,8 +90,8 @@ pub mod metrics {
         LeaseMetrics as LeaseFigures, LeaseMetrics, NodeMetrics, ReplicaMetrics as NodeFigures,
         ReplicaMetrics, SnapshotMetrics as SnapshotFigures, SnapshotMetrics,
     };
-    pub type MetricSources<'a> = kvraft_node::metrics::MetricSources<'a, Raft>;
-    pub type Seen<'a> = kvraft_node::metrics::MetricSources<'a, Raft>;
+    pub type MetricSources<'a> = kvraft_node::metric_set::MetricSources<'a, Raft>;
+    pub type Seen<'a> = kvraft_node::metric_set::MetricSources<'a, Raft>;
 }
 
 pub mod peer_connector {

@@ -1,4 +1,4 @@
-pub use kvraft_api::observe::{
+pub use kvraft_observe::{
     ExtraRoutes as Guest, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer,
     LATENCY_BUCKETS, MetricError, MetricsToken, ProbeSource as Observed, ProbeSource,
     ProcessStats as Figures, ProcessStats, ProcessStatsError as FiguresError, ProcessStatsError,
@@ -13,21 +13,21 @@ pub const COMMIT: &str = match option_env!("KVRAFT_COMMIT") {
 };
 
 pub mod log {
-    pub use kvraft_api::observe::log::{
+    pub use kvraft_observe::log::{
         BURST, LineFormatter as Lines, LineFormatter, LogContext as Standing, LogContext, REFILL,
         format_fields as in_words, format_fields, subscriber, to_text as readable, to_text,
     };
 }
 
 pub mod trace {
-    pub use kvraft_api::observe::trace::{
-        current, from_environment as of_environment, from_environment, from_headers as of_headers,
-        from_headers, within,
+    pub use kvraft_net::trace::{
+        current, from_environment as of_environment, from_environment, within,
     };
+    pub use kvraft_observe::{from_headers as of_headers, from_headers};
 
     #[cfg(feature = "otel")]
     pub mod export {
-        pub use kvraft_api::observe::trace::export::{
+        pub use kvraft_observe::export::{
             Span, SpanRole as Side, SpanRole, export_span as tell, export_span, init as begin,
             init, is_enabled as is_on, is_enabled, shutdown as end, shutdown,
         };

@@ -1,1 +1,1 @@
-pub use kvraft_engine::quota::{DEFAULT_BYTES, Quota};
+pub use kvraft_config::quota::{DEFAULT_BYTES, Quota};

@@ -9,51 +9,52 @@ pub use self::member_requests as members;
 pub use self::repair_responder as supply;
 pub use self::snapshot_fetch as fetch;
 pub use self::snapshot_install as install;
-pub use kvraft_engine::replica::{
+pub use kvraft_protocol::{
     AdminRequest as Order, AdminRequest, AdminResult as OrderResult, AdminResult, Consistency,
-    CorePosition as Place, CorePosition, Counters, Event, Fatal, LeaseRequest as LeaseAsk,
-    LeaseRequest, MemberRefusal, MemberRequest as MemberOrder, MemberRequest, MemberResult,
-    Observation, OpenReport, Options, Output, PeerMessage, Recorder, RefusalReason as Refused,
-    RefusalReason, RepairStatus, RepairVerdict, Replica, ReplicaStatus, Request, Response, Samples,
+    LeaseRequest as LeaseAsk, LeaseRequest, MemberRefusal, MemberRequest as MemberOrder,
+    MemberRequest, MemberResult, RefusalReason as Refused, RefusalReason, Request, Response,
+};
+pub use kvraft_replica::{
+    CorePosition as Place, CorePosition, Counters, Event, Fatal, Observation, OpenReport, Options,
+    Output, PeerMessage, Recorder, RepairStatus, RepairVerdict, Replica, ReplicaStatus, Samples,
     Stage, Stopwatch, TracedRequest as Traced, TracedRequest,
 };
 
 pub mod admin {
-    pub use kvraft_engine::replica::admin::{AdminRequests as Orders, AdminRequests};
+    pub use kvraft_replica::admin::{AdminRequests as Orders, AdminRequests};
 }
 
 pub mod apply {
-    pub use kvraft_engine::replica::apply::Backlog;
+    pub use kvraft_replica::apply::Backlog;
 }
 
 pub mod attribute_publisher {
-    pub use kvraft_engine::replica::attribute_publisher::{
+    pub use kvraft_replica::attribute_publisher::{
         AttributePublisher as Announcing, AttributePublisher,
     };
 }
 
 pub mod auto_compaction {
-    pub use kvraft_engine::replica::auto_compaction::{AutoCompactor as Forgetting, AutoCompactor};
+    pub use kvraft_replica::auto_compaction::{AutoCompactor as Forgetting, AutoCompactor};
 }
 
 pub mod byzantine {
-    pub use kvraft_engine::replica::byzantine::{check_command, unsupported};
+    pub use kvraft_protocol::unsupported;
+    pub use kvraft_replica::byzantine::check_command;
 }
 
 pub mod common_snapshots {}
 
 pub mod deception {
-    pub use kvraft_engine::replica::deception::forge;
+    pub use kvraft_replica::deception::forge;
 }
 
 pub mod divergence {
-    pub use kvraft_engine::replica::divergence::{
-        DivergenceDetector as Agreement, DivergenceDetector,
-    };
+    pub use kvraft_replica::divergence::{DivergenceDetector as Agreement, DivergenceDetector};
 }
 
 pub mod lease_deadlines {
-    pub use kvraft_engine::replica::lease_deadlines::{
+    pub use kvraft_replica::lease_deadlines::{
         CHECKPOINT_INTERVAL as NOTE_EVERY, CHECKPOINT_INTERVAL, LeaseDeadlines as Deadlines,
         LeaseDeadlines, MAX_CLOCK_STEP as LONGEST_STEP, MAX_CLOCK_STEP,
     };
@@ -62,62 +63,60 @@ pub mod lease_deadlines {
 pub mod lease_keep_alive {}
 
 pub mod lessor {
-    pub use kvraft_engine::replica::lessor::{LOAD_BATCH, Lessor as Leases, Lessor};
+    pub use kvraft_replica::lessor::{LOAD_BATCH, Lessor as Leases, Lessor};
 }
 
 pub mod member_requests {
-    pub use kvraft_engine::replica::member_requests::{
-        MemberRefusal, MemberRequest as MemberOrder, MemberRequest, MemberResult, Membership,
-        Reachability as Reach, Reachability,
+    pub use kvraft_protocol::{
+        MemberRefusal, MemberRequest as MemberOrder, MemberRequest, MemberResult,
     };
+    pub use kvraft_replica::member_requests::{Membership, Reachability as Reach, Reachability};
 }
 
 pub mod pending {
-    pub use kvraft_engine::replica::pending::{
+    pub use kvraft_replica::pending::{
         Origin, PendingRequest as Pending, PendingRequest, PendingRequests, RelayFilter as Seen,
         RelayFilter, Stage,
     };
 }
 
 pub mod quota {
-    pub use kvraft_engine::replica::quota::{QuotaGuard as Limit, QuotaGuard};
+    pub use kvraft_replica::quota::{QuotaGuard as Limit, QuotaGuard};
 }
 
 pub mod relay {
-    pub use kvraft_engine::replica::relay::Relays;
+    pub use kvraft_replica::relay::Relays;
 }
 
 pub mod repair {
-    pub use kvraft_engine::replica::repair::{RepairingReplica as Repairing, RepairingReplica};
+    pub use kvraft_replica::repair::{RepairingReplica as Repairing, RepairingReplica};
 }
 
 pub mod repair_responder {
-    pub use kvraft_engine::replica::repair_responder::{
+    pub use kvraft_replica::repair_responder::{
         EntryRequest as Asked, EntryRequest, ReadRecipient as Reader, ReadRecipient,
         SnapshotReads as Lending, SnapshotReads,
     };
 }
 
 pub mod snapshot_fetch {
-    pub use kvraft_engine::replica::snapshot_fetch::{SnapshotFetch as Fetch, SnapshotFetch};
+    pub use kvraft_replica::snapshot_fetch::{SnapshotFetch as Fetch, SnapshotFetch};
 }
 
 pub mod snapshot_install {
-    pub use kvraft_engine::replica::snapshot_install::{
-        SnapshotInstall as Installing, SnapshotInstall,
-    };
+    pub use kvraft_replica::snapshot_install::{SnapshotInstall as Installing, SnapshotInstall};
 }
 
 pub mod snapshots {
-    pub use kvraft_engine::replica::snapshots::Snapshots;
+    pub use kvraft_replica::snapshots::Snapshots;
 }
 
 pub mod upgrade {
-    pub use kvraft_engine::replica::upgrade::Upgrade;
+    pub use kvraft_replica::upgrade::Upgrade;
 }
 
 pub mod witnessed_repair {}
 
 pub mod witnesses {
-    pub use kvraft_engine::replica::witnesses::{ResultTally, RoundEnd, witnessed};
+    pub use kvraft_protocol::witnesses::{ResultTally, RoundEnd, witnessed};
 }

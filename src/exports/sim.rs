@@ -48,15 +48,15 @@ pub mod fault_patterns {
 }
 
 pub mod faults {
-    pub use kvraft_sim::faults::{ActiveFault as InForce, ActiveFault};
+    pub use kvraft_sim::simulation::{ActiveFault as InForce, ActiveFault};
 }
 
 pub mod format {
     pub use self::is_notable as is_worth_telling;
     pub use self::peer_message as letter;
     use crate::consensus::raft::{Message, Raft};
-    use kvraft_engine::link::Class;
-    use kvraft_engine::replica::{Observation, PeerMessage};
+    use kvraft_chaos::link::Class;
+    use kvraft_replica::{Observation, PeerMessage};
     pub use kvraft_sim::format::{
         command, configuration, duration as span, duration, entry, payload, request, response,
         write,
@@ -214,16 +214,16 @@ pub mod saved_run {
     pub use kvraft_sim::saved_run::SavedRun;
 
     pub mod millis {
-        pub use kvraft_sim::saved_run::millis::{deserialize, from_number, serialize, to_number};
+        pub use kvraft_sim::serde_time::millis::{deserialize, from_number, serialize, to_number};
     }
 
     pub mod millis_range {
-        pub use kvraft_sim::saved_run::millis_range::{deserialize, serialize};
+        pub use kvraft_sim::serde_time::millis_range::{deserialize, serialize};
     }
 }
 
 pub mod scenario_runner {
-    pub use kvraft_sim::scenario_runner::{SimScenarioRunner as Stage, SimScenarioRunner};
+    pub use kvraft_sim::scenario_state::{SimScenarioRunner as Stage, SimScenarioRunner};
 
     pub mod faults {
         pub use kvraft_sim::scenario_runner::faults::{
@@ -258,15 +258,17 @@ pub mod simulation {
     pub use self::InFlightMessage as Letter;
     pub use self::Simulation as World;
     use crate::consensus::raft::Raft;
-    pub use kvraft_sim::simulation::{ScheduledEvent as Happening, ScheduledEvent, unsound};
-    pub type InFlightMessage = kvraft_sim::simulation::InFlightMessage<Raft>;
+    pub use kvraft_sim::properties::soundness::unsound;
+    pub use kvraft_sim::simulation::{ScheduledEvent as Happening, ScheduledEvent};
+    pub type InFlightMessage = kvraft_sim::script::InFlightMessage<Raft>;
     pub type Simulation = kvraft_sim::simulation::Simulation<Raft>;
 }
 
 pub mod swarm {
+    pub use kvraft_sim::fault_combinations::{loss, ms};
     pub use kvraft_sim::swarm::{
         Bias, FaultCategory as Kind, FaultCategory, KINDS, SimulationOptions as Plan,
-        SimulationOptions, loss, ms, schedule,
+        SimulationOptions, schedule,
     };
 }
 

@@ -14,14 +14,15 @@ pub mod backup {
 }
 
 pub mod certificates {
-    pub use kvraft_supervisor::certificates::{
+    pub use kvraft_ca::{
         Authority, CaFiles, CertificateError, CertificateName, CertificateRow, SUPERVISOR, Subject,
-        list, node_name, provide,
+        list, node_name,
     };
+    pub use kvraft_supervisor::certificate_set::provide;
 }
 
 pub mod console {
-    pub use kvraft_supervisor::console::{Token, TokenError};
+    pub use kvraft_console::{Token, TokenError};
 }
 
 pub mod events {
@@ -53,22 +54,24 @@ pub mod leak_check {
 }
 
 pub mod lifecycle {
-    pub use kvraft_supervisor::lifecycle::{
-        EXIT_REFUSED, Exit, Lifecycle, LifecycleAction as Do, LifecycleAction, Signal,
-        StartReason as Reason, StartReason,
+    pub use kvraft_process::Exit;
+    pub use kvraft_process::Signal;
+    pub use kvraft_process::lifecycle::{
+        EXIT_REFUSED, Lifecycle, LifecycleAction as Do, LifecycleAction, StartReason as Reason,
+        StartReason,
     };
 }
 
 pub mod monitoring {
     pub use self::alert_windows as windows;
-    pub use kvraft_supervisor::monitoring::{Sidecar as SideCar, Sidecar};
+    pub use kvraft_monitoring::{Sidecar as SideCar, Sidecar};
 
     pub mod alert_windows {
-        pub use kvraft_supervisor::monitoring::alert_windows::shortened;
+        pub use kvraft_monitoring::alert_windows::shortened;
     }
 
     pub mod files {
-        pub use kvraft_supervisor::monitoring::files::{
+        pub use kvraft_monitoring::files::{
             Labels, MonitoringPaths as Places, MonitoringPaths, Target, Targets, count_rules,
         };
     }
@@ -80,8 +83,8 @@ pub mod offline_log {
     use crate::consensus::{Configuration, SnapshotMetadata};
     use crate::types::{LogIndex, Term};
     use bytes::Bytes;
-    use kvraft_engine::kv::StateMachine;
-    use kvraft_engine::storage::Identity;
+    use kvraft_kv::StateMachine;
+    use kvraft_storage::Identity;
     use kvraft_supervisor::hard_state_format::HardStateFormat;
     use kvraft_supervisor::offline_log as generic;
     pub use kvraft_supervisor::offline_log::{LogSummary as Held, LogSummary, OfflineError};
@@ -114,7 +117,7 @@ pub mod offline_log {
 }
 
 pub mod process {
-    pub use kvraft_supervisor::process::{Identity, Process, boot, running};
+    pub use kvraft_process::{Identity, Process, boot, running};
 }
 
 pub mod recover {
@@ -125,11 +128,12 @@ pub mod recover {
 }
 
 pub mod remote {
-    pub use kvraft_supervisor::remote::{AttachError, Attachment, ClientAccess, RemoteOptions};
+    pub use kvraft_supervisor::remote::RemoteOptions;
+    pub use kvraft_supervisor::remote::{AttachError, Attachment, ClientAccess};
 }
 
 pub mod spawn {
-    pub use kvraft_supervisor::spawn::{
+    pub use kvraft_process::spawn::{
         ProgramNotFound as NoProgram, ProgramNotFound, detached, last_lines, last_lines_from,
         last_lines_of, open_stderr_file as words_file, open_stderr_file, program,
     };

@@ -147,7 +147,8 @@ pub mod report {
 }
 
 pub mod run {
-    pub use kvraft_trial::run::{Trial, TrialError, TrialOptions as Setup, TrialOptions};
+    pub use kvraft_trial::check::TrialError;
+    pub use kvraft_trial::run::{Trial, TrialOptions as Setup, TrialOptions};
 }
 
 pub mod scenario_runner {
@@ -169,10 +170,10 @@ pub mod users {
 }
 
 pub mod verdict {
+    pub use kvraft_trial::check::{TrialCheck as Expectation, TrialCheck, Unmet};
     pub use kvraft_trial::verdict::{
-        ClusterDescription as About, ClusterDescription, TrialCheck as Expectation, TrialCheck,
-        TrialRecording as Record, TrialRecording, TrialResult as Judgement, TrialResult,
-        TrialVerdict as Verdict, TrialVerdict, Unmet,
+        ClusterDescription as About, ClusterDescription, TrialRecording as Record, TrialRecording,
+        TrialResult as Judgement, TrialResult, TrialVerdict as Verdict, TrialVerdict,
     };
 }
 

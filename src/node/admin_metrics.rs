@@ -2,8 +2,8 @@
 
 use prometheus::IntCounterVec;
 
-use kvraft_api::observe::{MetricError, Registry};
-use kvraft_engine::replica::{AdminRequest, AdminResult};
+use kvraft_observe::{MetricError, Registry};
+use kvraft_protocol::{AdminRequest, AdminResult};
 
 const KINDS: [&str; 3] = ["transfer", "change_membership", "take_snapshot"];
 

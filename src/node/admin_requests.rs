@@ -17,9 +17,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::RequestId;
-use kvraft_engine::replica::{AdminRequest, AdminResult};
+use kvraft_peer::WireFormat;
+use kvraft_protocol::{AdminRequest, AdminResult};
 
 /// Maximum number of requests in progress.
 const MAX_ADMIN_REQUESTS: usize = 64;
@@ -67,23 +67,23 @@ impl InFlightAdminRequests {
             return refused("this node has too many admin requests in progress; wait for them");
         }
         self.next.set(self.next.get().wrapping_add(1));
-        let ticket = RequestId(ADMIN_ID_BIT | self.next.get());
+        let request_id = RequestId(ADMIN_ID_BIT | self.next.get());
         let (answer, waiting) = oneshot::channel();
-        self.waiting.borrow_mut().insert(ticket, answer);
-        self.inbox.push(Arrival::Order { ticket, order, timeout });
+        self.waiting.borrow_mut().insert(request_id, answer);
+        self.inbox.push(Arrival::Order { ticket: request_id, order, timeout });
         match tokio::time::timeout(timeout + GRACE, waiting).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => AdminResult::Unknown("this node stopped during the request".into()),
             Err(_) => {
-                self.waiting.borrow_mut().remove(&ticket);
+                self.waiting.borrow_mut().remove(&request_id);
                 AdminResult::Unknown(format!("the request had no result within {timeout:?}"))
             }
         }
     }
 
     /// Delivers the result of an admin request. The operator may have disconnected.
-    pub fn answer(&self, ticket: RequestId, result: AdminResult) {
-        if let Some(waiting) = self.waiting.borrow_mut().remove(&ticket) {
+    pub fn answer(&self, request_id: RequestId, result: AdminResult) {
+        if let Some(waiting) = self.waiting.borrow_mut().remove(&request_id) {
             let _ = waiting.send(result);
         }
     }
@@ -95,16 +95,16 @@ mod tests {
 
     use super::*;
     use kvraft_consensus::raft::Raft;
-    use kvraft_engine::replica::Event;
+    use kvraft_replica::Event;
 
     fn fixture() -> (Rc<Inbox<Raft>>, InFlightAdminRequests) {
         let inbox = Rc::new(Inbox::<Raft>::default());
         (inbox.clone(), InFlightAdminRequests::new(inbox))
     }
 
-    fn ticket(inbox: &Inbox<Raft>) -> RequestId {
+    fn request_id(inbox: &Inbox<Raft>) -> RequestId {
         match inbox.pop() {
-            Some(Event::Order { ticket, .. }) => ticket,
+            Some(Event::Order { ticket: request_id, .. }) => request_id,
             other => panic!("{other:?}"),
         }
     }
@@ -127,7 +127,7 @@ mod tests {
             let mut second = Box::pin(requests.submit(AdminRequest::Transfer { to: None }, time));
             assert!((&mut first).now_or_never().is_none());
             assert!((&mut second).now_or_never().is_none());
-            let (a, b) = (ticket(&inbox), ticket(&inbox));
+            let (a, b) = (request_id(&inbox), request_id(&inbox));
             assert!(a != b && a.0 & ADMIN_ID_BIT != 0);
             requests.answer(b, AdminResult::Done("b".into()));
             assert_eq!(second.await, AdminResult::Done("b".into()));

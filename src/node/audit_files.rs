@@ -17,10 +17,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::rotating_file::RotatingFile;
-use kvraft_api::access::{AuditLog, AuditRecord, AuditSink};
-use kvraft_api::control::unix_millis;
+use kvraft_access::{AuditLog, AuditRecord, AuditSink};
+use kvraft_config::{AuditSettings, NodeConfig};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{AuditSettings, NodeConfig};
+use kvraft_text::unix_millis;
 
 /// Pause between two writes.
 const INTERVAL: Duration = Duration::from_millis(10);

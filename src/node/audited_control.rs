@@ -6,10 +6,11 @@
 use std::rc::Rc;
 
 use super::control_server::ControlServer;
-use super::hold::{Gate, Hold, SaveMessages};
+use super::hold::{Hold, SaveMessages};
+use super::inbox::Gate;
 use super::saved_faults::SavedFaults;
-use kvraft_api::access::ConnectionAccess;
-use kvraft_api::control::{MemberAddress, read_changes};
+use kvraft_access::ConnectionAccess;
+use kvraft_control::{MemberAddress, read_changes};
 use kvraft_schema::control_capnp::node as schema;
 
 /// Parts of the node that all connections of operators share.

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use prometheus::{IntCounter, IntGauge};
 
 use super::audit_files::AuditFiles;
-use kvraft_api::access::{AccessControl, REFUSAL_REASONS};
-use kvraft_api::observe::{MetricError, Registry};
+use kvraft_access::{AccessControl, REFUSAL_REASONS};
+use kvraft_observe::{MetricError, Registry};
 
 pub struct AuthMetrics {
     control: Rc<AccessControl>,

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter};
 
-use kvraft_api::control::ServedRequests;
-use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use kvraft_engine::kv::Answer;
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_control::ServedRequests;
+use kvraft_kv::Answer;
+use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Kind of a client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

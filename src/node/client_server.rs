@@ -17,16 +17,19 @@ use super::client_metrics::{ClientMetrics, RequestKind};
 use super::faults::Faults;
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use super::remote_control::{ACCESS_TIMEOUT, RemoteControl, denied};
-use kvraft_api::access::{Access, AccessControl, AccessError, Action, ConnectionAccess, Remote};
-use kvraft_api::grpc::watch::Source;
-use kvraft_api::observe::trace::within;
-use kvraft_api::rpc::client_messages::{self, Hello, ReceivedRequest};
+use kvraft_access::{Access, AccessControl, AccessError, Action, ConnectionAccess};
 use kvraft_consensus::Lie;
-use kvraft_engine::kv::Query;
-use kvraft_engine::kv::auth::{AuthError, Requirement};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response, deception};
+use kvraft_grpc::watch::Source;
+use kvraft_kv::Query;
+use kvraft_kv::auth::{AuthError, Requirement};
+use kvraft_net::tls::Remote;
+use kvraft_net::trace::within;
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_replica::deception;
+use kvraft_rpc::client_messages::{self, Hello, ReceivedRequest};
 use kvraft_schema::client_capnp::{Denial, client as schema};
 use local_replica::NodeReplica;
+
 pub use state_reader::StateReader;
 
 /// Function that returns the node's greeting.

@@ -10,8 +10,8 @@ use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use kvraft_chaos as chaos;
 use kvraft_consensus::types::Instant;
-use kvraft_engine::chaos;
 
 /// Monotonic clock that starts at one second, so that moments before its origin can be represented.
 /// All clones are the same clock.

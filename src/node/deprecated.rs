@@ -8,25 +8,16 @@ use crate::client_metrics::ClientMetrics;
 use crate::client_server::local_replica::FixedState;
 use crate::client_server::{ClientServer, ClientServices, HelloSource};
 use crate::faults::Faults;
-use crate::in_flight::ConnectionShare;
-use crate::in_flight::InFlightRequests;
-use crate::in_flight::ResponseFuture;
+use crate::in_flight::{ConnectionShare, InFlightRequests, ResponseFuture};
 use crate::metrics::NodeMetrics;
 use crate::peers::Peers;
-use crate::sender::PeerLink;
-use crate::sender::PeerSender;
+use crate::sender::{PeerLink, PeerSender};
+use kvraft_config::Address;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::ClusterId;
-use kvraft_consensus::types::Instant;
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{ClusterId, Instant, NodeId};
 use kvraft_consensus::{Consensus, GroupCommit};
-use kvraft_engine::config::Address;
-use kvraft_engine::replica::AdminRequest;
-use kvraft_engine::replica::AdminResult;
-use kvraft_engine::replica::PeerMessage;
-use kvraft_engine::replica::ReplicaStatus;
-use kvraft_engine::replica::Request;
-use kvraft_engine::replica::Response;
+use kvraft_protocol::{AdminRequest, AdminResult, Request, Response};
+use kvraft_replica::{PeerMessage, ReplicaStatus};
 
 #[doc(hidden)]
 impl InFlightRequests {

@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use super::directory_lock::LockError;
-use kvraft_api::observe::{HttpError, MetricError};
-use kvraft_api::rpc::TransportError;
-use kvraft_engine::replica::Fatal;
-use kvraft_engine::storage::{DiskError, LogError};
+use kvraft_observe::{HttpError, MetricError};
+use kvraft_replica::Fatal;
+use kvraft_rpc::TransportError;
+use kvraft_storage::{DiskError, LogError};
 
 /// Exit code for configuration errors, BSD's EX_CONFIG. A supervisor need not restart the node.
 pub const EXIT_CONFIGURATION: u8 = 78;

@@ -13,14 +13,14 @@ use std::time::Duration;
 
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::metrics::{metrics, set_total};
+use super::metric_set::{metrics, set_total};
 use super::peer_server::ReceivedTraffic;
 use super::peers::Peers;
-use kvraft_api::grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
-use kvraft_api::observe::{MetricError, Registry, StaticCounters, StaticHistograms};
-use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::ReplicaStatus;
+use kvraft_grpc::{CODES, CallMetrics, ETCD_VERSION, MethodMetrics};
+use kvraft_observe::{MetricError, Registry, StaticCounters, StaticHistograms};
+use kvraft_peer::WireFormat;
+use kvraft_replica::ReplicaStatus;
 
 /// Upper bounds in seconds, as in etcd, whose dashboards refer to some of them.
 const FSYNC_BUCKETS: [f64; 14] = [

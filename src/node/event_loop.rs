@@ -47,13 +47,13 @@ use super::metrics::NodeMetrics;
 use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
-use kvraft_api::grpc::watch::Hub;
-use kvraft_api::rpc::LogThrottle;
-use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_consensus::Role;
 use kvraft_consensus::types::NodeId;
-use kvraft_consensus::{FaultModel, Role};
-use kvraft_engine::replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica};
-use kvraft_engine::storage::Disk;
+use kvraft_grpc::watch::Hub;
+use kvraft_net::rate_limit::LogThrottle;
+use kvraft_peer::WireFormat;
+use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica};
+use kvraft_storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
 
@@ -156,7 +156,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         // If the inbox is not empty, the last turn left events unhandled.
         if self.inbox.is_empty() {
             tokio::select! {
-                () = self.inbox.bell().notified() => {}
+                () = self.inbox.notifier().notified() => {}
                 () = timer.as_mut() => {}
             }
         }
@@ -190,7 +190,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         let outputs = replica.finish_turn(now)?;
         if !replica.finish_deletions(DELETIONS_PER_TURN) || replica.has_more_to_apply() {
             // Another turn continues this work as soon as the sockets have been served.
-            self.inbox.bell().notify_one();
+            self.inbox.notifier().notify_one();
         }
         let samples = replica.take_samples();
         if let Some(machine) = replica.state() {
@@ -198,7 +198,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             self.hub.report_rights(machine.auth().generation());
         }
         let (mut leader, mut position) = (replica.leader(), replica.position());
-        if C::FAULT_MODEL == FaultModel::Byzantine {
+        if !C::FAULT_MODEL.capabilities().stable_leader {
             // New proposers and abandoned blocks are routine, and worth no log line or alert.
             leader = None;
             position =

@@ -21,13 +21,13 @@ use tokio::sync::Notify;
 use super::clock::Clock;
 use super::inbox::Inbox;
 use super::peers::Peers;
-use kvraft_api::control::unix_millis;
-use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{FaultId, FaultTable};
 use kvraft_consensus::Lie;
 use kvraft_consensus::types::{Instant, NodeId};
-use kvraft_engine::chaos::{FaultId, FaultTable};
-use kvraft_engine::link::Policy;
-use kvraft_engine::storage::DiskFaultInjector;
+use kvraft_peer::WireFormat;
+use kvraft_storage::DiskFaultInjector;
+use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::node::faults";
 
@@ -57,7 +57,7 @@ pub struct Faults {
     lies: RefCell<BTreeSet<Lie>>,
     set_lies: OnceCell<SetLies>,
     /// Wakes the event loop.
-    bell: Arc<Notify>,
+    notifier: Arc<Notify>,
 }
 
 /// Reason why `faults.json` is unusable. The node must not start without its faults.
@@ -105,7 +105,7 @@ impl Faults {
             changed: Notify::new(),
             set_policies: Box::new(move |now, all| peers.borrow_mut().set_policies(now, all)),
             clock,
-            bell: inbox.bell().clone(),
+            notifier: inbox.notifier().clone(),
         };
         let active = faults.active_count();
         if active > 0 {
@@ -188,6 +188,6 @@ impl Faults {
         (self.set_policies)(self.clock.true_now(), policies);
         // Messages that a fault held back may be due, and the clock or the links may have new
         // deadlines. So the event loop must run and reset its timer.
-        self.bell.notify_one();
+        self.notifier.notify_one();
     }
 }

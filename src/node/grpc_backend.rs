@@ -9,8 +9,6 @@
 mod connection_limit;
 
 use std::rc::Rc;
-#[cfg(feature = "otel")]
-use std::time::SystemTime;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -22,20 +20,21 @@ use super::in_flight::{ConnectionShare, InFlightRequests, refused};
 use super::read_batcher::ReadBatcher;
 use super::snapshot_file::SnapshotFile;
 use super::status::NodeView;
-use kvraft_api::grpc::watch::{Hub, Source};
-use kvraft_api::grpc::{Backend, Identity, SnapshotBytes};
-#[cfg(feature = "otel")]
-use kvraft_api::observe::trace;
-use kvraft_api::rpc::LogThrottle;
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_consensus::FaultModel;
+use kvraft_config::quota::Quota;
 use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
-use kvraft_engine::kv::{Answer, Query, StateMachine};
-use kvraft_engine::quota::Quota;
-use kvraft_engine::replica::{
-    AdminRequest, AdminResult, Consistency, RefusalReason, ReplicaStatus, Request, Response,
-};
-use kvraft_engine::storage::Disk;
+use kvraft_grpc::watch::{Hub, Source};
+use kvraft_grpc::{Backend, Identity, SnapshotBytes};
+use kvraft_kv::{Answer, Query, StateMachine};
+use kvraft_net::rate_limit::LogThrottle;
+use kvraft_peer::WireFormat;
+use kvraft_protocol::{AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response};
+use kvraft_replica::ReplicaStatus;
+use kvraft_storage::Disk;
+#[cfg(feature = "otel")]
+use std::time::SystemTime;
+
+#[cfg(feature = "otel")]
+use kvraft_net::trace;
 
 const LOG_TARGET: &str = "kvraft::node::grpc_backend";
 
@@ -56,7 +55,7 @@ pub struct GrpcBackend<C: WireFormat, D: Disk> {
 impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     fn ask(&self, mut request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
         let (began, mut session) = (Instant::now(), None);
-        if C::FAULT_MODEL == FaultModel::Byzantine
+        if C::FAULT_MODEL.capabilities().signatures
             && let Request::Write { command } = &mut request
             && let Some(machine) = self.window.replica.borrow().state()
             && let Some((own, signed)) = self.desk.own_sessions.sign(command, machine)

@@ -4,7 +4,6 @@
 //! new work. The copy of a node delivers the saved messages at its first start. That is safe,
 //! because a network may delay any message beyond a restart of its receiver.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
@@ -13,37 +12,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use capnp::message::{Builder, ReaderOptions};
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use super::inbox::Inbox;
+use super::inbox::{Gate, Inbox};
 use super::peers::Peers;
-use kvraft_api::control::{IN_FLIGHT_FILE, saved_messages_file};
-use kvraft_api::rpc::peer_messages::{self, WireFormat};
+use kvraft_config::NodeConfig;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::NodeConfig;
+use kvraft_control::{IN_FLIGHT_FILE, saved_messages_file};
+use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_schema::control_capnp::hold as schema;
 
 const LOG_TARGET: &str = "kvraft::node::hold";
 
 /// Maximum duration of a hold, in case its owner is suspended.
 const MAX_HOLD: Duration = Duration::from_secs(60);
-
-/// Gate before the turns of the event loop.
-#[derive(Debug, Default)]
-pub(crate) struct Gate {
-    closed_until: Cell<Option<Instant>>,
-    opened: Notify,
-}
-
-impl Gate {
-    /// Returns once the node is not held.
-    pub async fn pass(&self) {
-        while let Some(until) = self.closed_until.get().filter(|until| *until > Instant::now()) {
-            let _ = timeout_at(until, self.opened.notified()).await;
-        }
-    }
-}
 
 /// Writes the messages in flight, and returns their number.
 pub(crate) type SaveMessages = Rc<dyn Fn() -> io::Result<u64>>;

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use prometheus::IntGaugeVec;
 
 use super::hosting::KnownHosts;
-use kvraft_api::observe::{MetricError, Registry};
+use kvraft_observe::{MetricError, Registry};
 
 pub(crate) struct HostMetrics {
     known: Rc<KnownHosts>,

@@ -9,10 +9,10 @@ use futures::future::LocalBoxFuture;
 use super::admin_requests::InFlightAdminRequests;
 use super::in_flight::InFlightRequests;
 use super::shutdown::Shutdown;
-use kvraft_api::access::Remote;
+use kvraft_config::HostPort;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::HostPort;
-use kvraft_engine::hosts::NodeState;
+use kvraft_hosts::NodeState;
+use kvraft_net::tls::Remote;
 use kvraft_schema::peer_capnp::discovery;
 
 /// Returns the discovery service for one connection of a peer.

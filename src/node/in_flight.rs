@@ -24,17 +24,16 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_api::observe::trace;
-use kvraft_api::rpc::client_messages::request_size;
-use kvraft_api::rpc::peer_messages::WireFormat;
 use kvraft_consensus::types::{RequestId, TraceContext};
-use kvraft_engine::replica::{RefusalReason, Request, Response};
+use kvraft_net::trace;
+use kvraft_peer::WireFormat;
+use kvraft_protocol::{RefusalReason, Request, Response};
+use kvraft_rpc::client_messages::request_size;
+use own_sessions::OwnSessions;
+use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
 
 mod own_sessions;
 mod write_gate;
-
-use own_sessions::OwnSessions;
-use write_gate::{LARGE_WRITE_BYTES, WriteGate, WritePermit};
 
 /// Limits for the requests in flight, including writes that wait.
 #[derive(Clone, Copy, Debug)]
@@ -167,16 +166,16 @@ impl InFlightRequests {
         timeout: Duration,
         trace: Option<TraceContext>,
     ) -> RequestId {
-        let ticket = self.open_slot();
-        self.inbox.push(Arrival::Client { ticket, request, timeout, trace });
-        ticket
+        let request_id = self.open_slot();
+        self.inbox.push(Arrival::Client { ticket: request_id, request, timeout, trace });
+        request_id
     }
 
     /// Delivers a response. The client may have disconnected.
-    pub fn answer(&self, ticket: RequestId, response: Response) {
+    pub fn answer(&self, request_id: RequestId, response: Response) {
         if let Some((_, slot)) =
-            self.slots.borrow_mut().get_mut(index(ticket)).filter(|(generation, slot)| {
-                *generation == generation_of(ticket) && matches!(slot, Slot::Waiting(_))
+            self.slots.borrow_mut().get_mut(index(request_id)).filter(|(generation, slot)| {
+                *generation == generation_of(request_id) && matches!(slot, Slot::Waiting(_))
             })
             && let Slot::Waiting(Some(waker)) = std::mem::replace(slot, Slot::Answered(response))
         {
@@ -196,13 +195,13 @@ impl InFlightRequests {
         RequestId(u64::from(*generation) << 32 | u64::from(at))
     }
 
-    /// Takes the response to `ticket`, if there is one, and frees its slot.
-    fn take(&self, ticket: RequestId, waker: &Waker) -> Poll<Response> {
+    /// Takes the response to `request_id`, if there is one, and frees its slot.
+    fn take(&self, request_id: RequestId, waker: &Waker) -> Poll<Response> {
         let mut slots = self.slots.borrow_mut();
-        let (_, slot) = &mut slots[index(ticket)];
+        let (_, slot) = &mut slots[index(request_id)];
         match std::mem::replace(slot, Slot::Free) {
             Slot::Answered(response) => {
-                self.free.borrow_mut().push(index(ticket) as u32);
+                self.free.borrow_mut().push(index(request_id) as u32);
                 Poll::Ready(response)
             }
             Slot::Waiting(_) | Slot::Free => {
@@ -212,22 +211,22 @@ impl InFlightRequests {
         }
     }
 
-    /// Frees the slot of `ticket`, whose response is not needed.
-    fn forget(&self, ticket: RequestId) {
-        let slot = std::mem::replace(&mut self.slots.borrow_mut()[index(ticket)].1, Slot::Free);
-        self.free.borrow_mut().push(index(ticket) as u32);
+    /// Frees the slot of `request_id`, whose response is not needed.
+    fn forget(&self, request_id: RequestId) {
+        let slot = std::mem::replace(&mut self.slots.borrow_mut()[index(request_id)].1, Slot::Free);
+        self.free.borrow_mut().push(index(request_id) as u32);
         if matches!(slot, Slot::Waiting(_)) {
-            self.inbox.push(Arrival::Forget { ticket });
+            self.inbox.push(Arrival::Forget { ticket: request_id });
         }
     }
 }
 
-fn index(ticket: RequestId) -> usize {
-    (ticket.0 & u64::from(u32::MAX)) as usize
+fn index(request_id: RequestId) -> usize {
+    (request_id.0 & u64::from(u32::MAX)) as usize
 }
 
-fn generation_of(ticket: RequestId) -> u32 {
-    (ticket.0 >> 32) as u32
+fn generation_of(request_id: RequestId) -> u32 {
+    (request_id.0 >> 32) as u32
 }
 
 /// Returns a refusal with the given message.
@@ -314,11 +313,11 @@ impl Future for ResponseFuture {
     type Output = Response;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
-        let ResponseFuture { in_flight, request_id: ticket, write, .. } = self.get_mut();
+        let ResponseFuture { in_flight, request_id, write, .. } = self.get_mut();
         loop {
-            if let Some(asked) = *ticket {
+            if let Some(asked) = *request_id {
                 let response = ready!(in_flight.take(asked, cx.waker()));
-                *ticket = None;
+                *request_id = None;
                 let Some(write) = write else { return Poll::Ready(response) };
                 match &response {
                     Response::Refused {
@@ -340,7 +339,7 @@ impl Future for ResponseFuture {
             let Some(left) = ready!(write.poll_begin(cx)) else {
                 return Poll::Ready(busy("the write timed out while waiting behind other writes"));
             };
-            *ticket = Some(in_flight.enqueue(write.request.clone(), left, write.trace));
+            *request_id = Some(in_flight.enqueue(write.request.clone(), left, write.trace));
         }
     }
 }
@@ -351,7 +350,7 @@ impl Drop for ResponseFuture {
         self.share.waiting.set(self.share.waiting.get() - 1);
         in_flight.waiting.set(in_flight.waiting.get() - 1);
         in_flight.bytes.set(in_flight.bytes.get() - self.size);
-        self.request_id.into_iter().for_each(|ticket| in_flight.forget(ticket));
+        self.request_id.into_iter().for_each(|request_id| in_flight.forget(request_id));
     }
 }
 

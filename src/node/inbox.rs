@@ -18,11 +18,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
-use super::hold::Gate;
-use kvraft_api::rpc::peer_messages::{self, WireFormat};
 use kvraft_consensus::types::{NodeId, RequestId, TraceContext};
-use kvraft_engine::replica::{AdminRequest, Event, PeerMessage, Request};
+use kvraft_peer::{self as peer_messages, WireFormat};
+use kvraft_protocol::{AdminRequest, Request};
+use kvraft_replica::{Event, PeerMessage};
 
 /// Maximum size in bytes of the waiting messages from peers.
 const MAX_PEER_BYTES: usize = 16 << 20;
@@ -84,8 +85,14 @@ impl<C: WireFormat> Default for Inbox<C> {
 }
 
 impl<C: WireFormat> Inbox<C> {
-    /// Returns the signal that wakes the event loop.
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `notifier`")]
     pub fn bell(&self) -> &Arc<Notify> {
+        self.notifier()
+    }
+
+    /// Returns the signal that wakes the event loop.
+    pub fn notifier(&self) -> &Arc<Notify> {
         &self.arrivals.notify
     }
 
@@ -107,7 +114,7 @@ impl<C: WireFormat> Inbox<C> {
         self.arrivals.queue.borrow_mut().extend(messages.iter().map(|_| Arrival::Other));
         let messages = messages.into_iter().map(|message| Event::Peer { from, message });
         self.others.borrow_mut().extend(messages);
-        self.bell().notify_one();
+        self.notifier().notify_one();
         bytes
     }
 
@@ -130,11 +137,13 @@ impl<C: WireFormat> Inbox<C> {
     /// Removes and returns the oldest event.
     pub fn pop(&self) -> Option<Event<C::Message>> {
         let event = match self.arrivals.queue.borrow_mut().pop_front()? {
-            Arrival::Client { ticket, request, timeout, trace } => {
-                Event::Client { ticket, request, timeout, trace }
+            Arrival::Client { ticket: request_id, request, timeout, trace } => {
+                Event::Client { ticket: request_id, request, timeout, trace }
             }
-            Arrival::Forget { ticket } => Event::Forget { ticket },
-            Arrival::Order { ticket, order, timeout } => Event::Order { ticket, order, timeout },
+            Arrival::Forget { ticket: request_id } => Event::Forget { ticket: request_id },
+            Arrival::Order { ticket: request_id, order, timeout } => {
+                Event::Order { ticket: request_id, order, timeout }
+            }
             Arrival::Other => self.others.borrow_mut().pop_front()?,
         };
         if let Event::Peer { message, .. } = &event {
@@ -154,25 +163,41 @@ impl<C: WireFormat> Inbox<C> {
     }
 }
 
+/// Gate before the turns of the event loop.
+#[derive(Debug, Default)]
+pub(crate) struct Gate {
+    pub(crate) closed_until: Cell<Option<Instant>>,
+    pub(crate) opened: Notify,
+}
+
+impl Gate {
+    /// Returns once the node is not held.
+    pub async fn pass(&self) {
+        while let Some(until) = self.closed_until.get().filter(|until| *until > Instant::now()) {
+            let _ = timeout_at(until, self.opened.notified()).await;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
 
     use super::*;
     use kvraft_consensus::raft::Raft;
-    use kvraft_engine::replica::Response;
+    use kvraft_protocol::Response;
 
     #[test]
     fn requests_and_messages_leave_in_the_order_of_their_arrival() {
         let inbox = Inbox::<Raft>::default();
-        let (from, ticket) = (NodeId(2), RequestId(1));
+        let (from, request_id) = (NodeId(2), RequestId(1));
         let message = |version| PeerMessage::Supports { version };
         inbox.deliver(from, vec![message(1), message(2)]);
-        inbox.arrivals().push(Arrival::Forget { ticket });
+        inbox.arrivals().push(Arrival::Forget { ticket: request_id });
         inbox.push(Event::Stop);
         let peer = |version| Event::Peer { from, message: message(version) };
         let events: Vec<_> = std::iter::from_fn(|| inbox.pop()).collect();
-        assert_eq!(events, [peer(1), peer(2), Event::Forget { ticket }, Event::Stop]);
+        assert_eq!(events, [peer(1), peer(2), Event::Forget { ticket: request_id }, Event::Stop]);
         assert!(inbox.is_empty());
     }
 

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use super::keys::NodeKeys;
 use super::{DirectoryLock, NodeError};
-use kvraft_engine::config::{Members, NodeConfig};
-use kvraft_engine::storage::{FileDisk, Identity, SegmentLog};
+use kvraft_config::{Members, NodeConfig};
+use kvraft_storage::{FileDisk, Identity, SegmentLog};
 
 /// Creates the log of the node that `config` describes. Its first entry contains `members`, which
 /// were read from `file`. Fails if there is a log already, because a node is initialised only once.
@@ -14,7 +14,7 @@ pub fn init(config: &NodeConfig, members: &Members, file: &Path) -> Result<(), N
         return Err(NodeError::NotAMember { node: config.node, file: file.to_owned() });
     }
     let mut founding = members.configuration();
-    if config.consensus.is_byzantine() {
+    if config.consensus.capabilities().signatures {
         let keys = NodeKeys::read(config)?;
         keys.public.list_in(&mut founding);
         keys.check(config, &founding)?;

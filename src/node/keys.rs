@@ -3,10 +3,10 @@
 use std::io;
 
 use super::NodeError;
-use kvraft_api::keys::{PublicKeys, public_keys_file, secret_key_file};
-use kvraft_api::rpc::TransportError;
+use kvraft_config::{ConfigError, NodeConfig};
 use kvraft_consensus::Configuration;
-use kvraft_engine::config::{ConfigError, NodeConfig};
+use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_rpc::TransportError;
 use kvraft_simplex::keys::Ed25519;
 
 /// The cluster's public keys, and the scheme that signs with this node's secret key.

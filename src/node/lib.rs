@@ -1,4 +1,4 @@
-//! The asynchronous shell around a [`Replica`](kvraft_engine::replica::Replica): sockets, clock,
+//! The asynchronous shell around a [`Replica`](kvraft_replica::Replica): sockets, clock,
 //! threads.
 //!
 //! # The problem
@@ -47,6 +47,7 @@ mod core_choice;
 #[doc(hidden)]
 pub mod deprecated;
 mod directory_lock;
+mod entry;
 mod error;
 pub mod etcd_metrics;
 pub mod event_loop;
@@ -63,6 +64,7 @@ mod keys;
 mod known_bug;
 pub mod link_metrics;
 mod log_file;
+pub mod metric_set;
 pub mod metrics;
 mod panic_report;
 pub mod peer_connector;
@@ -91,10 +93,10 @@ mod tls;
 pub mod watch_metrics;
 
 pub use directory_lock::{DirectoryLock, LockError};
+pub use entry::{run, run_in_sandbox, run_up_to_version};
 pub use error::{EXIT_CONFIGURATION, NodeError};
 pub use init::{init, join};
 pub use log_file::LogFile;
-pub use run::{run, run_in_sandbox, run_up_to_version};
 pub use start_record::{LostLog, StartRecord};
 
 #[cfg(test)]

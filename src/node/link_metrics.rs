@@ -4,9 +4,9 @@
 
 use prometheus::{GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
-use super::metrics::{MetricSources, metrics, set_total};
-use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use kvraft_api::rpc::peer_messages::WireFormat;
+use crate::metric_set::{MetricSources, metrics, set_total};
+use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_peer::WireFormat;
 
 metrics! {
     /// Metrics of the links to and from the other members, and of the sockets.

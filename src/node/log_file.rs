@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tracing_subscriber::fmt::MakeWriter;
 
 use super::rotating_file::RotatingFile;
-use kvraft_engine::config::LogFormat;
+use kvraft_config::LogFormat;
 
 /// Maximum size of a file in bytes.
 const MAX_BYTES: u64 = 8 << 20;

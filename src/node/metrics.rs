@@ -14,35 +14,14 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, I
 
 use super::etcd_metrics::{EtcdMetrics, etcd_id};
 use super::link_metrics::LinkMetrics;
-use super::peer_server::ReceivedTraffic;
-use super::peers::Peers;
-use kvraft_api::grpc::CallMetrics;
-use kvraft_api::observe::{LATENCY_BUCKETS, MetricError, Registry};
-use kvraft_api::rpc::ServerCounters;
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_consensus::FaultModel;
-use kvraft_consensus::types::{Instant, NodeId};
-use kvraft_consensus::{MessageSummary, Role};
-use kvraft_engine::replica::{ReplicaStatus, Samples};
-use kvraft_engine::storage::WriteTimings;
-
-/// Declares a struct of metrics, each of which is registered with its name and its help text.
-macro_rules! metrics {
-    ($(#[$doc:meta])* $struct:ident {
-        $($field:ident: $type:ty = $make:ident($name:literal, $help:literal $(, $extra:expr)*);)*
-    }) => {
-        $(#[$doc])*
-        #[derive(Debug)]
-        pub struct $struct { $($field: $type,)* }
-
-        impl $struct {
-            pub fn new(registry: &Registry) -> Result<$struct, MetricError> {
-                Ok($struct { $($field: registry.$make($name, $help $(, $extra)*)?,)* })
-            }
-        }
-    };
-}
-pub(super) use metrics;
+use super::metric_set::{MetricSources, metrics, set_total};
+use kvraft_consensus::types::NodeId;
+use kvraft_consensus::{FaultModel, MessageSummary, Role};
+use kvraft_grpc::CallMetrics;
+use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
+use kvraft_peer::WireFormat;
+use kvraft_replica::{ReplicaStatus, Samples};
+use kvraft_storage::WriteTimings;
 
 metrics! {
     /// Metrics of the replica and its event loop.
@@ -170,11 +149,6 @@ const ELECTIONS: [&str; 2] = ["won", "lost"];
 const ROLES: [Role; 5] =
     [Role::Follower, Role::PreCandidate, Role::Candidate, Role::Leader, Role::Learner];
 
-/// Raises a counter to a total that is maintained elsewhere.
-pub(super) fn set_total(counter: &IntCounter, total: u64) {
-    counter.inc_by(total.saturating_sub(counter.get()));
-}
-
 /// All metrics except those of clients' requests.
 #[derive(Debug)]
 pub struct NodeMetrics {
@@ -183,20 +157,6 @@ pub struct NodeMetrics {
     lease: LeaseMetrics,
     link: LinkMetrics,
     etcd: EtcdMetrics,
-}
-
-/// Current values for the metrics.
-pub struct MetricSources<'a, C: WireFormat> {
-    /// Current time of the node.
-    pub now: Instant,
-    pub status: &'a ReplicaStatus,
-    pub ready: bool,
-    /// Quota in bytes, if there is one.
-    pub quota: Option<u64>,
-    pub peers: &'a Peers<C>,
-    pub received: &'a std::collections::BTreeMap<NodeId, ReceivedTraffic>,
-    pub refused_batches: u64,
-    pub sockets: &'a [(&'static str, Rc<ServerCounters>)],
 }
 
 impl NodeMetrics {

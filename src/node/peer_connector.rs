@@ -20,10 +20,10 @@ use socket2::SockRef;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use kvraft_api::rpc::{Socket, Stream, connect};
-use kvraft_api::tls::Credentials;
+use kvraft_config::{Address, PeerEndpoint, PeerUrls};
 use kvraft_consensus::types::ClusterId;
-use kvraft_engine::config::{Address, PeerEndpoint, PeerUrls};
+use kvraft_net::tls::Credentials;
+use kvraft_rpc::{Socket, Stream, connect};
 
 /// Time limit for resolving a name, and for connecting to each address.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -18,10 +18,9 @@ use std::sync::Arc;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
-use kvraft_api::rpc::peer_messages::{self, Batch, WireFormat};
-use kvraft_api::tls::RemoteCertificate;
-use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_net::tls::RemoteCertificate;
+use kvraft_peer::{self as peer_messages, Batch, WireFormat};
 use kvraft_schema::peer_capnp::{discovery, peer as schema};
 
 const LOG_TARGET: &str = "kvraft::node::peer_server";
@@ -121,7 +120,7 @@ impl<C: WireFormat> PeerServer<C> {
         if *from == self.own {
             return Err(format!("another process claims to be node {}", self.own));
         }
-        if C::FAULT_MODEL == FaultModel::Byzantine && introduced != Some(*from) {
+        if C::FAULT_MODEL.capabilities().signatures && introduced != Some(*from) {
             return Err(format!("the sender has not proven with its key that it is node {from}"));
         }
         certificate.map_or(Ok(()), |it| self.peers.borrow().authenticate(*from, &it.info))

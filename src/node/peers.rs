@@ -8,7 +8,7 @@
 //! standalone node asks the listed hosts for their ids instead.
 //!
 //! Each peer has a [`PeerSender`] task. Before it, every message passes the fault policy of the
-//! directed link ([`link`](kvraft_engine::link)), so no message can bypass a partition. An empty
+//! directed link ([`link`](kvraft_chaos::link)), so no message can bypass a partition. An empty
 //! policy costs one branch.
 //!
 //! In slow motion, every message that has passed the policy is also delayed by a fixed time. This
@@ -25,16 +25,16 @@ use super::hosting::KnownHosts;
 use super::peer_connector::is_local;
 use super::send_queue::QueuedMessage;
 use super::sender::{PeerLink, PeerSender};
-use kvraft_api::control::LinkTraffic;
-use kvraft_api::keys::split_key;
-use kvraft_api::rpc::peer_messages::{WireFormat, size};
-use kvraft_api::tls::{CertificateInfo, Credentials};
+use kvraft_chaos::link::{Class, Counters, Link, Policy, delayed_bulk};
+use kvraft_config::{Address, HostPort, PeerUrls};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{ClusterId, Instant, NodeId, Random};
-use kvraft_engine::config::{Address, HostPort, PeerUrls};
-use kvraft_engine::link::{Class, Counters, Link, Policy, delayed_bulk};
-use kvraft_engine::replica::PeerMessage;
-use kvraft_engine::transport::ResendFilter;
+use kvraft_control::LinkTraffic;
+use kvraft_evidence::keys::split_key;
+use kvraft_net::tls::{CertificateInfo, Credentials};
+use kvraft_peer::{WireFormat, size};
+use kvraft_replica::PeerMessage;
+use kvraft_replica::transport::ResendFilter;
 use kvraft_simplex::keys::Ed25519;
 
 const LOG_TARGET: &str = "kvraft::node::peers";

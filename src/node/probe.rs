@@ -6,17 +6,18 @@ use std::rc::Rc;
 use super::auth_metrics::AuthMetrics;
 use super::host_metrics::HostMetrics;
 use super::hosting::ReadinessCheck;
-use super::metrics::{MetricSources, NodeMetrics};
+use super::metric_set::MetricSources;
+use super::metrics::NodeMetrics;
 use super::peer_server::PeerServer;
 use super::peers::Peers;
 use super::status::NodeView;
 use super::watch_metrics::WatchMetrics;
-use kvraft_api::grpc::watch::Hub;
-use kvraft_api::observe::{ProbeSource, TlsMetrics};
-use kvraft_api::rpc::ServerCounters;
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_engine::quota::Quota;
-use kvraft_engine::storage::Disk;
+use kvraft_config::quota::Quota;
+use kvraft_grpc::watch::Hub;
+use kvraft_observe::{ProbeSource, TlsMetrics};
+use kvraft_peer::WireFormat;
+use kvraft_rpc::ServerCounters;
+use kvraft_storage::Disk;
 
 /// Data sources of `/metrics` and `/ready`.
 pub(crate) struct NodeProbe<C: WireFormat, D: Disk> {

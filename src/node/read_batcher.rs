@@ -25,8 +25,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::in_flight::{ConnectionShare, InFlightRequests, refused};
-use kvraft_engine::kv::Query;
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_kv::Query;
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Permission to access the state, or the reason for a refusal.
 type Confirmation = Result<(), Response>;
@@ -108,7 +108,7 @@ mod tests {
     use crate::inbox::Inbox;
     use kvraft_consensus::raft::Raft;
     use kvraft_consensus::types::RequestId;
-    use kvraft_engine::replica::Event;
+    use kvraft_replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::audited_control::ControlServices;
-use kvraft_api::access::{Access, AccessError, Action};
-use kvraft_api::control::{NOT_ALLOWED, read_changes};
+use kvraft_access::{Access, AccessError, Action};
 use kvraft_consensus::MembershipChange;
-use kvraft_engine::kv::auth::Requirement;
+use kvraft_control::{NOT_ALLOWED, read_changes};
+use kvraft_kv::auth::Requirement;
 use kvraft_schema::control_capnp::node as schema;
 
 /// Time limit for catching up with the leader's users and roles.

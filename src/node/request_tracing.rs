@@ -21,11 +21,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use kvraft_api::observe::trace::export::{self, Span, SpanRole};
 use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId, Term, TraceContext};
-use kvraft_engine::replica::{Replica, Stage, TracedRequest};
-use kvraft_engine::storage::Disk;
+use kvraft_observe::export::{self, Span, SpanRole};
+use kvraft_replica::{Replica, Stage, TracedRequest};
+use kvraft_storage::Disk;
 
 /// Open traces of one node.
 #[derive(Debug)]

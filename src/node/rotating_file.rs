@@ -5,6 +5,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use kvraft_config::ignore_not_found;
+
 /// File `name`, with older content in `name.1`, `name.2` and so on.
 #[derive(Debug)]
 pub struct RotatingFile {
@@ -37,10 +39,7 @@ impl RotatingFile {
         for number in (1..self.files).rev() {
             let from =
                 if number == 1 { self.path.clone() } else { numbered(&self.path, number - 1) };
-            match std::fs::rename(from, numbered(&self.path, number)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
+            ignore_not_found(std::fs::rename(from, numbered(&self.path, number)))?;
         }
         self.file = append_to(&self.path)?;
         self.size = 0;

@@ -6,10 +6,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::LocalSet;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::fmt::MakeWriter;
 
+use super::NodeError;
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
 use super::clock::{Clock, monotonic_time};
@@ -30,24 +28,21 @@ use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use super::status::NodeView;
 use super::tls::{NodeSecurity, unusable_file};
-use super::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
-use kvraft_api::access::AccessControl;
-use kvraft_api::control::unix_millis;
-use kvraft_api::grpc::CallMetrics;
-use kvraft_api::grpc::watch::{Hub, HubOptions};
-use kvraft_api::observe::log::{self, LogContext};
-#[cfg(feature = "otel")]
-use kvraft_api::observe::trace;
-use kvraft_api::observe::{MetricsToken, Registry, VERSION};
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_consensus::types::{NodeId, Random};
+use kvraft_access::AccessControl;
+use kvraft_config::NodeConfig;
+use kvraft_consensus::types::Random;
 use kvraft_consensus::{Config, Lease, Lie, Signer};
-use kvraft_engine::config::{LogFormat, NodeConfig};
-use kvraft_engine::kv::Announcement;
-use kvraft_engine::replica::{Options, Replica, start_barrier};
-use kvraft_engine::storage::{FileDisk, LogOptions};
+use kvraft_grpc::CallMetrics;
+use kvraft_grpc::watch::{Hub, HubOptions};
+use kvraft_kv::Announcement;
+use kvraft_observe::log::LogContext;
+use kvraft_observe::{MetricsToken, Registry};
+use kvraft_peer::WireFormat;
+use kvraft_replica::{Options, Replica};
+use kvraft_storage::{FileDisk, LogOptions};
+use kvraft_text::unix_millis;
 
-const LOG_TARGET: &str = "kvraft::node::run";
+pub(crate) const LOG_TARGET: &str = "kvraft::node::run";
 
 /// Maximum number of requests in flight in the replica, from clients and from relaying nodes.
 const MAX_REQUESTS: usize = 32_768;
@@ -58,116 +53,12 @@ const MESSAGES_PER_SEGMENT: usize = 4;
 /// Interval between two calls of [`CoreParts::inspect`].
 const INSPECTION_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
-#[cfg(feature = "otel")]
-const EXPORT_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// Runs the node that `config` describes until it is asked to stop or fails.
-pub fn run(config: NodeConfig) -> Result<(), NodeError> {
-    run_after(config, None, |_| {})
-}
-
-/// Same as [`run`], but first [restricts](sandbox) the calling thread for good.
-pub fn run_in_sandbox(config: NodeConfig) -> Result<(), NodeError> {
-    run_up_to_version(config, None)
-}
-
-/// Same as [`run_in_sandbox`], but keeps the cluster's state machine from rising above
-/// `max_version`.
-pub fn run_up_to_version(config: NodeConfig, max_version: Option<u16>) -> Result<(), NodeError> {
-    run_after(config, max_version, sandbox::enter)
-}
-
 /// Circumstances of one run of a node.
 pub(super) struct Launch {
     pub context: LogContext,
     pub max_version: Option<u16>,
     /// Set for a standalone node.
     pub host: Option<Hosting>,
-}
-
-/// Calls `prepare` once the log is open, and before any other thread starts.
-fn run_after(
-    config: NodeConfig,
-    max_version: Option<u16>,
-    prepare: fn(&NodeConfig),
-) -> Result<(), NodeError> {
-    let _lock = DirectoryLock::take(&config.directory)?;
-    let context = start_log(&config)?;
-    tracing::info!(target: LOG_TARGET,
-        cluster = %config.cluster_name,
-        pid = std::process::id(),
-        durability = config.durability.as_str(),
-        "kvnode {VERSION} is starting"
-    );
-    prepare(&config);
-    if let Some(error) = config.lease_clock_error_millis {
-        tracing::info!(
-            target: LOG_TARGET,
-            "lease reads are enabled; clocks may differ by at most {error} ms"
-        );
-    }
-    #[cfg(feature = "otel")]
-    start_export(Some(config.node));
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let launch = Launch { context, max_version, host: None };
-    let result = LocalSet::new().block_on(&runtime, core_choice::run_node(config, launch));
-    match &result {
-        Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
-        Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
-    }
-    #[cfg(feature = "otel")]
-    stop_export();
-    result
-}
-
-#[cfg(feature = "otel")]
-pub(super) fn start_export(node: Option<NodeId>) {
-    if let Err(error) = trace::export::init("kvnode", node) {
-        tracing::error!(target: LOG_TARGET, "cannot export traces: {error}");
-    }
-}
-
-#[cfg(feature = "otel")]
-pub(super) fn stop_export() {
-    trace::export::shutdown(EXPORT_TIMEOUT);
-}
-
-/// Directs the program's log and its panics to `node.log`. The returned value holds the node's
-/// position for the log lines, and the caller must keep it up to date.
-fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
-    let path = config.directory.join("node.log");
-    let file = LogFile::open(&path, config.log_format)
-        .map_err(|source| NodeError::LogFile { path, source })?;
-    Ok(install_log(config.log_format, config.node, file))
-}
-
-/// Directs the program's log and its panics to `writer`.
-pub(super) fn install_log<W>(format: LogFormat, node: NodeId, writer: W) -> LogContext
-where
-    W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
-{
-    let filter = EnvFilter::try_from_env("KVRAFT_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
-    let context = LogContext::of(node);
-    let subscriber = log::subscriber(format, filter, context.clone(), writer, false);
-    // A program that uses the library may have its own subscriber, which then receives the log.
-    let _ = tracing::subscriber::set_global_default(subscriber);
-    super::panic_report::install();
-    context
-}
-
-/// Creates the signer of a node that tells the given lies, which are usually none.
-type SignerFactory<C> = Box<dyn Fn(&Config, &BTreeSet<Lie>) -> Option<Box<dyn Signer<C>>>>;
-
-/// Function that looks at the core at regular intervals.
-type Inspector<C> = Box<dyn FnMut(&C)>;
-
-/// Parts of a node that depend on its core.
-pub(super) struct CoreParts<C> {
-    /// Keys with which peers prove who they are, if they may lie.
-    pub keys: Option<NodeKeys>,
-    pub signer: SignerFactory<C>,
-    pub inspect: Option<Inspector<C>>,
 }
 
 async fn inspect_core<C: WireFormat>(view: Rc<NodeView<C, FileDisk>>, mut inspect: Inspector<C>) {
@@ -187,7 +78,7 @@ pub(super) async fn run_node<C: WireFormat>(
 ) -> Result<(), NodeError> {
     let inspect = parts.inspect.take();
     let inbox = Rc::new(Inbox::<C>::default());
-    let disk_waker = DiskWaker::new(inbox.bell().clone());
+    let disk_waker = DiskWaker::new(inbox.notifier().clone());
     let (node, throttle) =
         (open(config, parts, host.as_ref(), inbox, &disk_waker)?, log_throttle());
     if let Some(version) = max_version {
@@ -309,7 +200,7 @@ fn open<C: WireFormat>(
     let peer_server = PeerServer::new(config.cluster, config.node, inbox.clone(), peers.clone());
     let replica = Rc::new(RefCell::new(replica));
     let (signing, serving) = (replica.clone(), replica.clone());
-    access.may_serve = Box::new(move || start_barrier::is_passed(&serving.borrow()));
+    access.may_serve = Box::new(move || kvraft_replica::has_passed_barrier(&serving.borrow()));
     faults.on_lies(move |lies| signing.borrow_mut().set_signer(signer(&consensus, lies)));
     let view = Rc::new(NodeView { replica, clock, config: config.clone(), faults: faults.clone() });
     let changes = Rc::new(WatchSource { window: view.clone() });
@@ -327,7 +218,7 @@ fn open<C: WireFormat>(
         operators: Rc::new(InFlightAdminRequests::new(inbox.clone())),
         peers,
         peer_server: Rc::new(peer_server),
-        stop: Rc::new(Shutdown::new(inbox.bell().clone())),
+        stop: Rc::new(Shutdown::new(inbox.notifier().clone())),
         metrics: Rc::new(metrics),
         calls,
         registry: Rc::new(registry),
@@ -386,6 +277,20 @@ fn handle_signals(stop: Rc<Shutdown>) -> std::io::Result<impl Future<Output = ()
         }
     })
 }
+
+/// Parts of a node that depend on its core.
+pub(super) struct CoreParts<C> {
+    /// Keys with which peers prove who they are, if they may lie.
+    pub keys: Option<NodeKeys>,
+    pub signer: SignerFactory<C>,
+    pub inspect: Option<Inspector<C>>,
+}
+
+/// Creates the signer of a node that tells the given lies, which are usually none.
+type SignerFactory<C> = Box<dyn Fn(&Config, &BTreeSet<Lie>) -> Option<Box<dyn Signer<C>>>>;
+
+/// Function that looks at the core at regular intervals.
+type Inspector<C> = Box<dyn FnMut(&C)>;
 
 #[cfg(test)]
 mod tests;

@@ -14,7 +14,7 @@ use landlock::{
     RulesetCreatedAttr, RulesetError, RulesetStatus, Scope, path_beneath_rules,
 };
 
-use kvraft_engine::config::{Address, NodeConfig};
+use kvraft_config::{Address, NodeConfig};
 
 const LOG_TARGET: &str = "kvraft::node::sandbox";
 

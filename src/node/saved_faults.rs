@@ -6,9 +6,9 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::faults::{FAULTS_FILE, Faults};
-use kvraft_api::control::unix_millis;
-use kvraft_engine::chaos::{FaultTable, NodeFault};
-use kvraft_engine::config::replace_file;
+use kvraft_chaos::{FaultTable, NodeFault};
+use kvraft_config::replace_file;
+use kvraft_text::unix_millis;
 
 /// Name of the ledger's file in the node's directory.
 pub const LEDGER_FILE: &str = "fault-ledger.json";

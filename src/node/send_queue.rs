@@ -20,10 +20,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use kvraft_api::rpc::peer_messages::{self, WireFormat};
+use kvraft_chaos::link::Class;
 use kvraft_consensus::MessageSummary;
-use kvraft_engine::link::Class;
-use kvraft_engine::replica::PeerMessage;
+use kvraft_peer::{self as peer_messages, WireFormat};
+use kvraft_replica::PeerMessage;
 
 /// Limits for the messages that wait for one peer.
 #[derive(Clone, Copy, Debug)]

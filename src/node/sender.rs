@@ -14,7 +14,7 @@
 //! # Slow links
 //!
 //! Over TCP, a second connection carries the urgent messages while the main one has a backlog
-//! ([`transport`](kvraft_engine::transport)). It also shows whether the peer is alive while a long
+//! ([`transport`](kvraft_replica::transport)). It also shows whether the peer is alive while a long
 //! transfer is under way. The two connections begin and end together.
 //!
 //! # Connecting
@@ -44,13 +44,14 @@ use tokio::time::MissedTickBehavior;
 
 use super::peer_connector::PeerConnector;
 use super::send_queue::{BatchLimits, OutgoingBatch, QueuedMessage, SendQueue};
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_api::rpc::{Connection, Limits, LogThrottle, Socket, peer_messages};
-use kvraft_api::tls::{Credentials, until_rejected};
+use kvraft_config::PeerUrls;
 use kvraft_consensus::types::{ClusterId, NodeId};
-use kvraft_engine::config::PeerUrls;
-use kvraft_engine::replica::PeerMessage;
-use kvraft_engine::transport::{delivery_timeout, is_congested};
+use kvraft_net::rate_limit::LogThrottle;
+use kvraft_net::tls::{Credentials, until_rejected};
+use kvraft_peer::{self as peer_messages, WireFormat};
+use kvraft_replica::PeerMessage;
+use kvraft_replica::transport::{delivery_timeout, is_congested};
+use kvraft_rpc::{Connection, Limits, Socket};
 use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::NodeError;
 use super::admin_metrics::AdminMetrics;
 use super::admin_requests::InFlightAdminRequests;
 use super::audit_files::AuditFiles;
@@ -21,7 +20,6 @@ use super::control_server::ControlServer;
 use super::event_loop::log_throttle;
 use super::faults::Faults;
 use super::grpc_backend::{GrpcBackend, ServedState};
-use super::hold;
 use super::host_metrics::HostMetrics;
 use super::hosting::{HostServices, NodeHandle};
 use super::in_flight::InFlightRequests;
@@ -37,20 +35,22 @@ use super::shutdown::Shutdown;
 use super::status::NodeView;
 use super::tls::NodeSecurity;
 use super::watch_metrics::WatchMetrics;
-use kvraft_api::access::{AccessControl, Remote};
-use kvraft_api::control::ServedRequests;
-use kvraft_api::grpc::watch::Hub;
-use kvraft_api::grpc::{
-    self, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage, NativeServer,
+use super::{NodeError, hold};
+use kvraft_access::AccessControl;
+use kvraft_config::{Address, NodeConfig};
+use kvraft_control::ServedRequests;
+use kvraft_grpc::watch::Hub;
+use kvraft_grpc::{
+    self as grpc, Backends, CallMetrics, GrpcLimits, Identity, MetricsPage, NativeServer,
 };
-use kvraft_api::observe::{
-    self, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken, ProbeSource,
-    Registry, TlsMetrics,
+use kvraft_net::tls::Remote;
+use kvraft_observe::{
+    self as observe, ExtraRoutes, HttpAccess, HttpError, HttpLimits, HttpServer, MetricsToken,
+    ProbeSource, Registry, TlsMetrics,
 };
-use kvraft_api::rpc::peer_messages::WireFormat;
-use kvraft_api::rpc::{self, Limits, Server, ServerOptions, Socket, listen_within};
-use kvraft_engine::config::{Address, NodeConfig};
-use kvraft_engine::storage::Disk;
+use kvraft_peer::WireFormat;
+use kvraft_rpc::{self as rpc, Limits, Server, ServerOptions, Socket, listen_within};
+use kvraft_storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::servers";
 
@@ -134,9 +134,9 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
         access: node.access.clone(),
         greeting: Rc::new(move || view.hello()),
         metrics: metrics.clone(),
-        is_byzantine: node.config.consensus.is_byzantine(),
+        is_byzantine: node.config.consensus.capabilities().signatures,
         faults: Some(node.faults.clone()),
-        control: (!node.config.consensus.is_byzantine()).then(|| control.clone()),
+        control: node.config.consensus.capabilities().stable_leader.then(|| control.clone()),
     });
     let operators =
         bind(&node.config.control, "operators", MAX_OPERATORS, Limits::default()).await?;

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kvraft_api::control::{MAX_CHUNK, SnapshotDescription};
-use kvraft_api::grpc::SnapshotBytes;
 use kvraft_consensus::types::{LogIndex, Term};
-use kvraft_engine::storage::snapshot_format::parse_snapshot_name;
+use kvraft_control::{MAX_CHUNK, SnapshotDescription};
+use kvraft_grpc::SnapshotBytes;
 use kvraft_schema::control_capnp::snapshot as schema;
+use kvraft_storage::snapshot_format::parse_snapshot_name;
 
 /// Open file of a snapshot.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ impl schema::Server for SnapshotFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::storage::snapshot_format::snapshot_name;
+    use kvraft_storage::snapshot_format::snapshot_name;
 
     #[test]
     fn the_newest_snapshot_is_found_among_other_files() {

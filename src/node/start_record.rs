@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::standalone::DataDirectory;
-use kvraft_engine::config::{NodeConfig, replace_file};
-use kvraft_engine::storage::Identity;
+use kvraft_config::{NodeConfig, replace_file};
+use kvraft_storage::Identity;
 
 /// Refusal to create a second log for a node.
 #[derive(Debug, thiserror::Error)]

@@ -3,9 +3,9 @@
 //! The consensus core does not write to the log: it only handles inputs and returns effects. So the
 //! node compares its position before and after every turn, and logs the difference.
 
-use kvraft_api::observe::log::LogContext;
 use kvraft_consensus::Role;
-use kvraft_engine::replica::CorePosition;
+use kvraft_observe::log::LogContext;
+use kvraft_replica::CorePosition;
 
 const LOG_TARGET: &str = "kvraft::node::chronicle";
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::faults::Faults;
-use kvraft_api::control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
-use kvraft_api::observe::build_info;
-use kvraft_api::rpc::client_messages::Hello;
-use kvraft_api::rpc::peer_messages::WireFormat;
+use kvraft_config::NodeConfig;
+use kvraft_consensus::GroupCommit;
 use kvraft_consensus::types::Instant;
-use kvraft_consensus::{FaultModel, GroupCommit};
-use kvraft_engine::config::NodeConfig;
-use kvraft_engine::hosts::NodeState;
-use kvraft_engine::kv::{Answer, Query};
-use kvraft_engine::replica::{Replica, ReplicaStatus, start_barrier};
-use kvraft_engine::storage::Disk;
+use kvraft_control::{LinkTraffic, MemberAddress, NodeStatus, PeerStatus, ServedRequests};
+use kvraft_hosts::NodeState;
+use kvraft_kv::{Answer, Query};
+use kvraft_observe::build_info;
+use kvraft_peer::WireFormat;
+use kvraft_replica::{Replica, ReplicaStatus};
+use kvraft_rpc::client_messages::Hello;
+use kvraft_storage::Disk;
 
 /// Maximum number of committed entries that a ready node may lack.
 const MAX_LAG: u64 = 1000;
@@ -97,19 +97,19 @@ impl<C: WireFormat, D: Disk> NodeView<C, D> {
     pub fn readiness(&self, status: &ReplicaStatus) -> Result<(), String> {
         let heartbeat = Duration::from_millis(self.config.heartbeat_millis);
         let commit = self.replica.borrow().group_commit();
-        let check = match C::FAULT_MODEL {
-            FaultModel::Crash => check_readiness,
-            FaultModel::Byzantine => check_readiness_among_peers,
+        let check = match C::FAULT_MODEL.capabilities().stable_leader {
+            true => check_readiness,
+            false => check_readiness_among_peers,
         };
         check(status, commit, self.clock.now(), heartbeat)?;
-        match start_barrier::is_passed(&self.replica.borrow()) {
+        match kvraft_replica::has_passed_barrier(&self.replica.borrow()) {
             true => Ok(()),
             false => Err("this node is catching up".to_owned()),
         }
     }
 
     /// Answers a valid query from the local state. Returns `None` if there is no state, and
-    /// `Some(None)` if the answer is [more work](kvraft_engine::kv::StateMachine::query_small) than
+    /// `Some(None)` if the answer is [more work](kvraft_kv::StateMachine::query_small) than
     /// this thread has time for.
     pub fn look(&self, query: &Query) -> Option<Option<Answer>> {
         self.replica.borrow().with_state(|machine| machine.query_small(query))

@@ -10,14 +10,15 @@ use tokio::task::JoinHandle;
 use super::link_metrics::LinkMetrics;
 use super::send_queue::{QueuedMessage, SendQueue, SendQueueLimits};
 use super::sender::PeerSender;
-use kvraft_api::observe::Registry;
-use kvraft_api::rpc::{Listener, Stream, listen, peer_messages};
+use kvraft_chaos::link::Policy;
+use kvraft_config::Address;
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, Term};
 use kvraft_consensus::{Configuration, Entry, Payload};
-use kvraft_engine::config::Address;
-use kvraft_engine::link::Policy;
-use kvraft_engine::replica::PeerMessage;
+use kvraft_observe::Registry;
+use kvraft_peer as peer_messages;
+use kvraft_replica::PeerMessage;
+use kvraft_rpc::{Listener, Stream, listen};
 use kvraft_schema::peer_capnp;
 
 type PeerLink = super::sender::PeerLink<Raft>;
@@ -86,7 +87,7 @@ impl peer_capnp::peer::Server for Peer {
 fn answer(stream: Stream, peer: &Rc<Peer>) -> JoinHandle<Result<(), capnp::Error>> {
     let client: peer_capnp::peer::Client = capnp_rpc::new_client_from_rc(peer.clone());
     let limits = super::sender::PEER_LIMITS;
-    tokio::task::spawn_local(kvraft_api::rpc::serve(stream, client.client, limits))
+    tokio::task::spawn_local(kvraft_rpc::serve(stream, client.client, limits))
 }
 
 async fn until(mut condition: impl FnMut() -> bool) {

@@ -3,12 +3,12 @@
 use std::io;
 use std::rc::Rc;
 
-use kvraft_api::origin_policy::OriginPolicy;
-use kvraft_api::rpc::TransportError;
-use kvraft_api::tls::{
+use kvraft_config::{Address, HostPort, NodeConfig, TlsMode};
+use kvraft_net::tls::{
     Acceptor, ClientAuth, Credentials, Protocol, ServerTls, TlsError, TlsFiles, use_for_host,
 };
-use kvraft_engine::config::{Address, HostPort, NodeConfig, TlsMode};
+use kvraft_observe::origin_policy::OriginPolicy;
+use kvraft_rpc::TransportError;
 
 /// Credentials of a node, and the acceptor of each port.
 #[derive(Debug)]

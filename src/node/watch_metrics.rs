@@ -2,8 +2,8 @@
 
 use prometheus::{IntCounter, IntGauge};
 
-use kvraft_api::grpc::watch::HubStats;
-use kvraft_api::observe::{MetricError, Registry};
+use kvraft_grpc::watch::HubStats;
+use kvraft_observe::{MetricError, Registry};
 
 /// Metrics of watches.
 #[derive(Debug)]

@@ -1,13 +1,13 @@
 //! Parser for the action of a step: a fault in the syntax of `kvctl chaos`, or an operator's
 //! request in that of `kvctl`.
 
+use std::collections::BTreeMap;
+
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
-use super::node_fault_parser;
+use super::fault_commands::{self, Body, FaultCommand, Values};
 use super::spanned::SpannedText;
-use kvraft_engine::chaos::{FaultSpec, Links, NodeSelector};
-use kvraft_engine::link::{Distribution, Policy};
-use kvraft_text::units::{parse_duration, parse_fraction, parse_positive_duration, parse_rate};
+use kvraft_chaos::{FaultSpec, NodeSelector};
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]
@@ -57,27 +57,6 @@ pub enum AdminStep {
     Snapshot,
 }
 
-/// First words of the actions that are not node faults.
-const VERBS: &[&str] = &[
-    "partition",
-    "isolate",
-    "one-way",
-    "rings",
-    "bridge",
-    "cut",
-    "stall",
-    "delay",
-    "loss",
-    "dup",
-    "reorder",
-    "rate",
-    "heal",
-    "node",
-    "leader",
-    "member",
-    "snapshot",
-];
-
 /// Parses the action of a step.
 pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepAction, Diagnostic> {
     let mut line = CommandLine::new(text);
@@ -89,101 +68,54 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "leader" => order(leader(line, reader)?),
         "member" => order(member(line, reader)?),
         "snapshot" => order(snapshot(line)?),
-        text if node_fault_parser::VERBS.contains(&text) => {
-            node_fault_parser::parse(verb, line, reader).map(StepAction::Fault)
-        }
-        _ => fault(verb, line, reader).map(StepAction::Fault),
-    }
-}
-
-fn fault(
-    verb: SpannedText<'_>,
-    mut line: CommandLine<'_>,
-    reader: &mut SelectorParser,
-) -> Result<FaultSpec, Diagnostic> {
-    let healthy = Policy::default();
-    let spec = match verb.text {
-        "partition" => {
-            FaultSpec::Partition { groups: reader.groups(line.rest("a group of nodes")?)? }
-        }
-        "isolate" => FaultSpec::Isolate { nodes: reader.nodes(line.rest("a node")?)? },
-        "one-way" => {
-            let from = reader.nodes(line.expect("the sender")?)?;
-            let to = match line.expect("the receiver")? {
-                SpannedText { text: "to", .. } => line.expect("the receiver")?,
-                word => word,
-            };
-            FaultSpec::OneWay { from, to: reader.nodes(to)? }
-        }
-        "rings" => FaultSpec::Rings,
-        "bridge" => FaultSpec::Bridge { node: reader.selector(line.expect("the bridge node")?)? },
-        "cut" => {
-            let links = reader.links(line.rest("a link, as in `1-2` or `1:2`,")?)?;
-            FaultSpec::Link { links, policy: Policy::cut() }
-        }
-        "stall" | "delay" | "loss" | "dup" | "reorder" | "rate" => {
-            return link_fault(verb, line, reader, healthy);
+        name if let Some(command) = fault_commands::all().find(|it| it.name == name) => {
+            fault(command, line, reader).map(StepAction::Fault)
         }
         unknown => {
+            let others = ["heal", "node", "leader", "member", "snapshot"];
+            let all: Vec<_> = fault_commands::all().map(|it| it.name).chain(others).collect();
             let error = verb.error(format!("`{unknown}` is not a valid action"));
-            let all = || VERBS.iter().chain(node_fault_parser::VERBS).copied();
-            let guess = error.near(unknown, all());
-            let list = format!("expected one of {}", all().collect::<Vec<_>>().join(", "));
-            return Err(Diagnostic { help: guess.help.clone().or(Some(list)), ..guess });
-        }
-    };
-    line.finish()?;
-    Ok(spec)
-}
-
-/// Parses a fault that disturbs links without cutting them.
-fn link_fault(
-    verb: SpannedText<'_>,
-    mut line: CommandLine<'_>,
-    reader: &mut SelectorParser,
-    mut policy: Policy,
-) -> Result<FaultSpec, Diagnostic> {
-    match verb.text {
-        "stall" => policy.stall = true,
-        "delay" => {
-            policy.delay = line.expect("the delay")?.parse(parse_duration)?;
-            if let Some(word) = line.option("--jitter")? {
-                policy.jitter = word.parse(parse_duration)?;
-            }
-            if let Some(word) = line.option("--distribution")? {
-                policy.distribution = word.parse(str::parse::<Distribution>)?;
-            }
-        }
-        "loss" => {
-            policy.loss = line.expect("a share, as in `5%`,")?.parse(parse_fraction)?;
-            if let Some(word) = line.option("--burst")? {
-                policy.loss_burst = word.parse(parse_number)?;
-            }
-        }
-        "dup" => policy.duplicate = line.expect("a share, as in `5%`,")?.parse(parse_fraction)?,
-        "reorder" => {
-            policy.reorder = line.expect("a share, as in `5%`,")?.parse(parse_fraction)?;
-            policy.reorder_hold = match line.option("--hold")? {
-                Some(word) => word.parse(parse_positive_duration)?,
-                None => std::time::Duration::from_millis(10),
-            };
-        }
-        _ => {
-            let rate =
-                line.expect("a rate in bytes per second, as in `64KiB`,")?.parse(parse_rate)?;
-            policy.rate = Some(rate as u64);
+            let mut guess = error.near(unknown, all.iter().copied());
+            guess.help.get_or_insert(format!("expected one of {}", all.join(", ")));
+            Err(guess)
         }
     }
-    let links = match line.option("--links")? {
-        Some(word) => reader.links(word)?,
-        None => Links::All,
-    };
-    line.finish()?;
-    Ok(FaultSpec::Link { links, policy })
 }
 
-fn parse_number(text: &str) -> Result<f64, String> {
-    text.parse().map_err(|_| format!("`{text}` is not a number"))
+/// Assigns the words of `line` to the arguments of `command`.
+fn fault(
+    command: &FaultCommand,
+    mut line: CommandLine<'_>,
+    selectors: &mut SelectorParser,
+) -> Result<FaultSpec, Diagnostic> {
+    let build = match command.body {
+        Body::Fault(build) => build,
+        Body::Group(commands) => {
+            let names: Vec<_> = commands.iter().map(|it| it.name).collect();
+            let name = line.subcommand(command.name, &names)?.text;
+            let at = names.iter().take_while(|it| **it != name).count();
+            return fault(&commands[at], line, selectors);
+        }
+    };
+    let is_option = |name: &str| name.starts_with("--");
+    let has_one_word = command.arguments.iter().filter(|it| !is_option(it.name())).count() == 1;
+    let (mut texts, implied) = (BTreeMap::new(), |text| SpannedText { text, at: 0 });
+    for argument in command.arguments {
+        let (name, what) = (argument.name(), &format!("`{}`", argument.0.trim_end_matches('.')));
+        if name == "TO" && line.words.first().is_some_and(|word| word.text == "to") {
+            line.next();
+        }
+        let text = match name {
+            "GROUPS" | "NODES" | "LINKS" if has_one_word => Some(line.rest(what)?),
+            _ if !is_option(name) => Some(line.expect(what)?),
+            _ if argument.is_required() => Some(line.required_option(name, what)?),
+            _ if argument.value_name().is_none() => line.flag(name).then(|| implied("")),
+            _ => line.option(name)?.or(argument.default().map(implied)),
+        };
+        texts.extend(text.map(|text| (name, text)));
+    }
+    let spec = build(&mut Values { texts, selectors })?;
+    line.finish().map(|()| spec)
 }
 
 fn node(mut line: CommandLine<'_>, reader: &mut SelectorParser) -> Result<AdminStep, Diagnostic> {

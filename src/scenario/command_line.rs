@@ -6,8 +6,8 @@
 
 use super::diagnostic::Diagnostic;
 use super::spanned::SpannedText;
+use kvraft_chaos::{self as chaos, Links, NodeSelector, ParseError, SpannedSelector};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{self, Links, NodeSelector, ParseError, SpannedSelector};
 
 /// Text of a step that is being parsed.
 #[derive(Clone, Debug)]

@@ -8,9 +8,9 @@ use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::trigger::Condition;
+use kvraft_chaos::{ClusterView, FaultId, Injection};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
 /// Records an error for every inconsistency.
 pub fn check(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {

@@ -7,7 +7,7 @@ use super::action::{AdminStep, StepAction};
 use super::command_line::Mentions;
 use super::expectation::Expectation;
 use super::trigger::Trigger;
-use kvraft_engine::chaos::Flap;
+use kvraft_chaos::Flap;
 
 /// Scenario, as its file describes it.
 #[derive(Clone, Debug, PartialEq)]

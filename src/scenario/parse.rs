@@ -8,11 +8,10 @@ use toml::de::DeTable;
 use super::action::{self, StepAction};
 use super::command_line::SelectorParser;
 use super::diagnostic::{Diagnostic, Source};
-use super::expectation;
-use super::lint;
 use super::model::{Expected, Scenario, Step, Workload};
 use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
+use super::{expectation, lint};
 
 /// Maximum timeout of a client. With a longer one, the client would observe too little.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
@@ -144,7 +143,7 @@ fn step<'t>(
     let mut fields = TableReader::new(source.text, "step", table, at.clone(), diagnostics);
     let moment = parse_trigger(&mut fields);
     let text = fields.text("do");
-    let deed = text.as_ref().map(|text| {
+    let step_action = text.as_ref().map(|text| {
         action::parse(text.word(), reader).unwrap_or_else(|diagnostic| {
             nested.push(text.locate_error(diagnostic));
             StepAction::Nothing
@@ -156,11 +155,11 @@ fn step<'t>(
     let expect = expected(source, texts, &mut nested);
     let texts = fields.texts("then");
     let then = expected(source, texts, &mut nested);
-    let deed = deed.unwrap_or(StepAction::Nothing);
+    let step_action = step_action.unwrap_or(StepAction::Nothing);
     if nested.is_empty() {
         check_fault_only_keys(
             &mut fields,
-            &deed,
+            &step_action,
             [&lasts.clone().map(|it| it.1), &flap.clone().map(|it| it.1)],
         );
     }
@@ -170,7 +169,7 @@ fn step<'t>(
         line: source.place(at.start).line,
         at: text.as_ref().map_or(at, TomlString::span),
         moment,
-        deed,
+        deed: step_action,
         text: text.map_or_else(String::new, |text| text.text),
         lasts: lasts.map(|(lasts, _)| lasts),
         flap: flap.map(|(flap, _)| flap),
@@ -182,10 +181,10 @@ fn step<'t>(
 /// Reports a duration on a step that is not a fault.
 fn check_fault_only_keys(
     fields: &mut TableReader<'_, '_>,
-    deed: &StepAction,
+    step_action: &StepAction,
     keys: [&Option<Range<usize>>; 2],
 ) {
-    if matches!(deed, StepAction::Fault(_)) {
+    if matches!(step_action, StepAction::Fault(_)) {
         return;
     }
     for (key, at) in ["for", "flap"].iter().zip(keys) {

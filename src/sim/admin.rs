@@ -7,12 +7,14 @@ use super::SimulatedCore;
 use super::coverage::CoverageEvent;
 use super::node::Node;
 use super::properties::PropertyResult;
+use super::properties::soundness::unsound;
 use super::schedule::{CrashLoss, OperatorRequest, Target};
-use super::simulation::{ScheduledEvent, Simulation, unsound};
+use super::simulation::{ScheduledEvent, Simulation};
 use kvraft_consensus::known_bugs::Bug;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Configuration, MembershipChange, Payload};
-use kvraft_engine::replica::{AdminRequest, AdminResult, Event, Observation};
+use kvraft_protocol::{AdminRequest, AdminResult};
+use kvraft_replica::{Event, Observation};
 
 /// Timeout of an operator's request.
 const TIMEOUT: Duration = Duration::from_secs(3);

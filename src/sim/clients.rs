@@ -14,34 +14,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::SimulatedCore;
-use super::format;
 use super::properties::PropertyResult;
 use super::properties::linearizability::history_is_linearizable;
 use super::schedule::{ClientPlan, Schedule};
-use super::simulation::{ScheduledEvent, Simulation};
 use super::users;
 use kvraft_checker::linearizable;
 use kvraft_checker::register::{Action, History, RegisterResponse};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Revision};
-use kvraft_engine::kv::auth::Caller;
-use kvraft_engine::kv::version::AUTH_VERSION;
-use kvraft_engine::kv::{
+use kvraft_kv::{
     Command, Expected, Operation, PutRequest, Query, RangeRequest, RequestOp, SessionId,
     SessionStamp, Transaction, after,
 };
-use kvraft_engine::replica::witnesses::ResultTally;
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_protocol::witnesses::ResultTally;
+use kvraft_protocol::{Consistency, Request};
 
 /// All clients and the histories of their operations.
 #[derive(Debug)]
 pub struct Clients {
-    clients: Vec<SimClient>,
+    pub(crate) clients: Vec<SimClient>,
     histories: BTreeMap<u64, History>,
     /// Newest revision returned to any client.
     newest: Revision,
     requests: u64,
-    has_users: bool,
+    pub(crate) has_users: bool,
     /// Liars that forge their responses.
     pub(crate) deceivers: BTreeSet<NodeId>,
     /// Prevents clients other than probe clients from starting new operations.
@@ -55,24 +50,24 @@ pub struct Clients {
 }
 
 #[derive(Debug)]
-struct SimClient {
-    plan: ClientPlan,
+pub(crate) struct SimClient {
+    pub(crate) plan: ClientPlan,
     /// True for a probe client, which performs one write after the faults end.
-    is_prober: bool,
+    pub(crate) is_prober: bool,
     random: Random,
     /// Index of the node that receives the client's requests.
     node: usize,
     session: Option<SessionId>,
     sequence: u64,
     begun: u64,
-    pending: Option<PendingOperation>,
+    pub(crate) pending: Option<PendingOperation>,
     /// Last value that the client observed for each key.
     last_seen: BTreeMap<u64, Option<Bytes>>,
 }
 
 /// Operation in progress.
 #[derive(Debug)]
-struct PendingOperation {
+pub(crate) struct PendingOperation {
     key: u64,
     action: Action,
     request: Request,
@@ -83,7 +78,7 @@ struct PendingOperation {
     ticket: Option<RequestId>,
     tries: u32,
     /// Results of the current attempt, if the client has asked all nodes.
-    tally: Option<ResultTally>,
+    pub(crate) tally: Option<ResultTally>,
 }
 
 impl Clients {
@@ -170,7 +165,7 @@ impl Clients {
         RequestId((self.requests << 8) | client as u64)
     }
 
-    fn owner(&self, ticket: RequestId) -> Option<usize> {
+    pub(crate) fn owner(&self, ticket: RequestId) -> Option<usize> {
         let index = (ticket.0 & 0xff) as usize;
         let client = self.clients.get(index)?;
         let waits = client.pending.as_ref().is_some_and(|pending| pending.ticket == Some(ticket));
@@ -179,7 +174,7 @@ impl Clients {
 
     /// Starts or retries a client's operation. Returns the request id, the node's index and the
     /// request, or `None` if there is nothing to send.
-    fn next(
+    pub(crate) fn next(
         &mut self,
         index: usize,
         now: Instant,
@@ -352,81 +347,3 @@ fn put_in_a_transaction(key: Bytes, value: Bytes, besides: u32) -> Operation {
     success.extend(others);
     Operation::Transaction(Transaction { success, ..Transaction::default() })
 }
-
-/// Client events of the simulation.
-impl<C: SimulatedCore> Simulation<C> {
-    /// Sends a client's next request, if it has one.
-    pub fn client_acts(&mut self, client: usize) -> PropertyResult {
-        let (now, setting) = (self.now, &self.schedule.setting);
-        let values = (setting.keys, setting.value_bytes);
-        let Some((ticket, node, mut request)) = self.clients.next(client, now, values) else {
-            return Ok(());
-        };
-        let state = self.nodes[node].replica.as_ref().and_then(|replica| replica.state());
-        if let Request::Write { command } = &mut request
-            && self.clients.has_users
-            && self.clients.clients[client].is_prober
-            && state.is_some_and(|state| state.version() >= AUTH_VERSION)
-        {
-            *command = Caller::System.wrap(command);
-        }
-        let timeout = self.clients.clients[client].plan.timeout;
-        if let Some(request) = self.request_for_all(client) {
-            let text = || format!("client {client} asks all: {}", format::request(&request));
-            self.story.record(now, text);
-            for node in 0..self.nodes.len() {
-                self.ask(node, ticket, request.clone(), timeout)?;
-            }
-        } else {
-            self.story.record(now, || {
-                format!("client {client} asks {}: {}", node + 1, format::request(&request))
-            });
-            if !self.ask(node, ticket, request, timeout)? {
-                return self.client_hears(ticket, node_down());
-            }
-        }
-        let client_timeout = timeout + TIMEOUT_MARGIN;
-        self.enqueue(self.now + client_timeout, ScheduledEvent::Patience { client, ticket });
-        Ok(())
-    }
-
-    /// Times out a client's request, unless it was answered.
-    pub fn client_gives_up(&mut self, client: usize, ticket: RequestId) -> PropertyResult {
-        match self.clients.owner(ticket) {
-            Some(owner) if owner == client => {
-                self.client_hears(ticket, Response::Unknown("no answer".into()))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Reports a broken connection to a client whose only node is gone.
-    pub fn client_loses(&mut self, ticket: RequestId) {
-        let pending =
-            self.clients.owner(ticket).and_then(|it| self.clients.clients[it].pending.as_ref());
-        if pending.is_some_and(|pending| pending.tally.is_some()) {
-            return;
-        }
-        // A broken connection does not show whether the request took effect.
-        let _ = self.client_hears(ticket, Response::Unknown("the connection broke".into()));
-    }
-
-    /// Delivers a response to a client.
-    pub fn client_hears(&mut self, ticket: RequestId, response: Response) -> PropertyResult {
-        let Some(index) = self.clients.owner(ticket) else { return Ok(()) };
-        let now = self.now;
-        let nodes = self.nodes.len() as u64;
-        let Simulation { clients, coverage, story, .. } = self;
-        let next = clients.handle_response(index, now, &response, nodes, coverage, story)?;
-        self.enqueue(now + next, ScheduledEvent::Client { client: index });
-        Ok(())
-    }
-}
-
-fn node_down() -> Response {
-    let why = RefusalReason::NoLeader { leader: None };
-    Response::Refused { why, message: "the node is down".into() }
-}
-
-/// Time that a client waits beyond the timeout it gives the node.
-const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);

@@ -2,7 +2,7 @@
 
 use std::ops::AddAssign;
 
-use kvraft_engine::replica::Counters;
+use kvraft_replica::Counters;
 
 /// Declares the kinds of event.
 macro_rules! kinds {

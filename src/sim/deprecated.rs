@@ -3,16 +3,14 @@
 use crate::node::Node;
 use crate::properties::PropertyResult;
 use crate::schedule::OperatorRequest;
-use crate::simulation::InFlightMessage;
-use crate::simulation::ScheduledEvent;
-use crate::simulation::Simulation;
+use crate::script::InFlightMessage;
+use crate::simulation::{ScheduledEvent, Simulation};
 use crate::trace::Trace;
 use crate::{Coverage, SimulatedCore};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::raft::{Message, Raft};
-use kvraft_consensus::types::Instant;
-use kvraft_consensus::types::NodeId;
-use kvraft_engine::storage::LogError;
+use kvraft_consensus::types::{Instant, NodeId};
+use kvraft_storage::LogError;
 
 #[doc(hidden)]
 impl Node<Raft> {

@@ -12,8 +12,7 @@
 
 use std::time::Duration;
 
-use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind, Target};
-use super::swarm::{loss, ms};
+use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFaultKind, Target};
 use kvraft_consensus::types::{NodeId, Random};
 
 /// Adds fault combinations to a schedule, each with a certain probability.
@@ -101,4 +100,18 @@ fn interrupt_repairs(random: &mut Random, schedule: &mut Schedule) {
         }
     }
     schedule.faults.extend(crashes);
+}
+
+/// Draws how much the disk loses in a crash.
+pub fn loss(random: &mut Random) -> CrashLoss {
+    match random.below(5) {
+        0 => CrashLoss::Nothing,
+        1 => CrashLoss::Unsynced,
+        _ => CrashLoss::Some,
+    }
+}
+
+/// Converts milliseconds to a duration.
+pub const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }

@@ -3,25 +3,17 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::SimulatedCore;
 use super::coverage::CoverageEvent;
-use super::format;
 use super::liveness::limit_jitter;
-use super::properties::PropertyResult;
-use super::schedule::{CrashLoss, FaultTrigger, SimFaultKind, Target};
-use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_engine::kv::version::LATEST_VERSION;
-use kvraft_engine::link::Policy;
-use kvraft_engine::replica::Event;
-use kvraft_engine::storage::DiskFaultPolicy;
-
-/// Active fault and the nodes it affects.
-#[derive(Clone, Debug)]
-pub struct ActiveFault {
-    pub what: SimFaultKind,
-    /// Indexes of the affected nodes.
-    pub nodes: Vec<usize>,
-}
+use super::properties::{PropertyResult, PropertyViolation};
+use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFaultKind, Target};
+use super::script::Script;
+use super::simulation::{ActiveFault, ScheduledEvent, Simulation};
+use super::{SimulatedCore, format};
+use kvraft_chaos::link::Policy;
+use kvraft_kv::version::LATEST_VERSION;
+use kvraft_replica::Event;
+use kvraft_storage::DiskFaultPolicy;
 
 /// Start and end of faults.
 impl<C: SimulatedCore> Simulation<C> {
@@ -368,6 +360,34 @@ fn add_noise(policy: &mut Policy, noise: &Policy) {
         policy.delay = noise.delay;
         policy.jitter = noise.jitter;
         policy.distribution = noise.distribution;
+    }
+}
+
+impl<C: SimulatedCore> Simulation<C> {
+    /// Starts a scripted run. A node that stops itself is not restarted, but fails the run.
+    pub fn scripted(
+        schedule: Schedule,
+        script: Script<C>,
+    ) -> Result<Simulation<C>, PropertyViolation> {
+        Simulation::create(schedule, false, Some(script))
+    }
+
+    /// Returns the script, if the run has one.
+    pub fn script(&mut self) -> Option<&mut Script<C>> {
+        self.script.as_mut()
+    }
+
+    /// Adds a fault to the schedule and starts it now. Returns its index, with which
+    /// [`Simulation::fault_ends`] ends it early.
+    pub fn start_fault(
+        &mut self,
+        what: SimFaultKind,
+        lasts: Duration,
+    ) -> Result<usize, PropertyViolation> {
+        let index = self.schedule.faults.len();
+        self.schedule.faults.push(Fault { when: FaultTrigger::At(self.now.0), lasts, what });
+        self.fault_begins(index)?;
+        Ok(index)
     }
 }
 

@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use super::SimulatedCore;
 use super::properties::with_term_and_vote;
-use kvraft_consensus::SignedCommand;
+use kvraft_chaos::link::Class;
 use kvraft_consensus::types::NodeId;
-use kvraft_consensus::{Configuration, Entry, MessageSummary, Payload, Persist, TermAndVote};
-use kvraft_engine::kv::auth::{Caller, Envelope, Receipt};
-use kvraft_engine::kv::{
+use kvraft_consensus::{
+    Configuration, Entry, MessageSummary, Payload, Persist, SignedCommand, TermAndVote,
+};
+use kvraft_kv::auth::{Caller, Envelope, Receipt};
+use kvraft_kv::{
     AlarmUpdate, Answer, Command, Expected, Operation, OperationResult, Outcome, Query, RequestOp,
     Transaction, after,
 };
-use kvraft_engine::link::Class;
-use kvraft_engine::replica::{LeaseRequest, Observation, PeerMessage, Request, Response};
+use kvraft_protocol::{LeaseRequest, Request, Response};
+use kvraft_replica::{Observation, PeerMessage};
 
 /// Formats an entry as `5/2 k1 := c1-3`: index, term and content.
 pub fn entry(entry: &Entry) -> String {
@@ -284,7 +286,7 @@ pub fn class_and_size<C: SimulatedCore>(message: &PeerMessage<C::Message>) -> (C
 mod tests {
     use super::*;
     use kvraft_consensus::types::Revision;
-    use kvraft_engine::kv::{PutRequest, RangeRequest, Refusal};
+    use kvraft_kv::{PutRequest, RangeRequest, Refusal};
 
     #[test]
     fn a_transaction_lists_its_operations() {

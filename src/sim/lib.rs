@@ -9,8 +9,8 @@
 //! Everything that decides a run is a value: time, randomness, the fate of each message, the data
 //! that a disk loses. A run is therefore a function of its seed. It runs as fast as the machine can
 //! compute, and it can be repeated, traced and shrunk. The simulator runs the *same* code as a
-//! node: [`Replica`](kvraft_engine::replica::Replica) with its core, log and state machine, and the
-//! links' own policies. Only the disk is [in memory](kvraft_engine::storage::MemoryDisk).
+//! node: [`Replica`](kvraft_replica::Replica) with its core, log and state machine, and the
+//! links' own policies. Only the disk is [in memory](kvraft_storage::MemoryDisk).
 //!
 //! ```text
 //!   seed ───► swarm ───► Schedule ───► run ───┬──► properties, after every step
@@ -33,6 +33,7 @@
 
 pub mod admin;
 pub mod bug_search;
+mod client_step;
 pub mod clients;
 mod core_choice;
 pub mod coverage;
@@ -50,11 +51,12 @@ pub mod raft;
 mod response;
 pub mod saved_run;
 pub mod scenario_runner;
+pub mod scenario_state;
 pub mod schedule;
 pub mod script;
+pub mod serde_time;
 pub mod shrink;
 pub mod simplex;
-mod simulated_core;
 pub mod simulation;
 pub mod swarm;
 pub mod trace;
@@ -66,19 +68,18 @@ use std::time::Duration;
 
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::Finding;
+use properties::soundness;
+use scenario_state::SimScenarioRunner;
+use simulation::Simulation;
 
 pub use core_choice::{Simulate, run_schedule};
 pub use coverage::{Coverage, CoverageEvent};
 pub use kvraft_consensus::Algorithm;
+pub use properties::SimulatedCore;
 pub use properties::{PropertyViolation, Rule};
 pub use schedule::{RunSettings, Schedule};
 pub use shrink::shrink;
-pub use simulated_core::SimulatedCore;
 pub use swarm::{Bias, SimulationOptions, schedule as draw};
-
-use properties::soundness;
-use scenario_runner::SimScenarioRunner;
-use simulation::Simulation;
 
 /// Result of a run.
 #[derive(Clone, Debug)]
@@ -176,7 +177,7 @@ fn begin<C: SimulatedCore>(
 
 /// Reports a panic as a violation: a node found one of its own invariants broken.
 fn panicked(panic: &(dyn std::any::Any + Send)) -> PropertyViolation {
-    let message = kvraft_engine::record::panic_message(panic);
+    let message = kvraft_record::panic_message(panic);
     let how =
         format!("a node stops on a broken invariant: {}", message.unwrap_or("no reason given"));
     PropertyViolation { rule: &soundness::RULE, how }

@@ -16,9 +16,9 @@ use super::node::Node;
 use super::properties::{PropertyResult, PropertyViolation, progress};
 use super::schedule::CrashLoss;
 use super::simulation::{ScheduledEvent, Simulation};
+use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Configuration, FaultModel};
-use kvraft_engine::link::{Distribution, Policy};
 
 /// Returns true if the nodes in `left` form a quorum.
 fn has_quorum(configuration: &Configuration, left: &BTreeSet<NodeId>, model: FaultModel) -> bool {
@@ -220,8 +220,8 @@ impl<C: SimulatedCore> Simulation<C> {
 mod tests {
     use super::*;
     use crate::{SimulationOptions, draw};
+    use kvraft_chaos::link::{Class, Link};
     use kvraft_consensus::raft::Raft;
-    use kvraft_engine::link::{Class, Link};
 
     #[test]
     fn during_recovery_messages_arrive_well_within_an_election_timeout() {

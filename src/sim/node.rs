@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use super::SimulatedCore;
 use super::schedule::{CrashLoss, RunSettings};
-use super::script::Script;
+use super::script::{Script, ScriptEvent};
+use kvraft_chaos::SkewedClock;
+use kvraft_config::retention::Retention;
 use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, Random, RequestId, Term};
 use kvraft_consensus::{Config, Configuration, Lease};
-use kvraft_engine::chaos::SkewedClock;
-use kvraft_engine::kv::StateMachineOptions;
-use kvraft_engine::kv::version::{FIRST_VERSION, LATEST_VERSION};
-use kvraft_engine::replica::{Event, OpenReport, Options, Replica};
-use kvraft_engine::retention::Retention;
-use kvraft_engine::storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_kv::StateMachineOptions;
+use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
+use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
+use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);
@@ -262,5 +262,27 @@ impl<C: SimulatedCore> Node<C> {
         if self.inbox.len() < MAX_INBOX {
             self.inbox.push_back(event);
         }
+    }
+}
+
+impl<C: SimulatedCore> Script<C> {
+    pub(crate) fn record_output(&mut self, node: &Node<C>, output: &Output<C::Message>) {
+        let event = match (output, &node.replica) {
+            (Output::Reply { ticket, response }, Some(replica)) => {
+                let revision = replica.status().revision;
+                ScriptEvent::Response { ticket: *ticket, response: response.clone(), revision }
+            }
+            (Output::OrderDone { ticket, result }, _) => {
+                ScriptEvent::AdminResult { ticket: *ticket, result: result.clone() }
+            }
+            _ => return,
+        };
+        self.events.push((node.id, event));
+    }
+
+    pub(crate) fn record_crash(&mut self, node: &Node<C>) {
+        let Some(replica) = &node.replica else { return };
+        let (counters, unanswered) = (Box::new(replica.status().counters), node.asked.clone());
+        self.events.push((node.id, ScriptEvent::Crashed { counters, unanswered }));
     }
 }

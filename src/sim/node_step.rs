@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use super::SimulatedCore;
 use super::coverage::CoverageEvent;
-use super::format;
+use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, PropertyViolation, freshness};
 use super::schedule::CrashLoss;
-use super::script::ScriptEvent;
-use super::simulation::{InFlightMessage, ScheduledEvent, Simulation, unsound};
+use super::script::{InFlightMessage, ScriptEvent};
+use super::simulation::{ScheduledEvent, Simulation};
+use super::{SimulatedCore, format};
 use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{NodeId, RequestId};
-use kvraft_engine::replica::{
-    Event, Fatal, Observation, Output, PeerMessage, Request, start_barrier,
-};
-use kvraft_engine::storage::{DiskErrorKind, LogError};
+use kvraft_protocol::Request;
+use kvraft_replica::{Event, Fatal, Observation, Output, PeerMessage};
+use kvraft_storage::{DiskErrorKind, LogError};
 
 /// Event processing of the nodes.
 impl<C: SimulatedCore> Simulation<C> {
@@ -161,7 +160,7 @@ impl<C: SimulatedCore> Simulation<C> {
         replica.handle(local, event);
         let outputs = replica.finish_turn(local);
         let observations = replica.take_observations();
-        if self.properties.strict && start_barrier::is_passed(replica) {
+        if self.properties.strict && kvraft_replica::has_passed_barrier(replica) {
             freshness::check(id, replica.machine().applied_index(), node.committed_at_start)?;
         }
         let repair_done = node.repairing && !replica.is_repairing() && outputs.is_ok();

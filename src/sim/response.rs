@@ -1,11 +1,11 @@
 //! Interpretation of a response: what the client learned, and what remains unknown.
 
 use super::properties::PropertyViolation;
-use super::simulation::unsound;
+use super::properties::soundness::unsound;
 use kvraft_checker::register::RegisterResponse;
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::{Answer, OperationResult, Outcome, Refusal, ResponseOp};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_kv::{Answer, OperationResult, Outcome, Refusal, ResponseOp};
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Interpretation of a response.
 pub enum ClientOutcome {

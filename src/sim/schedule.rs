@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::saved_run::{millis, millis_range};
+use crate::serde_time::{millis, millis_range};
+use kvraft_chaos::link::Policy;
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::link::Policy;
 use kvraft_scenario::Scenario;
 
 /// Complete description of a run. The same schedule always produces exactly the same run.

@@ -1,23 +1,18 @@
 //! Scripted runs, in which a test sends the requests and starts the faults.
 //!
-//! A [`Schedule`] fixes its clients and faults in advance. A test of one particular race must react
+//! A `Schedule` fixes its clients and faults in advance. A test of one particular race must react
 //! instead: send a request, wait until the leader has stored it, and crash the leader just then.
-//! Such a test creates a [`Simulation::scripted`], advances it with [`Simulation::run`], and reads
+//! Such a test creates a `Simulation::scripted`, advances it with `Simulation::run`, and reads
 //! the [`ScriptEvent`]s. The [properties](super::properties) are checked as in any other run.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::SimulatedCore;
-use super::node::Node;
-use super::properties::PropertyViolation;
-use super::schedule::{Fault, FaultTrigger, Schedule, SimFaultKind};
-use super::simulation::{InFlightMessage, Simulation};
+use kvraft_config::retention::Retention;
+use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{NodeId, RequestId, Revision};
-use kvraft_engine::replica::{
-    AdminResult, Counters, Observation, Options, Output, PeerMessage, Response,
-};
-use kvraft_engine::retention::Retention;
+use kvraft_protocol::{AdminResult, Response};
+use kvraft_replica::{Counters, Observation, Options, PeerMessage};
 
 /// Settings and events of a scripted run. A test may change the settings at any time.
 #[derive(Debug)]
@@ -70,52 +65,7 @@ impl<C: SimulatedCore> Script<C> {
         self.lose_entries_to == Some(to)
             && matches!(message, PeerMessage::Consensus(message) if C::log_bytes(message) > 0)
     }
-
-    pub(crate) fn record_output(&mut self, node: &Node<C>, output: &Output<C::Message>) {
-        let event = match (output, &node.replica) {
-            (Output::Reply { ticket, response }, Some(replica)) => {
-                let revision = replica.status().revision;
-                ScriptEvent::Response { ticket: *ticket, response: response.clone(), revision }
-            }
-            (Output::OrderDone { ticket, result }, _) => {
-                ScriptEvent::AdminResult { ticket: *ticket, result: result.clone() }
-            }
-            _ => return,
-        };
-        self.events.push((node.id, event));
-    }
-
-    pub(crate) fn record_crash(&mut self, node: &Node<C>) {
-        let Some(replica) = &node.replica else { return };
-        let (counters, unanswered) = (Box::new(replica.status().counters), node.asked.clone());
-        self.events.push((node.id, ScriptEvent::Crashed { counters, unanswered }));
-    }
 }
 
-impl<C: SimulatedCore> Simulation<C> {
-    /// Starts a scripted run. A node that stops itself is not restarted, but fails the run.
-    pub fn scripted(
-        schedule: Schedule,
-        script: Script<C>,
-    ) -> Result<Simulation<C>, PropertyViolation> {
-        Simulation::create(schedule, false, Some(script))
-    }
-
-    /// Returns the script, if the run has one.
-    pub fn script(&mut self) -> Option<&mut Script<C>> {
-        self.script.as_mut()
-    }
-
-    /// Adds a fault to the schedule and starts it now. Returns its index, with which
-    /// [`Simulation::fault_ends`] ends it early.
-    pub fn start_fault(
-        &mut self,
-        what: SimFaultKind,
-        lasts: Duration,
-    ) -> Result<usize, PropertyViolation> {
-        let index = self.schedule.faults.len();
-        self.schedule.faults.push(Fault { when: FaultTrigger::At(self.now.0), lasts, what });
-        self.fault_begins(index)?;
-        Ok(index)
-    }
-}
+/// Message in flight.
+pub type InFlightMessage<C> = PeerMessage<<C as Consensus>::Message>;

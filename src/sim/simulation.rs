@@ -8,23 +8,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
-use super::SimulatedCore;
 use super::clients::Clients;
 use super::coverage::{Coverage, CoverageEvent};
-use super::faults::ActiveFault;
-use super::format;
 use super::node::Node;
-use super::properties::{Properties, PropertyResult, PropertyViolation, progress, soundness};
-use super::scenario_runner::SimScenarioRunner;
-use super::schedule::Schedule;
-use super::script::Script;
+use super::properties::soundness::unsound;
+use super::properties::{Properties, PropertyResult, PropertyViolation, progress};
+use super::scenario_state::SimScenarioRunner;
+use super::schedule::{Schedule, SimFaultKind};
+use super::script::{InFlightMessage, Script};
 use super::trace::Trace;
-use kvraft_consensus::Lie;
+use super::{SimulatedCore, format};
+use kvraft_chaos::Fault;
+use kvraft_chaos::link::{Link, Policy};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
-use kvraft_consensus::{Configuration, Consensus};
-use kvraft_engine::chaos::Fault;
-use kvraft_engine::link::{Link, Policy};
-use kvraft_engine::replica::{Event, PeerMessage};
+use kvraft_consensus::{Configuration, Lie};
+use kvraft_replica::{Event, PeerMessage};
 
 /// Scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,9 +69,6 @@ pub enum ScheduledEvent {
     /// The scenario may begin its next step.
     Scene,
 }
-
-/// Message in flight.
-pub type InFlightMessage<C> = PeerMessage<<C as Consensus>::Message>;
 
 /// State of a simulated run.
 pub struct Simulation<C: SimulatedCore> {
@@ -396,7 +391,10 @@ impl<C: SimulatedCore> Simulation<C> {
 /// Maximum number of events. A run that exceeds it is caught in a loop.
 const MAX_STEPS: u64 = 3_000_000;
 
-/// Reports an impossible state as a violation.
-pub fn unsound(how: String) -> PropertyViolation {
-    PropertyViolation { rule: &soundness::RULE, how }
+/// Active fault and the nodes it affects.
+#[derive(Clone, Debug)]
+pub struct ActiveFault {
+    pub what: SimFaultKind,
+    /// Indexes of the affected nodes.
+    pub nodes: Vec<usize>,
 }

@@ -15,15 +15,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fault_combinations::combine;
+use super::fault_combinations::{combine, loss, ms};
 use super::fault_patterns::FaultPattern;
 use super::schedule::{
-    ClientPlan, CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule,
-    SimFaultKind, Target,
+    ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
 };
+use kvraft_chaos::link::{Distribution, Policy};
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::link::{Distribution, Policy};
 use kvraft_scenario::Scenario;
 
 /// Options shared by a series of runs.
@@ -116,11 +115,6 @@ pub const KINDS: &[FaultCategory] = &[
     FaultCategory::Rot,
     FaultCategory::Wipe,
 ];
-
-/// Converts milliseconds to a duration.
-pub const fn ms(millis: u64) -> Duration {
-    Duration::from_millis(millis)
-}
 
 /// Draws the schedule of `seed`.
 pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
@@ -336,15 +330,6 @@ fn target(random: &mut Random, nodes: u64) -> Target {
         0..4 => Target::Leader,
         4..6 => Target::Follower(random.below(nodes)),
         _ => Target::Node(NodeId(1 + random.below(nodes))),
-    }
-}
-
-/// Draws how much the disk loses in a crash.
-pub fn loss(random: &mut Random) -> CrashLoss {
-    match random.below(5) {
-        0 => CrashLoss::Nothing,
-        1 => CrashLoss::Unsynced,
-        _ => CrashLoss::Some,
     }
 }
 

@@ -5,9 +5,10 @@
 
 use super::SimulatedCore;
 use super::properties::log_model::Log;
-use super::simulation::{InFlightMessage, Simulation};
+use super::script::InFlightMessage;
+use super::simulation::Simulation;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::replica::PeerMessage;
+use kvraft_replica::PeerMessage;
 
 /// Number of log entries shown on one line.
 const MAX_ENTRIES: usize = 12;

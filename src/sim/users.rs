@@ -11,13 +11,13 @@ use bytes::Bytes;
 use super::response::ClientOutcome;
 use super::schedule::Schedule;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::kv::auth::{
+use kvraft_kv::auth::{
     AuthError, AuthOperation, Caller, Envelope, Permission, PermissionKind, ROOT, Receipt,
 };
-use kvraft_engine::kv::{
+use kvraft_kv::{
     Alarm, AlarmKind, AlarmUpdate, Command, Operation, PutRequest, RequestOp, Transaction,
 };
-use kvraft_engine::replica::{RefusalReason, Request, Response};
+use kvraft_protocol::{RefusalReason, Request, Response};
 
 /// Seeds whose runs have users.
 pub const SEEDS: Range<u64> = 7_000_000_000_000_000..8_000_000_000_000_000;

@@ -1,10 +1,10 @@
 //! Backups: inspecting a snapshot file and creating a cluster from it.
 //!
 //! The file is a snapshot in the format that nodes use
-//! ([`snapshot_format`](kvraft_engine::storage::snapshot_format)). It contains the state as of one
+//! ([`snapshot_format`](kvraft_storage::snapshot_format)). It contains the state as of one
 //! entry, with checksums, and the cluster and members that it was taken from. So a backup needs no
 //! additional data, and it passes the same checks as on a node. `etcdctl snapshot save` gets the
-//! same file with an appendix ([`grpc::snapshot`](kvraft_api::grpc::snapshot)), which is accepted
+//! same file with an appendix ([`grpc::snapshot`](kvraft_grpc::snapshot)), which is accepted
 //! too.
 //!
 //! # Special cases
@@ -27,23 +27,23 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::core_choice::hard_state_format;
+use super::directory_lock::lock;
 use super::launch::removal;
 use super::offline_log::{self, OfflineError};
-use super::run::lock;
 use super::state::{Mode, StateError, StateFile};
-use kvraft_api::grpc::snapshot::{self, UnwrapError};
-use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
-use kvraft_engine::config::{
+use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, create_file,
     json_file, new_cluster_id,
 };
-use kvraft_engine::hosts::enrolment::voters_at;
-use kvraft_engine::hosts::generation::GenerationRecord;
-use kvraft_engine::kv::StateMachine;
-use kvraft_engine::kv::revision_bump::bump_revision;
-use kvraft_engine::storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
-use kvraft_engine::storage::{Identity, LogOptions};
+use kvraft_consensus::SnapshotMetadata;
+use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_grpc::snapshot::{self, UnwrapError};
+use kvraft_hosts::enrolment::voters_at;
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_kv::StateMachine;
+use kvraft_kv::revision_bump::bump_revision;
+use kvraft_storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
+use kvraft_storage::{Identity, LogOptions};
 
 /// Number of bytes per read.
 const CHUNK: usize = 1 << 20;

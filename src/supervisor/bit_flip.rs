@@ -5,8 +5,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use kvraft_engine::storage::ReadOnlyDisk;
-use kvraft_engine::storage::inspect::{InspectedRecord, inspect};
+use kvraft_storage::ReadOnlyDisk;
+use kvraft_storage::inspect::{InspectedRecord, inspect};
 
 /// Flips one bit of a log entry in `directory` and returns a description of its position. `segment`
 /// selects a segment (0 is the oldest); `None` allows any. `random` is a random number that selects

@@ -5,18 +5,15 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::daemon::Supervisor;
+use super::cluster::Cluster;
 use super::events::LIAR_CONVICTED;
-use super::leader::GoalError;
-use super::refusal::Refused;
 use super::state::StateFile;
-use kvraft_api::control::{NodeStatus, State};
-use kvraft_api::evidence::{EvidenceFile, evidence_file};
-use kvraft_api::keys::{PublicKeys, public_keys_file};
-use kvraft_consensus::types::{NodeId, Term};
-use kvraft_engine::chaos::{Fault, FaultSpec, NodeFault};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory};
-use kvraft_engine::replica::byzantine::unsupported;
+use kvraft_chaos::{Fault, FaultSpec, NodeFault};
+use kvraft_config::{ClusterConfig, ClusterDirectory};
+use kvraft_consensus::types::NodeId;
+use kvraft_control::Refused;
+use kvraft_evidence::keys::{PublicKeys, public_keys_file};
+use kvraft_evidence::{EvidenceFile, evidence_file};
 
 const LOG_TARGET: &str = "kvraft::supervisor::evidence";
 
@@ -32,7 +29,7 @@ pub(super) fn provide_keys(
 ) -> io::Result<()> {
     let path = public_keys_file(directory.path());
     let is_new = state.nodes.values().all(|node| !node.initialised);
-    match (config.consensus.is_byzantine(), path.exists()) {
+    match (config.consensus.capabilities().signatures, path.exists()) {
         (true, false) if is_new => {
             let nodes = state.live().map(|(id, _)| (id, directory.node(id).path().to_owned()));
             // This copy comes last, so that a supervisor that dies before it starts over.
@@ -51,100 +48,76 @@ pub(super) fn provide_keys(
     }
 }
 
-/// Returns the running node that proposes next, and the newest view. `reports` are those of the
-/// running nodes, in the order of their numbers. An idle cluster may wait for one that is down.
-fn next_proposer(reports: &[&NodeStatus]) -> Option<(NodeId, Term)> {
-    let newest = reports.iter().max_by_key(|report| report.term)?;
-    let next = reports.iter().find(|report| Some(report.node) >= newest.leader);
-    Some((next.or(reports.first())?.node, newest.term))
-}
-
 fn liars_in(fault: &Fault) -> impl Iterator<Item = NodeId> {
     let lies = matches!(fault.wish, FaultSpec::Node { fault: NodeFault::Liar { .. }, .. });
     fault.nodes.iter().copied().filter(move |_| lies)
 }
 
-impl Supervisor {
-    /// Refuses `what` unless the cluster runs Raft.
-    pub(super) fn refuse_if_byzantine(&self, what: &str) -> Result<(), GoalError> {
-        match self.config.consensus.is_byzantine() {
-            true => Err(GoalError::Refused(unsupported(what))),
-            false => Ok(()),
-        }
+/// Checks a new fault against the cluster's core. Returns a warning if it can damage the data.
+pub(super) fn check_lies(
+    cluster: &Cluster,
+    fault: &Fault,
+    active: &[Fault],
+    yes: bool,
+) -> Result<Option<String>, Refused> {
+    let FaultSpec::Node { fault: NodeFault::Liar { lies }, .. } = &fault.wish else {
+        return Ok(None);
+    };
+    let (algorithm, nodes) = (cluster.config.consensus, cluster.config.nodes as usize);
+    if let Some(lie) = lies.iter().find(|lie| !lie.applies_to(algorithm)) {
+        let why = format!("`{}` needs the certificates of `--consensus bft`", lie.slug());
+        return Err(why.into());
     }
-
-    /// Checks a new fault against the cluster's core. Returns a warning if it can damage the data.
-    pub(super) fn check_lies(
-        &self,
-        fault: &Fault,
-        active: &[Fault],
-        yes: bool,
-    ) -> Result<Option<String>, Refused> {
-        let FaultSpec::Node { fault: NodeFault::Liar { lies }, .. } = &fault.wish else {
-            return Ok(None);
-        };
-        let (algorithm, nodes) = (self.config.consensus, self.config.nodes as usize);
-        if let Some(lie) = lies.iter().find(|lie| !lie.applies_to(algorithm)) {
-            let why = format!("`{}` needs the certificates of `--consensus bft`", lie.slug());
-            return Err(why.into());
-        }
-        let liars: BTreeSet<_> = active.iter().chain([fault]).flat_map(liars_in).collect();
-        let (liars, tolerated) = (liars.len(), algorithm.fault_model().tolerated(nodes));
-        let why = match algorithm.is_byzantine() {
-            true if liars <= tolerated => return Ok(None),
-            true => format!("{liars} nodes lie, but {nodes} nodes tolerate only {tolerated}"),
-            false => "Raft trusts every node".to_owned(),
-        };
-        let warning = format!("{why}: this can damage the cluster's data for good");
-        match self.config.protected && !yes {
-            true => Err(Refused::Guarded(format!(
-                "{warning}, and this cluster is protected: pass --yes to proceed"
-            ))),
-            false => Ok(Some(warning)),
-        }
+    let liars: BTreeSet<_> = active.iter().chain([fault]).flat_map(liars_in).collect();
+    let (liars, tolerated) = (liars.len(), algorithm.fault_model().tolerated(nodes));
+    let why = match algorithm.capabilities().signatures {
+        true if liars <= tolerated => return Ok(None),
+        true => format!("{liars} nodes lie, but {nodes} nodes tolerate only {tolerated}"),
+        false => "Raft trusts every node".to_owned(),
+    };
+    let warning = format!("{why}: this can damage the cluster's data for good");
+    match cluster.config.protected && !yes {
+        true => Err(Refused::Guarded(format!(
+            "{warning}, and this cluster is protected: pass --yes to proceed"
+        ))),
+        false => Ok(Some(warning)),
     }
+}
 
-    /// Copies the first valid proof against each node to the cluster's directory, and records it
-    /// in the history. A node's file counts only if its signatures hold.
-    pub(super) async fn collect_evidence(self: Rc<Self>) {
-        if !self.config.consensus.is_byzantine() {
-            return;
-        }
-        let keys = match PublicKeys::read(&public_keys_file(self.directory.path())) {
-            Ok(keys) => keys,
-            Err(error) => return tracing::error!(target: LOG_TARGET, "{error}"),
-        };
-        loop {
-            for culprit in self.config.node_ids() {
-                let path = evidence_file(self.directory.path(), culprit);
-                if !path.exists()
-                    && let Some((file, what)) = self.find_evidence(culprit, &keys)
-                    && file.write(&path).is_ok()
-                {
-                    let detail = format!("{what}; the evidence is in {}", path.display());
-                    self.record_event(Some(culprit), LIAR_CONVICTED, &detail);
-                }
+/// Copies the first valid proof against each node to the cluster's directory, and records it
+/// in the history. A node's file counts only if its signatures hold.
+pub(super) async fn collect_evidence(cluster: Rc<Cluster>) {
+    if !cluster.config.consensus.capabilities().signatures {
+        return;
+    }
+    let keys = match PublicKeys::read(&public_keys_file(cluster.directory.path())) {
+        Ok(keys) => keys,
+        Err(error) => return tracing::error!(target: LOG_TARGET, "{error}"),
+    };
+    loop {
+        for culprit in cluster.config.node_ids() {
+            let path = evidence_file(cluster.directory.path(), culprit);
+            if !path.exists()
+                && let Some((file, what)) = find_evidence(&cluster, culprit, &keys)
+                && file.write(&path).is_ok()
+            {
+                let detail = format!("{what}; the evidence is in {}", path.display());
+                cluster.record_event(Some(culprit), LIAR_CONVICTED, &detail);
             }
-            tokio::time::sleep(EVIDENCE_INTERVAL).await;
         }
+        tokio::time::sleep(EVIDENCE_INTERVAL).await;
     }
+}
 
-    fn find_evidence(&self, culprit: NodeId, keys: &PublicKeys) -> Option<(EvidenceFile, String)> {
-        self.config.node_ids().find_map(|witness| {
-            let path = evidence_file(self.directory.node(witness).path(), culprit);
-            let file = EvidenceFile::read(&path).ok()?;
-            let evidence = file.verify(keys).ok().filter(|it| it.culprit() == culprit)?;
-            Some((file, evidence.to_string()))
-        })
-    }
-
-    /// Notes the next proposer, which takes the place of the leader. Its changes are no events.
-    pub(super) fn update_proposer(&self) {
-        let mut inner = self.inner.borrow_mut();
-        let running = inner.nodes.values().filter(|it| it.lifecycle.state() == State::Running);
-        let reports: Vec<_> = running.filter_map(|node| Some(&node.report.as_ref()?.0)).collect();
-        let next = next_proposer(&reports);
-        inner.leader = next.map(|(node, _)| node);
-        inner.term = next.map_or(inner.term, |(_, view)| view);
-    }
+fn find_evidence(
+    cluster: &Cluster,
+    culprit: NodeId,
+    keys: &PublicKeys,
+) -> Option<(EvidenceFile, String)> {
+    cluster.config.node_ids().find_map(|witness| {
+        let path = evidence_file(cluster.directory.node(witness).path(), culprit);
+        let file = EvidenceFile::read(&path).ok()?;
+        let evidence = file.verify(keys).ok().filter(|it| it.culprit() == culprit)?;
+        Some((file, evidence.to_string()))
+    })
 }

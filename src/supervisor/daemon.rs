@@ -1,433 +1,175 @@
-//! State of the supervisor, and execution of the decisions of each [`Lifecycle`].
+//! The parts of a supervisor, and the requests that need several of them.
 //!
-//! All work runs on one thread, as local tasks around one [`Supervisor`]:
+//! All parts run as local tasks on one thread. Each uses only parts in the rows below its own:
 //!
 //! ```text
-//!   control.capnp ───────► act, down, status, events
-//!   pidfd of each node ──► exited ───────────┐
-//!   status of each node ─► answered, silent ─┤► Lifecycle ──► spawn, signal, history
-//!   the next deadline ───► elapsed ──────────┘       │
-//!                                                    └► supervisor.json (written by one task on
-//!                                                       another thread, the latest state only)
+//!   Poller   Launcher   RemotePoller          start `kvnode`, and ask for its status
+//!   Membership   Faults                       carry out an operator's requests
+//!   AdminClient   FaultDistributor            talk to the nodes
+//!   Leadership   ProcessFaults                who leads; pauses, kills and limits
+//!   Nodes   ClusterTls   Monitoring           processes, whatever program they run
+//!   Cluster                                   settings, supervisor.json, history
 //! ```
 //!
-//! No task borrows the state across an `await`. Each task borrows it, changes it, and wakes the
-//! others through two watch channels: `changed` (the state of a node) and `updates` (any visible
-//! change).
+//! No task borrows state across an `await`. A task changes it, and wakes the others through a
+//! notifier: `Nodes::changes` (the state of a node) or `Cluster::updates` (any visible change).
 
-use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::path::PathBuf;
+use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
-use tokio::sync::{Mutex, watch};
-use tokio::time::Instant as TokioInstant;
+use tokio::sync::mpsc::UnboundedSender;
 
-use super::chaos::EndedFault;
-use super::events::{EventLog, KINDS, LIAR_CONVICTED};
-use super::lifecycle::{Lifecycle, LifecycleAction};
-use super::metrics::Metrics;
-use super::monitoring::{Sidecar, SidecarRuntime};
-use super::process::Process;
-use super::remote::RemoteCluster;
-use super::state::{NodeRecord, StateFile};
+use super::admin_client::AdminClient;
+use super::chaos::Faults;
+use super::cluster::{Cluster, Phase};
+use super::fault_distribution::FaultDistributor;
+use super::launcher::clean_up;
+use super::leadership::Leadership;
+use super::membership::Membership;
+use super::nodes::{Nodes, Start};
+use super::process_faults::ProcessFaults;
+use super::remote::cluster::NO_PROCESSES;
+use super::state::Mode;
 use super::throughput::ThroughputHistory;
-use kvraft_api::control::{NodeStatus, Role, State, Stopped, unix_millis};
-use kvraft_api::tls::{Acceptor, Protocol};
-use kvraft_consensus::types::{Instant, NodeId, Term};
-use kvraft_engine::chaos::{Fault, FaultId};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, TlsSettings};
+use super::tls::ClusterTls;
+use kvraft_consensus::types::NodeId;
+use kvraft_control::{Action, Refused, Stopped};
+use kvraft_monitoring::Monitoring;
+use kvraft_net::tls::{Acceptor, Protocol};
+use kvraft_text::unix_millis;
 
-const LOG_TARGET: &str = "kvraft::supervisor::daemon";
-
-/// Supervisor of one cluster.
 pub struct Supervisor {
-    pub(super) directory: ClusterDirectory,
-    pub(super) config: ClusterConfig,
-    /// Current `[tls]`, which takes precedence over that in `config`.
-    pub(super) tls: Cell<TlsSettings>,
-    /// Acceptor of the HTTP port.
-    pub(super) acceptor: Rc<Acceptor>,
-    pub(super) foreground: bool,
-    pub(super) since_millis: u64,
-    pub(super) inner: RefCell<DaemonState>,
-    pub(super) metrics: Metrics,
-    pub(super) kvnode: PathBuf,
-    /// Lock for membership changes, which run one at a time.
-    pub(super) membership: Mutex<()>,
-    /// Recent throughput of the cluster.
-    pub(super) throughput: RefCell<ThroughputHistory>,
-    /// Set if the nodes run on other machines.
-    pub(super) remote: OnceCell<Rc<RemoteCluster>>,
-    origin: TokioInstant,
-    /// Signals a change of a node's state.
-    changed: watch::Sender<u64>,
-    /// Signals any visible change.
-    updates: watch::Sender<u64>,
-    /// Latest version of the state that is on disk.
-    saved: watch::Sender<u64>,
-    version: Cell<u64>,
-}
-
-/// Mutable state of the supervisor.
-pub(super) struct DaemonState {
-    pub state: StateFile,
-    pub nodes: BTreeMap<NodeId, SupervisedNode>,
-    /// Faults whose effects on processes are still being applied. The set contains the nodes that
-    /// the end of another fault left paused or down for this one.
-    pub pending_faults: BTreeMap<FaultId, BTreeSet<NodeId>>,
-    /// Recently ended faults for the console, oldest first.
-    pub ended: VecDeque<EndedFault>,
-    /// Sidecars that are running or are being stopped.
-    pub sidecars: BTreeMap<Sidecar, SidecarRuntime>,
-    pub leader: Option<NodeId>,
-    pub term: Term,
-    pub events: EventLog,
-    pub phase: Phase,
-    /// Time of the last change of any node's state. Nodes are polled more often for a while
-    /// afterwards.
-    pub last_change: Instant,
-}
-
-/// Phase of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    Up,
-    GoingDown,
-    Down(Vec<Stopped>),
-}
-
-/// State of one node.
-pub(super) struct SupervisedNode {
-    pub lifecycle: Lifecycle,
-    pub process: Option<Rc<Process>>,
-    /// Last status that the node reported since its start, and its Unix time.
-    pub report: Option<(NodeStatus, u64)>,
-    /// Time of the last response, or of the start.
-    pub last_response: Instant,
-    /// Unix time of the last change of state.
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    pub tls: Rc<ClusterTls>,
+    pub leadership: Rc<Leadership>,
+    pub admin: Rc<AdminClient>,
+    pub faults: Rc<Faults>,
+    pub membership: Rc<Membership>,
+    pub monitoring: Rc<Monitoring>,
+    pub throughput: Rc<RefCell<ThroughputHistory>>,
+    pub foreground: bool,
     pub since_millis: u64,
-    pub adopted: bool,
-    /// Lock that prevents concurrent starts of the node.
-    pub starting: Rc<Mutex<()>>,
-    /// Number of the latest start. An older start that is still in progress gives up.
-    pub start: u64,
-    /// Progress of a membership change that is under way.
-    pub progress: Option<String>,
-}
-
-impl SupervisedNode {
-    /// Returns the state of a node that is not known to run.
-    pub(super) fn of(
-        record: &NodeRecord,
-        config: &ClusterConfig,
-        since_millis: u64,
-    ) -> SupervisedNode {
-        let (restarts, last_exit) = (record.restarts, record.last_exit.clone());
-        SupervisedNode {
-            lifecycle: Lifecycle::new(config.supervisor.clone(), restarts, last_exit),
-            process: None,
-            report: None,
-            last_response: Instant::default(),
-            since_millis,
-            adopted: false,
-            starting: Rc::default(),
-            start: 0,
-            progress: None,
-        }
-    }
 }
 
 impl Supervisor {
-    /// Creates a supervisor that knows of no running node.
-    pub(super) fn new(
-        directory: ClusterDirectory,
-        config: ClusterConfig,
-        state: StateFile,
-        events: EventLog,
-        kvnode: PathBuf,
-        foreground: bool,
-        metrics: Metrics,
-    ) -> Rc<Supervisor> {
-        let since_millis = unix_millis();
-        let node = |(id, record)| (id, SupervisedNode::of(record, &config, since_millis));
-        let nodes = state.live().map(node);
-        let inner = DaemonState {
-            nodes: nodes.collect(),
-            state,
-            pending_faults: BTreeMap::new(),
-            ended: VecDeque::new(),
-            sidecars: BTreeMap::new(),
-            leader: None,
-            term: Term(0),
-            events,
-            phase: Phase::Up,
-            last_change: Instant::default(),
-        };
+    pub fn new(cluster: Cluster, starts: UnboundedSender<Start>, foreground: bool) -> Rc<Self> {
+        let cluster = Rc::new(cluster);
+        let nodes = Rc::new(Nodes::new(cluster.clone(), starts));
+        let (leader, term, pending_faults, ended, lock, throughput) = Default::default();
+        let (settings, acceptor) =
+            (cluster.config.tls.into(), Acceptor::new(Protocol::Http1, None).into());
+        let tls = Rc::new(ClusterTls { cluster: cluster.clone(), settings, acceptor });
+        let leadership =
+            Rc::new(Leadership { cluster: cluster.clone(), nodes: nodes.clone(), leader, term });
+        let admin = Rc::new(AdminClient {
+            cluster: cluster.clone(),
+            nodes: nodes.clone(),
+            leadership: leadership.clone(),
+        });
+        let distributor =
+            Rc::new(FaultDistributor { cluster: cluster.clone(), nodes: nodes.clone() });
+        let effects = Rc::new(ProcessFaults {
+            cluster: cluster.clone(),
+            nodes: nodes.clone(),
+            pending_faults,
+        });
+        let faults = Rc::new(Faults {
+            cluster: cluster.clone(),
+            nodes: nodes.clone(),
+            leadership: leadership.clone(),
+            distributor: distributor.clone(),
+            effects: effects.clone(),
+            ended,
+        });
+        let membership = Rc::new(Membership {
+            cluster: cluster.clone(),
+            nodes: nodes.clone(),
+            tls: tls.clone(),
+            leadership: leadership.clone(),
+            admin: admin.clone(),
+            lock,
+        });
+        let monitoring = Monitoring::new(cluster.clone(), &cluster.directory, &cluster.updates);
         Rc::new(Supervisor {
-            directory,
-            tls: Cell::new(config.tls),
-            acceptor: Rc::new(Acceptor::new(Protocol::Http1, None)),
-            config,
+            cluster,
+            nodes,
+            tls,
+            leadership,
+            admin,
+            faults,
+            membership,
+            monitoring,
+            throughput,
             foreground,
-            since_millis,
-            inner: RefCell::new(inner),
-            metrics,
-            kvnode,
-            membership: Mutex::new(()),
-            throughput: RefCell::default(),
-            remote: OnceCell::new(),
-            origin: TokioInstant::now(),
-            changed: watch::Sender::new(0),
-            updates: watch::Sender::new(0),
-            saved: watch::Sender::new(0),
-            version: Cell::new(0),
+            since_millis: unix_millis(),
         })
     }
 
-    /// Returns the current time on the clock that lifecycles use.
-    pub(super) fn now(&self) -> Instant {
-        Instant(self.origin.elapsed())
-    }
-
-    /// Converts a lifecycle's time to a runtime instant.
-    pub(super) fn runtime_instant(&self, instant: Instant) -> TokioInstant {
-        self.origin + instant.0
-    }
-
-    /// Converts a lifecycle's time to Unix time.
-    pub(super) fn unix_millis_of(&self, instant: Instant) -> u64 {
-        let ahead = instant.since(self.now()).as_millis();
-        unix_millis().saturating_add(u64::try_from(ahead).unwrap_or(u64::MAX))
-    }
-
-    /// Returns a receiver that is notified when a node's state changes.
-    pub(super) fn changes(&self) -> watch::Receiver<u64> {
-        self.changed.subscribe()
-    }
-
-    /// Returns a receiver that is notified of every visible change.
-    pub(super) fn updates(&self) -> watch::Receiver<u64> {
-        self.updates.subscribe()
-    }
-
-    /// Appends an event to the history.
-    pub(super) fn record_event(&self, node: Option<NodeId>, kind: &str, detail: &str) {
-        self.append_event(node, kind, detail, None);
-    }
-
-    /// Appends the beginning or end of a fault to the history.
-    pub(super) fn record_fault_event(&self, fault: &Fault, kind: &str, detail: &str) {
-        self.append_event(None, kind, detail, Some(fault));
-    }
-
-    fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(KINDS.contains(&kind) || kind == LIAR_CONVICTED, "unknown event kind {kind}");
-        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
-        self.inner.borrow_mut().events.record(unix_millis(), node, kind, detail, fault);
-        self.metrics.event(kind);
-        self.mark_dirty();
-    }
-
-    /// Signals a change of the persistent state, which is then written to disk.
-    pub(super) fn mark_dirty(&self) {
-        self.version.set(self.version.get() + 1);
-        self.notify_update();
-    }
-
-    /// Signals a visible change that is not part of the persistent state.
-    pub(super) fn notify_update(&self) {
-        self.updates.send_modify(|updates| *updates += 1);
-    }
-
-    /// Calls `step` with the lifecycle of `node` and carries out the returned actions. Does
-    /// nothing if the node does not exist.
-    pub(super) fn try_transition<T>(
-        self: &Rc<Self>,
-        id: NodeId,
-        step: impl FnOnce(&mut Lifecycle, Instant) -> Result<Vec<LifecycleAction>, T>,
-    ) -> Result<(), T> {
-        let now = self.now();
-        let (actions, process, moved) = {
-            let mut inner = self.inner.borrow_mut();
-            let Some(node) = inner.nodes.get_mut(&id) else { return Ok(()) };
-            let before = node.lifecycle.state();
-            let actions = step(&mut node.lifecycle, now)?;
-            let moved = node.lifecycle.state() != before;
-            if moved {
-                node.since_millis = unix_millis();
-            }
-            let process = node.process.clone();
-            inner.last_change = if moved { now } else { inner.last_change };
-            (actions, process, moved)
+    /// Performs `action` on `node`, or on the leader. `yes` allows it even if a protected cluster
+    /// loses its quorum.
+    pub async fn act_for_operator(
+        &self,
+        node: Option<NodeId>,
+        action: Action,
+        yes: bool,
+    ) -> Result<NodeId, Refused> {
+        if self.cluster.remote.is_some() {
+            return Err(NO_PROCESSES.to_owned().into());
+        }
+        let node = match node {
+            Some(node) => node,
+            None => self.leadership.known_leader().await?,
         };
-        self.update_node_record(id);
-        let has_actions = !actions.is_empty();
-        for action in actions {
-            match action {
-                LifecycleAction::Tell { kind, detail } => {
-                    self.record_event(Some(id), kind, &detail)
-                }
-                LifecycleAction::Send(signal) => {
-                    let sent = process.as_ref().map_or(Ok(()), |process| process.send(signal));
-                    if let Err(error) = sent {
-                        tracing::error!(
-                            target: LOG_TARGET, node = %id, ?signal, %error,
-                            "cannot send a signal"
-                        );
-                    }
-                }
-                LifecycleAction::Spawn(reason) => self.spawn(id, reason),
-            }
+        self.faults.check_quorum_protection(node, action, yes)?;
+        self.nodes.act(node, action).await?;
+        if action == Action::Stop {
+            self.cluster.state_mut().chaos.record_operator_stop(node);
+            self.cluster.mark_dirty();
         }
-        if moved || has_actions {
-            self.mark_dirty();
-            self.changed.send_modify(|changed| *changed += 1);
-        }
-        Ok(())
+        Ok(node)
     }
 
-    /// Like [`try_transition`](Self::try_transition), for calls that cannot fail.
-    pub(super) fn transition(
-        self: &Rc<Self>,
-        id: NodeId,
-        step: impl FnOnce(&mut Lifecycle, Instant) -> Vec<LifecycleAction>,
-    ) {
-        let done: Result<(), std::convert::Infallible> =
-            self.try_transition(id, |lifecycle, now| Ok(step(lifecycle, now)));
-        match done {
-            Ok(()) => {}
+    /// Stops every node and returns when all have exited. Followers stop first: the leader stays up
+    /// longest, and no election starts in between.
+    pub async fn down(self: &Rc<Self>, grace: Option<Duration>) -> Vec<Stopped> {
+        if self.cluster.check_up().is_err() {
+            return self.wait_until_down().await;
         }
+        let grace = grace.unwrap_or(self.cluster.config.supervisor.stop_grace());
+        self.cluster.phase.replace(Phase::GoingDown);
+        self.cluster.state_mut().mode = Mode::Down;
+        for record in self.cluster.state_mut().nodes.values_mut() {
+            (record.stay_down, record.given_up) = (false, None);
+        }
+        let leader = self.leadership.leader.get();
+        self.cluster.record_event(None, "cluster-going-down", &format!("grace {grace:?}"));
+        // A start in progress either has its process by now or gives up.
+        let ids = self.nodes.ids();
+        let (last, first): (Vec<_>, Vec<_>) = ids.into_iter().partition(|id| Some(*id) == leader);
+        let mut stopped = Vec::new();
+        for group in [first, last] {
+            stopped.extend(self.nodes.stop_all(&group, grace).await);
+        }
+        self.nodes.wait_for_pending_starts().await;
+        self.monitoring.stop().await;
+        stopped.sort_by_key(|stopped| stopped.node);
+        clean_up(&self.nodes);
+        self.faults.clear_faults();
+        self.cluster.record_event(None, "cluster-down", "all nodes have exited");
+        self.cluster.wait_until_saved().await;
+        self.cluster.phase.replace(Phase::Down(stopped.clone()));
+        self.cluster.updates.notify();
+        stopped
     }
 
-    /// Copies the node's persistent data into the state file.
-    fn update_node_record(&self, id: NodeId) {
-        let mut inner = self.inner.borrow_mut();
-        let DaemonState { state, nodes, phase, .. } = &mut *inner;
-        let (Some(node), Some(record)) = (nodes.get(&id), state.nodes.get_mut(&id)) else { return };
-        record.process = node.process.as_ref().map(|process| process.identity.clone());
-        record.restarts = node.lifecycle.restarts();
-        record.last_exit = node.lifecycle.last_exit().map(str::to_owned);
-        // `down` stops every node. The next start must not treat that as a request to keep them
-        // down.
-        if *phase == Phase::Up {
-            record.stay_down = node.lifecycle.stays_down();
-            record.given_up = match node.lifecycle.state() {
-                State::CrashLooping => node.lifecycle.problem().map(str::to_owned),
-                _ => None,
-            };
-        }
-    }
-
-    /// Determines the leader: of the responding nodes that report to be leader, the one with the
-    /// latest term. Reports of other nodes do not count: followers name a killed leader until they
-    /// elect the next one, and by then it may be running again as a follower.
-    pub(super) fn update_leader(&self) {
-        if self.config.consensus.is_byzantine() {
-            return self.update_proposer();
-        }
-        let (before, after, term) = {
-            let mut inner = self.inner.borrow_mut();
-            let answers = |node: &&SupervisedNode| {
-                matches!(node.lifecycle.state(), State::Running | State::Stopping)
-            };
-            let reports = || {
-                let live = inner.nodes.values().filter(answers);
-                live.filter_map(|node| node.report.as_ref()).map(|(report, _)| report)
-            };
-            let leads = reports().filter(|report| report.role == Role::Leader);
-            let leader = leads.max_by_key(|report| report.term);
-            let newest = || reports().map(|report| report.term).max();
-            let term = leader.map(|leader| leader.term).or_else(newest).unwrap_or(inner.term);
-            let after = leader.map(|leader| leader.node);
-            let before = (inner.leader, inner.term);
-            (inner.leader, inner.term) = (after, term);
-            (before, after, term)
+    pub async fn wait_until_down(&self) -> Vec<Stopped> {
+        let stopped = || match &*self.cluster.phase.borrow() {
+            Phase::Down(stopped) => Some(stopped.clone()),
+            _ => None,
         };
-        if before == (after, term) {
-            return;
-        }
-        match after {
-            Some(leader) => {
-                self.metrics.leader_changed();
-                self.record_event(Some(leader), "leader-changed", &format!("leads in term {term}"));
-            }
-            None if before.0.is_some() => {
-                self.record_event(before.0, "leader-lost", "no longer leads")
-            }
-            None => {}
-        }
-        self.mark_dirty();
-    }
-
-    /// Notifies lifecycles when their deadlines expire. Runs forever.
-    pub(super) async fn run_timers(self: Rc<Self>) {
-        let mut changes = self.changes();
-        loop {
-            changes.borrow_and_update();
-            let deadlines: Vec<(NodeId, Option<Instant>)> = {
-                let inner = self.inner.borrow();
-                inner.nodes.iter().map(|(id, it)| (*id, it.lifecycle.next_deadline())).collect()
-            };
-            let next = deadlines.iter().filter_map(|(_, deadline)| *deadline).min();
-            let wait = async {
-                match next {
-                    Some(next) => tokio::time::sleep_until(self.runtime_instant(next)).await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                () = wait => {}
-                _ = changes.changed() => continue,
-            }
-            for (id, _) in deadlines {
-                self.transition(id, |node, now| node.elapsed(now));
-            }
-        }
-    }
-
-    /// Writes `supervisor.json` after each change. Runs forever.
-    pub(super) async fn persist_state(self: Rc<Self>) {
-        let mut updates = self.updates();
-        loop {
-            updates.borrow_and_update();
-            let version = self.version.get();
-            if version != *self.saved.borrow() {
-                let (state, events) = {
-                    let inner = self.inner.borrow();
-                    (inner.state.clone(), inner.events.to_sync())
-                };
-                let path = self.directory.supervisor_json();
-                let written = tokio::task::spawn_blocking(move || {
-                    if let Some(Err(error)) = events.map(|events| events.sync_data()) {
-                        tracing::warn!(target: LOG_TARGET, %error, "cannot sync the history");
-                    }
-                    state.write(&path)
-                });
-                match written.await {
-                    Ok(Ok(())) => {}
-                    Ok(Err(error)) => tracing::error!(target: LOG_TARGET, "{error}"),
-                    Err(error) => {
-                        tracing::error!(target: LOG_TARGET, %error, "cannot write the state")
-                    }
-                }
-                self.saved.send_replace(version);
-                continue;
-            }
-            if updates.changed().await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Waits until the current state is written. If the write fails, the error is logged and the
-    /// wait ends too.
-    pub(super) async fn wait_until_saved(&self) {
-        if self.remote.get().is_some() {
-            return;
-        }
-        let version = self.version.get();
-        // The sender belongs to `self`, so it cannot be closed.
-        let _ = self.saved.subscribe().wait_for(|saved| *saved >= version).await;
+        self.cluster.updates.wait_for(|| stopped().is_some()).await;
+        stopped().unwrap_or_default()
     }
 }

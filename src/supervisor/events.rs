@@ -14,10 +14,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
 
-use kvraft_api::control::Event;
+use kvraft_chaos::Fault;
+use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::Fault;
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_control::Event;
 
 const LOG_TARGET: &str = "kvraft::supervisor::events";
 
@@ -209,6 +209,21 @@ impl EventLog {
     /// Returns a handle to sync the file on another thread.
     pub fn to_sync(&self) -> Option<File> {
         self.file.as_ref().and_then(|file| file.try_clone().ok())
+    }
+}
+
+#[doc(hidden)]
+impl EventLog {
+    #[deprecated(note = "renamed to `record`")]
+    pub fn tell(
+        &mut self,
+        time_millis: u64,
+        node: Option<NodeId>,
+        kind: &str,
+        detail: &str,
+        fault: Option<&Fault>,
+    ) {
+        self.record(time_millis, node, kind, detail, fault)
     }
 }
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::daemon::Supervisor;
-use kvraft_api::control::{NodeClient, State};
+use crate::cluster::Cluster;
+use crate::nodes::Nodes;
+use kvraft_config::replace_file;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultTable};
-use kvraft_engine::config::{Address, replace_file};
+use kvraft_control::{NodeClient, State};
 
 const LOG_TARGET: &str = "kvraft::supervisor::chaos";
 
@@ -20,11 +20,16 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// its list when it reports its status.
 const PAUSED_NODE_TIMEOUT: Duration = Duration::from_secs(600);
 
-impl Supervisor {
+pub struct FaultDistributor {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+}
+
+impl FaultDistributor {
     /// Sends every node its part of the faults. Returns the nodes that have not confirmed it.
-    pub(super) async fn broadcast_faults(self: &Rc<Self>) -> Vec<NodeId> {
-        let ids: Vec<NodeId> = self.inner.borrow().nodes.keys().copied().collect();
-        ids.iter().filter(|_| self.remote.get().is_none()).for_each(|id| self.write_faults(*id));
+    pub async fn broadcast_faults(self: &Rc<Self>) -> Vec<NodeId> {
+        let ids = self.nodes.ids();
+        ids.iter().filter(|_| self.cluster.remote.is_none()).for_each(|id| self.write_faults(*id));
         let sent =
             join_all(ids.into_iter().map(|id| async move { (id, self.send_faults(id).await) }));
         sent.await.into_iter().filter_map(|(id, heard)| (!heard).then_some(id)).collect()
@@ -33,15 +38,14 @@ impl Supervisor {
     /// Sends `id` its part of the faults. Returns false if the node is alive but has not confirmed
     /// it.
     async fn send_faults(self: &Rc<Self>, id: NodeId) -> bool {
-        if let Some(cluster) = self.remote.get() {
+        if let Some(cluster) = self.cluster.remote.as_ref() {
             return self.save_faults_on(cluster, id).await;
         }
-        let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
+        let state = self.nodes.state_of(id);
         let Some(state) = state.filter(|state| state.is_alive()) else { return true };
-        let (this, table) = (self.clone(), self.table_of(id).to_json());
+        let (this, table) = (self.clone(), self.cluster.state().chaos.table_of(id).to_json());
         let sent = tokio::task::spawn_local(async move {
-            let address = Address::Unix(this.directory.node(id).socket("control"));
-            let client = NodeClient::connect(id, &address).await?;
+            let client = NodeClient::connect(id, &this.cluster.control_address(id)).await?;
             client.set_faults(&table, PAUSED_NODE_TIMEOUT).await
         });
         match state {
@@ -54,28 +58,18 @@ impl Supervisor {
     }
 
     /// Sends `id` its list again if its status reports an older version.
-    pub(super) fn resend_faults_if_stale(self: &Rc<Self>, id: NodeId) {
-        let behind = {
-            let inner = self.inner.borrow();
-            let report = inner.nodes.get(&id).and_then(|node| node.report.as_ref());
-            report.is_some_and(|(report, _)| report.faults_version < inner.state.chaos.version)
-        };
-        if behind {
+    pub fn resend_faults_if_stale(self: &Rc<Self>, id: NodeId) {
+        let version = self.cluster.state().chaos.version;
+        if self.nodes.report(id).is_some_and(|report| report.faults_version < version) {
             let this = self.clone();
             tokio::task::spawn_local(async move { this.send_faults(id).await });
         }
     }
 
-    fn table_of(&self, id: NodeId) -> FaultTable {
-        let inner = self.inner.borrow();
-        let chaos = &inner.state.chaos;
-        Fault::table(chaos.version, &chaos.faults, id)
-    }
-
     /// Writes the file that `id` reads at its start.
-    pub(super) fn write_faults(&self, id: NodeId) {
-        let path = self.directory.node(id).faults_file();
-        let table = self.table_of(id);
+    pub fn write_faults(&self, id: NodeId) {
+        let path = self.cluster.directory.node(id).faults_file();
+        let table = self.cluster.state().chaos.table_of(id);
         let written = match table.faults.is_empty() {
             true if !path.exists() => Ok(()),
             true => std::fs::remove_file(&path),

@@ -18,17 +18,16 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::leak_check;
-use super::process::{self, Process};
-use super::spawn::{
+use super::state::{Mode, StateError, StateFile};
+use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
+use kvraft_control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_process::spawn::{
     ProgramNotFound, detached, last_lines, last_lines_from, open_stderr_file, program,
 };
-use super::state::{Mode, StateError, StateFile};
-use kvraft_api::control::{ClusterStatus, ControlError, State, SupervisorClient};
-use kvraft_engine::config::{Address, ClusterDirectory, ConfigError, LayoutError};
+use kvraft_process::{self as process, Process};
 
 mod create;
 mod disk_reserve;
-pub(super) mod port_holder;
 mod ports;
 mod relocation;
 pub(super) mod removal;
@@ -69,7 +68,7 @@ pub enum LaunchError {
     /// The files are intact, but this program cannot read them.
     #[error(
         "a newer kvraft{build} wrote {} (format version {version}), but this is kvraft {}: use the \
-         newer one", path.display(), kvraft_api::observe::VERSION
+         newer one", path.display(), kvraft_observe::VERSION
     )]
     Newer { path: PathBuf, build: String, version: u64 },
     #[error("there is no cluster `{name}`: `kvctl cluster up --name {name}` creates one")]
@@ -299,10 +298,10 @@ pub enum Until {
 pub async fn wait(
     client: &SupervisorClient,
     until: Until,
-    patience: Duration,
+    timeout: Duration,
     mut progress: impl FnMut(&ClusterStatus),
 ) -> Result<ClusterStatus, LaunchError> {
-    let end = Instant::now() + patience;
+    let end = Instant::now() + timeout;
     loop {
         let status = client.status().await?;
         progress(&status);
@@ -324,7 +323,11 @@ pub async fn wait(
             return Err(LaunchError::NodeFailed { name, why });
         }
         if Instant::now() >= end {
-            return Err(LaunchError::NotReady { name, patience, why: describe_not_ready(&status) });
+            return Err(LaunchError::NotReady {
+                name,
+                patience: timeout,
+                why: describe_not_ready(&status),
+            });
         }
         sleep(POLL_INTERVAL * 2).await;
     }

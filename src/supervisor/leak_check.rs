@@ -4,23 +4,22 @@
 //! files in the directory, assigned ports that still accept connections, and the lock.
 
 use std::ffi::OsStr;
-use std::fs;
-use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::launch::port_holder::pid_of_holder;
-use super::launch::removal::ignore_not_found;
-use super::monitoring::{Sidecar, files::MonitoringPaths};
-use super::process::{self, Identity};
-use super::run::{SupervisorError, lock};
+use super::directory_lock::{SupervisorError, lock};
 use super::state::StateFile;
-use kvraft_engine::config::{Address, ClusterDirectory};
+use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
+use kvraft_monitoring::Sidecar;
+use kvraft_monitoring::files::MonitoringPaths;
+use kvraft_process::port_holder::pid_of_holder;
+use kvraft_process::{self as process, Identity};
 
 /// Timeout of a connection to a local port, which is accepted at once or not at all.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);

@@ -9,58 +9,56 @@
 //! - Each cluster has one supervisor, which holds a lock on the cluster's directory.
 //! - Nodes do not depend on the supervisor. If it dies, they keep running, and the next supervisor
 //!   adopts them. So only control requests pass through it: no pipes, logs or data.
-//! - Processes are identified by boot, pid and start time, because pids are reused ([`process`]).
-//! - Decisions are made by a state machine without a clock or processes ([`lifecycle`]). The code
-//!   that carries them out is thin.
+//! - Processes are identified by boot, pid and start time, because pids are reused.
+//! - Decisions are made by a state machine without a clock or processes
+//!   ([`kvraft_process::lifecycle`]). The code that carries them out is thin.
 //! - Actions are recorded in the history ([`events`]).
 //! - Taking a cluster down ends with a check for leftover processes, sockets, ports and locks
 //!   ([`leak_check`]).
 //!
 //! # Reading order
 //!
-//! Start with [`lifecycle`], then [`process`] and [`state`]. `daemon` carries out the decisions,
-//! and `run` is the supervisor's main function. [`launch`] starts a supervisor and connects to it.
-//! `leader` and `membership` act on the cluster as a whole. [`monitoring`] runs Prometheus and
-//! Grafana beside the cluster, and [`console`] serves the web page. [`remote`] watches a
-//! cluster on other machines.
+//! Start with `daemon`, which shows the parts, and with [`state`]. `run` is the supervisor's main
+//! function. [`launch`] starts a supervisor and connects to it. [`remote`] watches a cluster on
+//! other machines.
 
+mod admin_client;
 pub mod backup;
 mod bit_flip;
 mod byzantine;
-pub mod certificates;
+pub mod certificate_set;
 mod chaos;
-pub mod console;
+mod cluster;
 mod core_choice;
 mod daemon;
-mod deprecated;
+mod directory_lock;
 pub mod events;
 mod fault_distribution;
+mod fault_ledger;
 pub mod fork;
 pub mod hard_state_format;
 pub mod launch;
-mod leader;
+mod launcher;
+mod leadership;
 pub mod leak_check;
-pub mod lifecycle;
 mod membership;
 mod metrics;
-pub mod monitoring;
 mod node_actions;
-mod node_process;
+mod nodes;
 pub mod offline_log;
-mod pause_guard;
-pub mod process;
 mod process_faults;
 pub mod recover;
-mod refusal;
 pub mod remote;
 mod run;
 mod server;
-pub mod spawn;
 pub mod state;
 mod status;
 mod status_poll;
+#[cfg(test)]
+mod tests;
 mod throughput;
 mod tls;
 
-pub use pause_guard::guard;
-pub use run::{Options, SupervisorError, SupervisorExit, run};
+pub use directory_lock::SupervisorError;
+pub use kvraft_process::guard::guard;
+pub use run::{Options, SupervisorExit, run};

@@ -18,21 +18,25 @@
 //! - A removal is refused if the remaining voters would have no running majority. It could never be
 //!   committed, and the cluster would be stuck.
 
+use std::fs;
 use std::rc::Rc;
 use std::time::Duration;
-use std::{fs, io};
 
 use tokio::time::Instant as TokioInstant;
 
-use super::daemon::{SupervisedNode, Supervisor};
+use super::admin_client::{AdminClient, GoalError, MembershipGoal, time_left};
+use super::cluster::Cluster;
 use super::launch::removal;
-use super::leader::{GoalError, MembershipGoal};
+use super::leadership::Leadership;
 use super::node_actions::{START_TIMEOUT, remove_sockets};
+use super::nodes::{Nodes, SupervisedNode};
 use super::state::Retirement;
-use kvraft_api::control::{MembershipIntent, NodeStatus, State, unix_millis};
+use super::tls::ClusterTls;
+use kvraft_config::{MAX_NODES, TlsMode, ignore_not_found};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::MAX_NODES;
-use kvraft_engine::config::TlsMode;
+use kvraft_control::{MembershipIntent, NodeStatus, State};
+use kvraft_protocol::unsupported;
+use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::supervisor::membership";
 
@@ -47,7 +51,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Progress message of a node. It is cleared when this is dropped.
 struct ProgressMessage<'a> {
-    supervisor: &'a Supervisor,
+    nodes: &'a Nodes,
     node: NodeId,
 }
 
@@ -57,10 +61,8 @@ impl ProgressMessage<'_> {
     }
 
     fn set(&self, what: Option<String>) {
-        if let Some(node) = self.supervisor.inner.borrow_mut().nodes.get_mut(&self.node) {
-            node.progress = what;
-        }
-        self.supervisor.notify_update();
+        self.nodes.update(self.node, |node| node.progress = what);
+        self.nodes.cluster.updates.notify();
     }
 }
 
@@ -70,10 +72,20 @@ impl Drop for ProgressMessage<'_> {
     }
 }
 
-impl Supervisor {
+pub struct Membership {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    pub tls: Rc<ClusterTls>,
+    pub leadership: Rc<Leadership>,
+    pub admin: Rc<AdminClient>,
+    /// Changes run one at a time.
+    pub lock: tokio::sync::Mutex<()>,
+}
+
+impl Membership {
     /// Returns the maximum wait for a leader. Elections take longer in slow motion.
     fn leader_timeout(&self) -> Duration {
-        LEADER_TIMEOUT * self.config.timings.slow.0
+        LEADER_TIMEOUT * self.cluster.config.timings.slow.0
     }
 
     /// Waits until no other membership change is under way.
@@ -81,13 +93,15 @@ impl Supervisor {
         &self,
         deadline: TokioInstant,
     ) -> Result<tokio::sync::MutexGuard<'_, ()>, GoalError> {
-        self.refuse_if_byzantine("changes of the members")?;
-        let turn = tokio::time::timeout_at(deadline, self.membership.lock()).await;
+        if !self.cluster.config.consensus.capabilities().membership_changes {
+            return Err(unsupported("changes of the members").into());
+        }
+        let turn = tokio::time::timeout_at(deadline, self.lock.lock()).await;
         turn.map_err(|_| GoalError::Refused("another membership change is in progress".into()))
     }
 
     /// Adds a new node, or finishes adding `node`. Returns its id.
-    pub(super) async fn member_add(
+    pub async fn member_add(
         self: &Rc<Self>,
         node: Option<NodeId>,
         learner: bool,
@@ -96,20 +110,20 @@ impl Supervisor {
         self.refuse_if_remote()?;
         let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
-        self.check_up()?;
+        self.cluster.check_up()?;
         let id = match node {
             Some(id) => self.check_joining(id)?,
             None => self.find_or_create_joining_node(deadline).await?,
         };
-        let progress = ProgressMessage { supervisor: self, node: id };
+        let progress = ProgressMessage { nodes: &self.nodes, node: id };
         self.start_joining_node(id, deadline, &progress).await?;
-        let address = self.inner.borrow().state.nodes.get(&id).map(|record| record.peer.clone());
-        let address = address.ok_or_else(|| GoalError::Refused(self.no_such_node(id)))?;
+        let address = self.cluster.state().nodes.get(&id).map(|record| record.peer.clone());
+        let address = address.ok_or_else(|| GoalError::Refused(self.cluster.no_such_node(id)))?;
         progress.report("is being added as a learner");
         let goal = MembershipGoal::Member { node: id, address };
-        let view = self.reach_goal(&goal, deadline, |_, missing| progress.report(missing)).await?;
+        let view = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await?;
         if !view.voters.contains(&id) {
-            self.record_event(Some(id), "member-added", "as a learner");
+            self.cluster.record_event(Some(id), "member-added", "as a learner");
             self.wait_until_caught_up(&view, id, deadline, &progress).await?;
             if !learner {
                 self.promote(id, deadline, &progress).await?;
@@ -120,7 +134,7 @@ impl Supervisor {
     }
 
     /// Promotes a learner to a voter.
-    pub(super) async fn member_promote(
+    pub async fn member_promote(
         self: &Rc<Self>,
         id: NodeId,
         timeout: Duration,
@@ -128,11 +142,11 @@ impl Supervisor {
         self.refuse_if_remote()?;
         let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
-        self.check_up()?;
-        if !self.inner.borrow().nodes.contains_key(&id) {
-            return Err(GoalError::Refused(self.no_such_node(id)));
+        self.cluster.check_up()?;
+        if self.nodes.state_of(id).is_none() {
+            return Err(GoalError::Refused(self.cluster.no_such_node(id)));
         }
-        let view = self.wait_for_leader(deadline).await?;
+        let view = self.admin.wait_for_leader(deadline).await?;
         if view.voters.contains(&id) && view.outgoing.is_empty() {
             return Err(GoalError::Refused(format!("node {id} is already a voter")));
         }
@@ -141,7 +155,7 @@ impl Supervisor {
                 "node {id} is not a member yet: finish adding it"
             )));
         }
-        let progress = ProgressMessage { supervisor: self, node: id };
+        let progress = ProgressMessage { nodes: &self.nodes, node: id };
         self.wait_until_caught_up(&view, id, deadline, &progress).await?;
         self.promote(id, deadline, &progress).await?;
         self.set_membership_intent(id, MembershipIntent::Member).await;
@@ -155,16 +169,15 @@ impl Supervisor {
         progress: &ProgressMessage<'_>,
     ) -> Result<(), GoalError> {
         progress.report("is being promoted to a voter");
-        self.reach_goal(&MembershipGoal::Voter { node: id }, deadline, |_, missing| {
-            progress.report(missing)
-        })
-        .await?;
-        self.record_event(Some(id), "member-promoted", "now a voter");
+        self.admin
+            .reach_goal(&MembershipGoal::Voter { node: id }, deadline, |it| progress.report(it))
+            .await?;
+        self.cluster.record_event(Some(id), "member-promoted", "now a voter");
         Ok(())
     }
 
     /// Removes a node and stops its process. `purge` deletes its data too.
-    pub(super) async fn member_remove(
+    pub async fn member_remove(
         self: &Rc<Self>,
         id: NodeId,
         purge: bool,
@@ -172,28 +185,26 @@ impl Supervisor {
     ) -> Result<(), GoalError> {
         let deadline = TokioInstant::now() + timeout;
         let _guard = self.lock_membership(deadline).await?;
-        self.check_up()?;
-        if !self.inner.borrow().nodes.contains_key(&id) {
+        self.cluster.check_up()?;
+        if self.nodes.state_of(id).is_none() {
             return self.purge_retired(id, purge).await;
         }
-        let view = self.wait_for_leader(deadline).await?;
+        let view = self.admin.wait_for_leader(deadline).await?;
         self.check_quorum_without(id, &view)?;
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
-        let progress = ProgressMessage { supervisor: self, node: id };
+        let progress = ProgressMessage { nodes: &self.nodes, node: id };
         if view.node == id {
             progress.report("is transferring its leadership");
             // If the transfer fails, the cluster is without a leader for one election timeout. That
             // is acceptable.
-            let time_limit =
-                TRANSFER_TIMEOUT.min(deadline.saturating_duration_since(TokioInstant::now()));
-            let _ = self.transfer(None, time_limit).await;
+            let time_limit = TRANSFER_TIMEOUT.min(time_left(deadline));
+            let _ = self.admin.transfer(None, time_limit).await;
         }
         progress.report("is being removed");
-        self.reach_goal(&MembershipGoal::Gone { node: id }, deadline, |_, missing| {
-            progress.report(missing)
-        })
-        .await?;
-        if self.remote.get().is_some() {
+        self.admin
+            .reach_goal(&MembershipGoal::Gone { node: id }, deadline, |it| progress.report(it))
+            .await?;
+        if self.cluster.remote.is_some() {
             return Ok(());
         }
         progress.report("is stopping");
@@ -201,22 +212,22 @@ impl Supervisor {
         if purge {
             self.purge_data(id)?;
         }
-        self.record_event(Some(id), "member-removed", if purge { "with its data" } else { "" });
-        self.wait_until_saved().await;
+        self.cluster.record_event(
+            Some(id),
+            "member-removed",
+            if purge { "with its data" } else { "" },
+        );
+        self.cluster.wait_until_saved().await;
         Ok(())
     }
 
     /// Checks that `id` is a node that has not finished joining.
     fn check_joining(&self, id: NodeId) -> Result<NodeId, GoalError> {
-        let inner = self.inner.borrow();
-        let record = inner.state.nodes.get(&id).filter(|record| record.retired.is_none());
-        let standing = record.map(|record| record.standing);
-        drop(inner);
-        Err(GoalError::Refused(match standing {
+        Err(GoalError::Refused(match self.intent(id) {
             Some(MembershipIntent::Joining) => return Ok(id),
             Some(MembershipIntent::Leaving) => format!("node {id} is being removed"),
             Some(MembershipIntent::Member) => format!("node {id} has already been added"),
-            None => self.no_such_node(id),
+            None => self.cluster.no_such_node(id),
         }))
     }
 
@@ -225,42 +236,33 @@ impl Supervisor {
         self: &Rc<Self>,
         deadline: TokioInstant,
     ) -> Result<NodeId, GoalError> {
-        let unfinished = {
-            let inner = self.inner.borrow();
-            let joins =
-                |record: &super::state::NodeRecord| record.standing == MembershipIntent::Joining;
-            let found = inner.state.live().find(|(_, record)| joins(record));
-            found.map(|(id, _)| id)
-        };
-        if let Some(id) = unfinished {
+        let joins = |id: &NodeId| self.intent(*id) == Some(MembershipIntent::Joining);
+        if let Some(id) = self.nodes.ids().into_iter().find(joins) {
             return Ok(id);
         }
-        if self.inner.borrow().nodes.len() >= MAX_NODES as usize {
+        if self.nodes.table.borrow().len() >= MAX_NODES as usize {
             let why = format!("the cluster already has the maximum of {MAX_NODES} nodes");
             return Err(GoalError::Refused(why));
         }
         // Without a leader, the node could not join, so nothing is created.
-        let view =
-            self.wait_for_leader(deadline.min(TokioInstant::now() + self.leader_timeout())).await?;
+        let view = self
+            .admin
+            .wait_for_leader(deadline.min(TokioInstant::now() + self.leader_timeout()))
+            .await?;
         // Clients of the etcd API can add members too. The supervisor's records do not contain
         // those.
         let members = [&view.voters, &view.learners, &view.outgoing].into_iter().flatten();
         let above = members.copied().max().unwrap_or_default().max(view.last_member);
-        let refused = |error: &dyn std::fmt::Display| GoalError::Refused(error.to_string());
-        let id = {
-            let mut inner = self.inner.borrow_mut();
-            let id =
-                inner.state.reserve(&self.directory, above).map_err(|error| refused(&error))?;
-            let record = inner.state.nodes.get(&id);
-            let node = record.map(|record| SupervisedNode::of(record, &self.config, unix_millis()));
-            inner.nodes.extend(node.map(|node| (id, node)));
-            id
-        };
-        self.record_event(Some(id), "member-joining", "a new node");
+
+        let reserved = self.cluster.state_mut().reserve(&self.cluster.directory, above);
+        let id = reserved.map_err(|error| error.to_string())?;
+        let node = SupervisedNode::of(&self.cluster.state().nodes[&id], &self.cluster.config);
+        self.nodes.table.borrow_mut().insert(id, node);
+        self.cluster.record_event(Some(id), "member-joining", "a new node");
         // From here on the id is taken, even if the next steps fail.
-        self.wait_until_saved().await;
-        self.directory.node(id).create().map_err(|error| refused(&error))?;
-        self.start_polling(id);
+        self.cluster.wait_until_saved().await;
+        self.cluster.directory.node(id).create().map_err(|error| error.to_string())?;
+
         Ok(id)
     }
 
@@ -272,25 +274,23 @@ impl Supervisor {
         progress: &ProgressMessage<'_>,
     ) -> Result<(), GoalError> {
         progress.report("is starting");
-        let refused = |error: &dyn std::fmt::Display| GoalError::Refused(error.to_string());
-        self.directory.node(id).create().map_err(|error| refused(&error))?;
-        let state = || self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
+
+        self.cluster.directory.node(id).create().map_err(|error| error.to_string())?;
+        let state = || self.nodes.state_of(id);
         if !state().is_some_and(State::is_alive) {
-            self.transition(id, |node, _| node.up());
+            self.nodes.transition(id, |node, _| node.up());
         }
         let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
-        let time_limit = START_TIMEOUT.min(deadline.saturating_duration_since(TokioInstant::now()));
-        self.wait_until(time_limit, settled).await;
+        let time_limit = START_TIMEOUT.min(time_left(deadline));
+        self.cluster.updates.wait_until(time_limit, settled).await;
         match state() {
             Some(State::Running) => Ok(()),
-            state => {
-                let inner = self.inner.borrow();
-                let problem = inner.nodes.get(&id).and_then(|node| node.lifecycle.problem());
-                let problem = problem.map_or(String::new(), |problem| format!(": {problem}"));
-                let state = state.map_or("gone", State::as_str);
-                Err(GoalError::Unfinished(format!("node {id} is {state}{problem}")))
-            }
+            _ => Err(GoalError::Unfinished(format!("node {id} is {}", self.nodes.describe(id)))),
         }
+    }
+
+    fn intent(&self, id: NodeId) -> Option<MembershipIntent> {
+        Some(self.cluster.state().nodes.get(&id).filter(|it| it.retired.is_none())?.standing)
     }
 
     /// Waits until `id` has every entry that the leader had in `view`.
@@ -304,11 +304,11 @@ impl Supervisor {
         let target = view.last_index;
         let mut missing = format!("node {id} has not caught up");
         loop {
-            if let Some(now) = self.leader_status().await
+            if let Some(now) = self.admin.leader_status().await
                 && let Some(peer) = now.peers.iter().find(|peer| peer.node == id)
             {
                 if peer.match_index >= target {
-                    self.record_leader_status(&now);
+                    self.leadership.record_leader_status(&now);
                     return Ok(());
                 }
                 let (has, of) = (peer.match_index, now.last_index);
@@ -330,16 +330,12 @@ impl Supervisor {
                 format!("node {id} is the last voter: `kvctl cluster down` stops the cluster");
             return Err(GoalError::Refused(why));
         }
-        let inner = self.inner.borrow();
         let down: Vec<String> = rest
             .iter()
-            .filter(|id| {
-                let state = inner.nodes.get(id).map(|node| node.lifecycle.state());
-                state != Some(State::Running)
-            })
+            .filter(|id| self.nodes.state_of(**id) != Some(State::Running))
             .map(NodeId::to_string)
             .collect();
-        if self.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
+        if self.cluster.config.fault_model().is_quorum(rest.len() - down.len(), rest.len()) {
             return Ok(());
         }
         Err(GoalError::Refused(format!(
@@ -353,21 +349,18 @@ impl Supervisor {
 
     /// Records the intended membership of a node.
     async fn set_membership_intent(&self, id: NodeId, standing: MembershipIntent) {
-        if let Some(record) = self.inner.borrow_mut().state.nodes.get_mut(&id) {
-            record.standing = standing;
-        }
-        self.mark_dirty();
-        self.wait_until_saved().await;
+        self.cluster.update_record(id, |record| record.standing = standing);
+        self.cluster.save().await;
     }
 
     /// Looks for running nodes that are not members. A client of the etcd API may have removed
     /// them, and only the supervisor can stop them.
-    pub(super) fn detect_removed_nodes(self: &Rc<Self>, leader: &NodeStatus) {
+    pub fn detect_removed_nodes(self: &Rc<Self>, leader: &NodeStatus) {
         if !leader.outgoing.is_empty() {
             return;
         }
-        let inner = self.inner.borrow();
-        let removed = inner.state.live().find(|(id, record)| {
+        let state = self.cluster.state();
+        let removed = state.live().find(|(id, record)| {
             record.standing == MembershipIntent::Member && !leader.is_member(*id)
         });
         if let Some((id, _)) = removed {
@@ -380,33 +373,26 @@ impl Supervisor {
     /// committed.
     async fn retire_removed(self: Rc<Self>, id: NodeId) {
         // If another change is under way, that change handles the node.
-        let Ok(_guard) = self.membership.try_lock() else { return };
-        let Some(view) = self.leader_status().await else { return };
-        let is_followed = {
-            let inner = self.inner.borrow();
-            let follows = |id: &&NodeId| {
-                let report = inner.nodes.get(id).and_then(|node| node.report.as_ref());
-                report.is_some_and(|(report, _)| {
-                    report.term == view.term && report.leader == Some(view.node)
-                })
-            };
-            let followers = view.voters.iter().filter(follows).count();
-            self.config.fault_model().is_quorum(followers, view.voters.len())
-        };
+        let Ok(_guard) = self.lock.try_lock() else { return };
+        let Some(view) = self.admin.leader_status().await else { return };
+        let followers = view
+            .voters
+            .iter()
+            .filter_map(|id| self.nodes.report(*id))
+            .filter(|it| it.term == view.term && it.leader == Some(view.node))
+            .count();
+        let is_followed = self.cluster.config.fault_model().is_quorum(followers, view.voters.len());
         let deadline = TokioInstant::now() + self.leader_timeout();
-        let stands = |inner: &super::daemon::DaemonState| {
-            inner.state.nodes.get(&id).is_some_and(|it| it.standing == MembershipIntent::Member)
-        };
         if !is_followed
             || !view.outgoing.is_empty()
             || view.is_member(id)
-            || !stands(&self.inner.borrow())
-            || self.wait_for_commit(&view, deadline).await.is_none()
+            || self.intent(id) != Some(MembershipIntent::Member)
+            || self.admin.wait_for_commit(&view, deadline).await.is_none()
         {
             return;
         }
         self.set_membership_intent(id, MembershipIntent::Leaving).await;
-        self.record_event(Some(id), "member-removed", "by a client of etcd's API");
+        self.cluster.record_event(Some(id), "member-removed", "by a client of etcd's API");
         if let Err(unmet) = self.retire(id).await {
             tracing::warn!(target: LOG_TARGET, node = %id, ?unmet, "cannot stop a removed node");
         }
@@ -414,71 +400,61 @@ impl Supervisor {
 
     /// Stops the process of a removed node and removes the node from the state.
     async fn retire(self: &Rc<Self>, id: NodeId) -> Result<(), GoalError> {
-        let grace = self.config.supervisor.stop_grace();
-        for stopped in self.stop_all(&[id], grace).await {
-            if self.inner.borrow().nodes.get(&id).is_some_and(|node| node.process.is_some()) {
+        let grace = self.cluster.config.supervisor.stop_grace();
+        for stopped in self.nodes.stop_all(&[id], grace).await {
+            if self.nodes.process(id).is_some() {
                 return Err(GoalError::Unfinished(format!("node {id} is {}", stopped.how)));
             }
         }
-        let node_directory = self.directory.node(id);
+        let node_directory = self.cluster.directory.node(id);
         remove_sockets(&node_directory);
         // Commands that search the directory for the cluster's nodes must not find this one.
         let retired = node_directory.path().join("retired.toml");
-        match fs::rename(node_directory.node_toml(), &retired) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot write {}", retired.display());
-            }
-            _ => {}
+        if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot write {}", retired.display());
         }
-        {
-            let mut inner = self.inner.borrow_mut();
-            inner.nodes.remove(&id);
-            if let Some(record) = inner.state.nodes.get_mut(&id) {
-                record.process = None;
-                record.retired = Some(Retirement { since_millis: unix_millis(), purged: false });
-            }
-        }
-        if self.tls.get().mode != TlsMode::Off {
+        self.nodes.table.borrow_mut().remove(&id);
+        let retired = Some(Retirement { since_millis: unix_millis(), purged: false });
+        self.cluster.update_record(id, |record| (record.process, record.retired) = (None, retired));
+        if self.tls.settings.get().mode != TlsMode::Off {
             // This revokes the node's certificate.
-            self.provide_certificates().await;
+            self.tls.provide_certificates().await;
         }
-        self.update_leader();
-        self.mark_dirty();
-        self.wait_until_saved().await;
+        self.leadership.update_leader();
+        self.cluster.save().await;
         Ok(())
     }
 
     /// Handles the removal of a node that was removed before. Only its data may be left.
     async fn purge_retired(&self, id: NodeId, purge: bool) -> Result<(), GoalError> {
-        let retired = {
-            let inner = self.inner.borrow();
-            inner.state.nodes.get(&id).and_then(|record| record.retired.clone())
-        };
+        let retired = self.cluster.state().nodes.get(&id).and_then(|it| it.retired.clone());
         match retired {
             Some(retired) if purge && !retired.purged => {
                 self.purge_data(id)?;
-                self.wait_until_saved().await;
+                self.cluster.wait_until_saved().await;
                 Ok(())
             }
             Some(_) => Ok(()),
-            None => Err(GoalError::Refused(self.no_such_node(id))),
+            None => Err(GoalError::Refused(self.cluster.no_such_node(id))),
         }
     }
 
     fn purge_data(&self, id: NodeId) -> Result<(), GoalError> {
-        let path = self.directory.node(id).path().to_owned();
+        let path = self.cluster.directory.node(id).path().to_owned();
         if let Err(error) = removal::remove(&path, None) {
             let path = path.display();
             let why = format!("node {id} was removed, but its data remains in {path}: {error}");
             return Err(GoalError::Unfinished(why));
         }
-        let mut inner = self.inner.borrow_mut();
-        let record = inner.state.nodes.get_mut(&id);
-        if let Some(retired) = record.and_then(|record| record.retired.as_mut()) {
-            retired.purged = true;
-        }
-        drop(inner);
-        self.mark_dirty();
+        self.cluster.update_record(id, |it| it.retired.iter_mut().for_each(|it| it.purged = true));
+        self.cluster.mark_dirty();
         Ok(())
+    }
+
+    /// Refuses to add or promote a member on other machines.
+    pub fn refuse_if_remote(&self) -> Result<(), GoalError> {
+        let how = "a host joins and gets its vote by itself: add it to the peers of every host, \
+                   and start it";
+        self.cluster.remote.as_ref().map_or(Ok(()), |_| Err(GoalError::Refused(how.to_owned())))
     }
 }

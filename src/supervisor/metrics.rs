@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::events::{KINDS, LIAR_CONVICTED};
-use super::lifecycle::StartReason;
-use kvraft_api::control::{ClusterStatus, State, VerdictReport};
-use kvraft_api::observe::{MetricError, Registry};
+use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 use kvraft_checker::judge::Property;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
+use kvraft_control::{ClusterStatus, State, VerdictReport};
+use kvraft_observe::{MetricError, Registry};
+use kvraft_process::lifecycle::StartReason;
 
 /// Possible verdicts of a trial.
 pub(super) const VERDICTS: [&str; 3] = ["valid", "violation", "unknown"];

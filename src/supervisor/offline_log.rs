@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::hard_state_format::HardStateFormat;
+use kvraft_config::Durability;
 use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Configuration, Entry, Payload, SnapshotMetadata, TermAndVote};
-use kvraft_engine::config::Durability;
-use kvraft_engine::hosts::offline::{OfflineLog, RewriteError};
-use kvraft_engine::kv::StateMachine;
-use kvraft_engine::storage::{
+use kvraft_hosts::offline::{OfflineLog, RewriteError};
+use kvraft_kv::StateMachine;
+use kvraft_storage::{
     Completion, Disk, DiskError, FileDisk, Identity, LogError, LogOptions, Operation, OperationId,
     Outcome, Recovered, SegmentLog,
 };

@@ -10,34 +10,42 @@
 //! If a process starts while a fault limits its CPU time or memory, the limit applies from its
 //! start.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::bit_flip::flip_bit;
-use super::chaos::GuardRecord;
-use super::daemon::Supervisor;
-use super::lifecycle::Signal;
-use super::pause_guard::stop_guard;
-use super::process::Process;
-use kvraft_api::control::{Action, State, unix_millis};
+use super::cluster::Cluster;
+use super::fault_ledger::GuardRecord;
+use super::node_actions::KILL_TIMEOUT;
+use super::nodes::Nodes;
+use kvraft_chaos::{Fault, FaultId, NodeFault};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultId, NodeFault};
+use kvraft_control::{Action, State};
+use kvraft_process::guard::{self, LOG_TARGET as GUARD_LOG, stop_guard};
+use kvraft_process::lifecycle::forget_crashes;
+use kvraft_process::{Process, Signal};
 
 const LOG_TARGET: &str = "kvraft::supervisor::node_faults";
 
-/// Maximum wait for a process to exit after SIGKILL.
-const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+pub struct ProcessFaults {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    /// Faults whose effects are still being applied. The set contains the nodes that the end of
+    /// another fault left paused or down for this one.
+    pub pending_faults: RefCell<BTreeMap<FaultId, BTreeSet<NodeId>>>,
+}
 
-impl Supervisor {
+impl ProcessFaults {
     /// Applies `fault`, which is already in the list, to all of its nodes. If one of them fails,
     /// undoes all effects and removes the fault from the list.
     ///
     /// The nodes are affected concurrently. Otherwise a simulated power cut would be wrong: a node
     /// that is killed later could still sync entries that an earlier one has lost.
-    pub(super) async fn apply_fault(self: &Rc<Self>, fault: &Fault) -> Result<(), String> {
+    pub async fn apply_fault(self: &Rc<Self>, fault: &Fault) -> Result<(), String> {
         let attempts = fault
             .nodes
             .iter()
@@ -50,30 +58,23 @@ impl Supervisor {
                 Err(why) => refused = refused.or(Some(why)),
             }
         }
-        match refused {
-            None => Ok(()),
-            Some(why) => {
-                {
-                    let inner = &mut *self.inner.borrow_mut();
-                    inner.state.chaos.version += 1;
-                    inner.state.chaos.faults.retain(|other| other.id != fault.id);
-                    affected.extend(inner.pending_faults.remove(&fault.id).unwrap_or_default());
-                }
-                self.undo_faults(&[Fault { nodes: affected, ..fault.clone() }]).await;
-                Err(why)
-            }
-        }
+        let Some(why) = refused else { return Ok(()) };
+        self.cluster.state_mut().chaos.version += 1;
+        self.cluster.state_mut().chaos.faults.retain(|other| other.id != fault.id);
+        affected.extend(self.pending_faults.borrow_mut().remove(&fault.id).unwrap_or_default());
+        self.undo_faults(&[Fault { nodes: affected, ..fault.clone() }]).await;
+        Err(why)
     }
 
     async fn apply_fault_to_node(self: &Rc<Self>, fault: &Fault, id: NodeId) -> Result<(), String> {
         let Some(kind) = fault.on(id) else { return Ok(()) };
-        let mut others = self.faults_on(id);
+        let mut others = self.cluster.state().chaos.on(id);
         others.retain(|(other, _)| other.id != fault.id);
         let is = |test: fn(&NodeFault) -> bool| others.iter().any(|(_, other)| test(other));
         let was_left = self.was_left_to(fault.id, id);
         let paused = is(|other| *other == NodeFault::Pause) || was_left;
         let down = is(NodeFault::keeps_down) || was_left;
-        let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
+        let state = self.nodes.state_of(id);
         match kind {
             NodeFault::Pause if state == Some(State::Paused) && !paused => {
                 Err(format!("node {id} was already paused by hand: resume it first"))
@@ -85,12 +86,12 @@ impl Supervisor {
                 Err(format!("node {id} is paused, so it cannot be slowed down"))
             }
             NodeFault::Pause => {
-                self.act(Some(id), Action::Pause).await?;
+                self.nodes.act(id, Action::Pause).await?;
                 let guarded = self.guard(fault, id, None);
                 // Without a guard, the node might stay suspended forever. The pause of another
                 // fault has its own guard.
                 if guarded.is_err() && !paused {
-                    self.act(Some(id), Action::Resume).await?;
+                    self.nodes.act(id, Action::Resume).await?;
                 }
                 guarded
             }
@@ -100,15 +101,13 @@ impl Supervisor {
             }
             kind if kind.keeps_down() && down => Ok(()),
             NodeFault::Kill => self.kill_and_keep_down(id).await,
-            NodeFault::Terminate => match self.process(id) {
-                None => Err(self.no_process_message(id)),
-                Some(_) => self.act(Some(id), Action::Stop).await.map(drop),
-            },
+            NodeFault::Terminate => {
+                self.nodes.require_process(id)?;
+                self.nodes.act(id, Action::Stop).await
+            }
             NodeFault::Corrupt { segment } => {
                 // Check first, so that no node is killed for a segment that does not exist.
-                let count = self.inner.borrow().nodes.get(&id).and_then(|node| {
-                    node.report.as_ref().map(|(report, _)| u64::from(report.segments))
-                });
+                let count = self.nodes.report(id).map(|report| u64::from(report.segments));
                 if let (Some(number), Some(count)) = (segment, count)
                     && *number >= count
                 {
@@ -117,25 +116,24 @@ impl Supervisor {
                     ));
                 }
                 self.kill_and_keep_down(id).await?;
-                let (log, segment) = (self.directory.node(id).log_directory(), *segment);
+                let (log, segment) = (self.cluster.directory.node(id).log_directory(), *segment);
                 // This reads the whole log, so it runs on another thread.
                 let flip = move || flip_bit(&log, segment, rand::random());
                 let flipped = tokio::task::spawn_blocking(flip).await;
                 match flipped.unwrap_or_else(|error| Err(error.to_string())) {
                     Ok(position) => {
-                        self.record_event(Some(id), "log-corrupted", &position);
+                        self.cluster.record_event(Some(id), "log-corrupted", &position);
                         Ok(())
                     }
                     Err(why) => {
-                        self.act(Some(id), Action::Start).await?;
+                        self.nodes.act(id, Action::Start).await?;
                         Err(format!("node {id}: {why}"))
                     }
                 }
             }
-            NodeFault::Memory { .. } => match self.process(id) {
-                None => Err(self.no_process_message(id)),
-                Some(process) => self.apply_memory_limit(id, &process),
-            },
+            NodeFault::Memory { .. } => {
+                self.apply_memory_limit(id, &*self.nodes.require_process(id)?)
+            }
             NodeFault::CrashLoop { .. }
             | NodeFault::Liar { .. }
             | NodeFault::Clock(_)
@@ -144,9 +142,9 @@ impl Supervisor {
     }
 
     /// Undoes the effects of the `ended` faults, except those that another active fault also has.
-    pub(super) async fn undo_faults(self: &Rc<Self>, ended: &[Fault]) {
+    pub async fn undo_faults(self: &Rc<Self>, ended: &[Fault]) {
         let guards: Vec<GuardRecord> = {
-            let chaos = &mut self.inner.borrow_mut().state.chaos;
+            let chaos = &mut self.cluster.state_mut().chaos;
             let over = |guard: &mut GuardRecord| {
                 ended
                     .iter()
@@ -163,35 +161,33 @@ impl Supervisor {
     }
 
     async fn undo_fault_on_node(self: &Rc<Self>, id: NodeId, ended: &NodeFault) {
-        let others = self.faults_on(id);
+        let others = self.cluster.state().chaos.on(id);
         let still = |test: fn(&NodeFault) -> bool| {
             let wants = others.iter().filter(|(_, other)| test(other));
             let wants: Vec<FaultId> = wants.map(|(fault, _)| fault.id).collect();
             self.leave_to(&wants, id);
             !wants.is_empty()
         };
-        let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
+        let state = self.nodes.state_of(id);
         let done = match ended {
             NodeFault::Pause if !still(|other| *other == NodeFault::Pause) => {
-                self.act(Some(id), Action::Resume).await.map(drop)
+                self.nodes.act(id, Action::Resume).await
             }
             NodeFault::SlowCpu { .. } if state != Some(State::Paused) => {
-                let process = self.process(id);
+                let process = self.nodes.process(id);
                 let sent = process.map_or(Ok(()), |process| process.send(Signal::Continue));
                 sent.map_err(|error| error.to_string())
             }
             kind if kind.keeps_down() && !still(NodeFault::keeps_down) => match state {
                 // A node that is still dying is started once it is dead.
-                Some(State::Stopped | State::Stopping) => {
-                    self.act(Some(id), Action::Start).await.map(drop)
-                }
+                Some(State::Stopped | State::Stopping) => self.nodes.act(id, Action::Start).await,
                 _ => Ok(()),
             },
             NodeFault::Memory { .. } => {
                 // An allocation may have failed just before the limit is lifted. The crash that
                 // follows must not complete a crash loop.
-                self.transition(id, |node, _| node.forget_crashes());
-                let process = self.process(id);
+                self.nodes.transition(id, |node, _| forget_crashes(node));
+                let process = self.nodes.process(id);
                 process.map_or(Ok(()), |process| self.apply_memory_limit(id, &process))
             }
             _ => Ok(()),
@@ -204,7 +200,7 @@ impl Supervisor {
         let gave_up = state == Some(State::CrashLooping);
         if gave_up
             && others.is_empty()
-            && let Err(why) = self.act(Some(id), Action::Start).await
+            && let Err(why) = self.nodes.act(id, Action::Start).await
         {
             tracing::warn!(target: LOG_TARGET, node = %id, why, "cannot restart the node");
         }
@@ -213,21 +209,22 @@ impl Supervisor {
     /// Records that `id` stays paused or down for these faults. Those of them that are still
     /// beginning must undo that themselves if they fail.
     fn leave_to(&self, faults: &[FaultId], id: NodeId) {
-        let inner = &mut *self.inner.borrow_mut();
+        let mut pending = self.pending_faults.borrow_mut();
         for fault in faults {
-            if let Some(left) = inner.pending_faults.get_mut(fault) {
+            if let Some(left) = pending.get_mut(fault) {
                 left.insert(id);
             }
         }
     }
 
     fn was_left_to(&self, fault: FaultId, id: NodeId) -> bool {
-        self.inner.borrow().pending_faults.get(&fault).is_some_and(|left| left.contains(&id))
+        self.pending_faults.borrow().get(&fault).is_some_and(|left| left.contains(&id))
     }
 
     /// Applies the limits of active faults to a new process of `id`.
-    pub(super) fn reapply_limits(self: &Rc<Self>, id: NodeId, process: &Rc<Process>) {
-        for (fault, kind) in self.faults_on(id) {
+    pub fn reapply_limits(self: &Rc<Self>, id: NodeId, process: &Rc<Process>) {
+        let faults = self.cluster.state().chaos.on(id);
+        for (fault, kind) in faults {
             let done = match kind {
                 NodeFault::SlowCpu { share } => self.guard(&fault, id, Some(share)),
                 NodeFault::Memory { .. } => self.apply_memory_limit(id, process),
@@ -245,18 +242,15 @@ impl Supervisor {
     /// Applies the faults that an earlier supervisor recorded but may not have applied, and
     /// replaces guards that are gone. Nodes that should be stopped or paused but run are left
     /// alone: their fault is over.
-    pub(super) fn apply_recorded_faults(self: &Rc<Self>) {
-        let nodes: Vec<NodeId> = self.inner.borrow().nodes.keys().copied().collect();
-        for id in nodes {
-            let Some(process) = self.process(id) else { continue };
-            let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
-            for (fault, kind) in self.faults_on(id) {
-                let is_guarded = {
-                    let inner = self.inner.borrow();
-                    let guards = inner.state.chaos.guards.iter();
-                    let mut own = guards.filter(|it| it.fault == fault.id && it.node == id);
-                    own.any(|guard| guard.process.is_alive().unwrap_or(true))
-                };
+    pub fn apply_recorded_faults(self: &Rc<Self>) {
+        for id in self.nodes.ids() {
+            let Some(process) = self.nodes.process(id) else { continue };
+            let state = self.nodes.state_of(id);
+            let faults = self.cluster.state().chaos.on(id);
+            for (fault, kind) in faults {
+                let is_guarded = self.cluster.state().chaos.guards.iter().any(|it| {
+                    it.fault == fault.id && it.node == id && it.process.is_alive().unwrap_or(true)
+                });
                 let done = match kind {
                     NodeFault::SlowCpu { share } if !is_guarded => {
                         self.guard(&fault, id, Some(share))
@@ -278,7 +272,7 @@ impl Supervisor {
     }
 
     /// Starts the tasks for those of `faults` that the supervisor must apply repeatedly.
-    pub(super) fn start_recurring_faults(self: &Rc<Self>, faults: &[Fault]) {
+    pub fn start_recurring_faults(self: &Rc<Self>, faults: &[Fault]) {
         for fault in faults {
             for id in &fault.nodes {
                 if let Some(NodeFault::CrashLoop { every_millis }) = fault.on(*id) {
@@ -291,11 +285,11 @@ impl Supervisor {
 
     async fn crash_loop(self: Rc<Self>, fault: FaultId, id: NodeId, every: Duration) {
         loop {
-            if !self.faults_on(id).iter().any(|(other, _)| other.id == fault) {
+            if !self.cluster.state().chaos.on(id).iter().any(|(other, _)| other.id == fault) {
                 return;
             }
             // A node that does not run yet is killed in the next round.
-            if let Err(why) = self.act(Some(id), Action::Kill).await {
+            if let Err(why) = self.nodes.act(id, Action::Kill).await {
                 tracing::info!(
                     target: LOG_TARGET, node = %id, why,
                     "the node has no process to kill"
@@ -305,46 +299,12 @@ impl Supervisor {
         }
     }
 
-    /// Marks a fault that makes a single sync fail as done: the node exits when that happens.
-    pub(super) fn consume_one_shot_faults(&self, id: NodeId) {
-        let chaos = &mut self.inner.borrow_mut().state.chaos;
-        for fault in &mut chaos.faults {
-            if matches!(fault.on(id), Some(NodeFault::Disk(policy)) if policy.sync_error) {
-                fault.spent.insert(id);
-                chaos.version += 1;
-            }
-        }
-    }
-
-    /// True if `id` is being slowed down. Such a node is not paused, even if its process is
-    /// suspended at the moment.
-    pub(super) fn is_slowed(&self, id: NodeId) -> bool {
-        let slows = |kind: &NodeFault| matches!(kind, NodeFault::SlowCpu { .. });
-        self.faults_on(id).iter().any(|(_, kind)| slows(kind))
-    }
-
-    /// Returns the active faults that affect `id` itself.
-    fn faults_on(&self, id: NodeId) -> Vec<(Fault, NodeFault)> {
-        let now = unix_millis();
-        let inner = self.inner.borrow();
-        let there = inner.state.chaos.faults.iter().filter(|fault| !fault.is_over(now));
-        there.filter_map(|fault| Some((fault.clone(), fault.on(id)?.clone()))).collect()
-    }
-
-    fn process(&self, id: NodeId) -> Option<Rc<Process>> {
-        self.inner.borrow().nodes.get(&id).and_then(|node| node.process.clone())
-    }
-
-    fn no_process_message(&self, id: NodeId) -> String {
-        let state = self.inner.borrow().nodes.get(&id).map(|node| node.lifecycle.state());
-        format!("node {id} has no process: it is {}", state.map_or("unknown", State::as_str))
-    }
-
     async fn kill_and_keep_down(self: &Rc<Self>, id: NodeId) -> Result<(), String> {
-        self.try_transition(id, |node, _| node.kill_and_keep())
+        self.nodes
+            .try_transition(id, |node, _| node.kill_and_keep())
             .map_err(|why| format!("node {id}: {why}"))?;
-        self.wait_until(KILL_TIMEOUT, || self.process(id).is_none()).await;
-        if let Some(process) = self.process(id) {
+        self.cluster.updates.wait_until(KILL_TIMEOUT, || self.nodes.process(id).is_none()).await;
+        if let Some(process) = self.nodes.process(id) {
             // SIGKILL cannot be undone, so the fault is active although the process still exists.
             tracing::warn!(
                 target: LOG_TARGET, node = %id, pid = process.pid(),
@@ -354,20 +314,10 @@ impl Supervisor {
         Ok(())
     }
 
-    /// True if a fault limits the memory of `id`.
-    pub(super) fn has_memory_limit(&self, id: NodeId) -> bool {
-        self.faults_on(id).iter().any(|(_, kind)| matches!(kind, NodeFault::Memory { .. }))
-    }
-
     /// Limits the memory of a process to the smallest value that the active faults demand.
     fn apply_memory_limit(&self, id: NodeId, process: &Process) -> Result<(), String> {
-        let faults = self.faults_on(id);
-        let limits = faults.iter().filter_map(|(_, kind)| match kind {
-            NodeFault::Memory { bytes } => Some(*bytes),
-            _ => None,
-        });
         process
-            .limit_memory(limits.min())
+            .limit_memory(self.cluster.state().chaos.memory_limit(id))
             .map_err(|error| format!("cannot limit the memory of node {id}: {error}"))
     }
 
@@ -376,16 +326,60 @@ impl Supervisor {
         if share.is_none() && fault.until_millis.is_none() {
             return Ok(());
         }
-        let process = self.process(id).ok_or_else(|| self.no_process_message(id))?;
-        let process = self
-            .start_guard(id, &process.identity, fault.until_millis, share)
-            .map_err(|error| format!("cannot start a guard for node {id}: {error}"))?;
+        let node = self.nodes.require_process(id)?;
+        let guard =
+            guard::start(&node.identity, fault.until_millis, share, self.cluster.directory.path())
+                .map_err(|error| format!("cannot start a guard for node {id}: {error}"))?;
+        let process = guard.identity.clone();
+        self.watch_guard(id, guard);
         {
-            let guards = &mut self.inner.borrow_mut().state.chaos.guards;
+            let guards = &mut self.cluster.state_mut().chaos.guards;
             guards.retain(|guard| guard.process.is_alive().unwrap_or(true));
             guards.push(GuardRecord { fault: fault.id, node: id, process });
         }
-        self.mark_dirty();
+        self.cluster.mark_dirty();
         Ok(())
+    }
+
+    /// Watches the guards that an earlier supervisor started.
+    pub fn watch_guards(self: &Rc<Self>) {
+        let guards = self.cluster.state().chaos.guards.clone();
+        for guard in guards {
+            match Process::of_identity(&guard.process) {
+                Ok(Some(process)) => self.watch_guard(guard.node, process),
+                Ok(None) => self.resume_if_slowed(guard.node),
+                Err(error) => {
+                    tracing::error!(
+                        target: GUARD_LOG, node = %guard.node, %error,
+                        "cannot watch the guard"
+                    )
+                }
+            }
+        }
+    }
+
+    /// Waits for a guard to exit. This reaps it, so that it does not stay a zombie. If it was
+    /// killed while the node that it slows was suspended, the node must be resumed.
+    fn watch_guard(self: &Rc<Self>, id: NodeId, guard: Process) {
+        let this = self.clone();
+        tokio::task::spawn_local(async move {
+            if let Err(error) = guard.ended().await {
+                tracing::error!(
+                    target: GUARD_LOG, node = %id, %error,
+                    "cannot wait for the node's guard to exit"
+                );
+            }
+            this.resume_if_slowed(id);
+        });
+    }
+
+    /// Resumes `id` if it is being slowed down. Pauses are not ended here.
+    fn resume_if_slowed(&self, id: NodeId) {
+        let process = self.nodes.process(id);
+        if self.cluster.state().chaos.is_slowed(id)
+            && let Some(Err(error)) = process.map(|process| process.send(Signal::Continue))
+        {
+            tracing::error!(target: GUARD_LOG, node = %id, %error, "cannot resume the node");
+        }
     }
 }

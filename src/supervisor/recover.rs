@@ -44,16 +44,16 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::core_choice::hard_state_format;
+use super::directory_lock::{SupervisorError, lock};
 use super::events::EventLog;
 use super::offline_log::{self, LogSummary, OfflineError};
-use super::process;
-use super::run::{SupervisorError, lock};
 use super::state::{Mode, Retirement, StateError, StateFile};
-use kvraft_api::control::unix_millis;
+use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError, ignore_not_found};
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, FaultModel, SnapshotMetadata};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ConfigError, LayoutError};
-use kvraft_engine::storage::Identity;
+use kvraft_process as process;
+use kvraft_storage::Identity;
+use kvraft_text::unix_millis;
 
 pub use standalone::{HostRecovery, plan_host};
 
@@ -143,9 +143,9 @@ pub fn plan(
 ) -> Result<Recovery, RecoverError> {
     directory.check_owner()?;
     let config = ClusterConfig::read(&directory.cluster_toml())?;
-    if config.consensus.is_byzantine() {
+    if !config.consensus.capabilities().membership_changes {
         let why = "recovery from some nodes: export the keys, and import them into a new cluster";
-        return refused(kvraft_engine::replica::byzantine::unsupported(why));
+        return refused(kvraft_protocol::unsupported(why));
     }
     let lock = lock(directory).map_err(|error| match error {
         SupervisorError::AlreadyRunning { .. } => RecoverError::Running,
@@ -305,11 +305,8 @@ impl Recovery {
         for id in &self.plan.retired {
             let node_directory = self.directory.node(*id);
             let retired = node_directory.path().join("retired.toml");
-            match fs::rename(node_directory.node_toml(), &retired) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(io_error("write", &retired, error));
-                }
-                _ => {}
+            if let Err(error) = ignore_not_found(fs::rename(node_directory.node_toml(), &retired)) {
+                return Err(io_error("write", &retired, error));
             }
             if let Some(record) = self.state.nodes.get_mut(id) {
                 record.process = None;

@@ -22,36 +22,32 @@
 //! background, they end only the supervisor, and the nodes keep running. The lock is on the
 //! directory itself, and the kernel releases it however the supervisor ends.
 
-use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use fs2::FileExt;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::byzantine;
-use super::certificates;
-use super::console::{Console, Token, TokenError};
-use super::daemon::{Phase, Supervisor};
+use super::cluster::Cluster;
+use super::daemon::Supervisor;
+use super::directory_lock::{SupervisorError, failed, lock};
 use super::events::EventLog;
+use super::launcher::Launcher;
 use super::metrics::Metrics;
-use super::monitoring::Sidecar;
 use super::node_actions::remove_sockets;
-use super::process::{self, Identity, Process};
 use super::server::SupervisorService;
-use super::spawn::{ProgramNotFound, program};
-use super::state::{Mode, StateError, StateFile};
+use super::state::{Mode, StateFile};
 use super::status::SupervisorProbe;
-use kvraft_api::observe::{
-    HttpAccess, HttpError, HttpLimits, HttpServer, MetricError, MetricsToken, Registry, TlsMetrics,
-};
-use kvraft_api::origin_policy::OriginPolicy;
-use kvraft_api::rpc::{Limits, Server, ServerOptions, TransportError, listen};
-use kvraft_engine::config::{
-    ClusterConfig, ClusterDirectory, ConfigError, LayoutError, TlsMode, create_file,
-};
+use super::status_poll::Poller;
+use super::throughput::sample_throughput;
+use super::{byzantine, certificate_set};
+use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, create_file};
+use kvraft_console::{Console, Token};
+use kvraft_observe::origin_policy::OriginPolicy;
+use kvraft_observe::{HttpAccess, HttpLimits, HttpServer, MetricsToken, Registry, TlsMetrics};
+use kvraft_process::spawn::program;
+use kvraft_process::{self as process, Identity, Process};
+use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 
 const LOG_TARGET: &str = "kvraft::supervisor::run";
@@ -70,38 +66,6 @@ pub struct Options {
     pub until_exit_of: Option<u32>,
 }
 
-/// Error that prevents a supervisor from running.
-#[derive(Debug, thiserror::Error)]
-pub enum SupervisorError {
-    #[error("another supervisor is running in {}", directory.display())]
-    AlreadyRunning { directory: PathBuf },
-    #[error("there is no cluster in {}: create one with `kvctl cluster up`", directory.display())]
-    NoCluster { directory: PathBuf },
-    #[error(transparent)]
-    Layout(#[from] LayoutError),
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    #[error(transparent)]
-    State(#[from] StateError),
-    #[error(transparent)]
-    Program(#[from] ProgramNotFound),
-    #[error(transparent)]
-    Transport(#[from] TransportError),
-    #[error(transparent)]
-    Http(#[from] HttpError),
-    #[error(transparent)]
-    Metric(#[from] MetricError),
-    #[error(transparent)]
-    Token(#[from] TokenError),
-    #[error("cannot {what}: {source}")]
-    Io { what: String, source: io::Error },
-}
-
-fn failed(what: impl Into<String>) -> impl FnOnce(io::Error) -> SupervisorError {
-    let what = what.into();
-    move |source| SupervisorError::Io { what, source }
-}
-
 /// Outcome of a supervisor that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SupervisorExit {
@@ -109,20 +73,6 @@ pub enum SupervisorExit {
     Down,
     /// The nodes keep running, and the next supervisor adopts them.
     NodesRunOn,
-}
-
-/// Locks the cluster's directory. The lock is held as long as the file is open.
-pub(super) fn lock(directory: &ClusterDirectory) -> Result<File, SupervisorError> {
-    let path = directory.path();
-    let file = File::open(path).map_err(failed(format!("open {}", path.display())))?;
-    // Called by path: the standard library has a method of the same name with different errors.
-    match FileExt::try_lock_exclusive(&file) {
-        Ok(()) => Ok(file),
-        Err(error) if error.kind() == fs2::lock_contended_error().kind() => {
-            Err(SupervisorError::AlreadyRunning { directory: path.to_owned() })
-        }
-        Err(error) => Err(failed(format!("lock {}", path.display()))(error)),
-    }
 }
 
 /// Runs the supervisor until the cluster is taken down or a signal arrives. Must be called inside a
@@ -151,22 +101,17 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let found = find_nodes(directory, &state)?;
     let startup_events = prepare(directory, &config, &mut state, &found)?;
     let http = state.http;
-    let supervisor = Supervisor::new(
-        directory.clone(),
-        config,
-        state,
-        events,
-        kvnode,
-        options.foreground,
-        metrics,
-    );
+    let (starts, requested_starts) = tokio::sync::mpsc::unbounded_channel();
+    let cluster = Cluster::new(directory.clone(), config, state, events, metrics);
+    let supervisor = Supervisor::new(cluster, starts, options.foreground);
+    let Supervisor { cluster, nodes, tls, leadership, faults, membership, .. } = &*supervisor;
     for (kind, detail) in startup_events {
-        supervisor.record_event(None, kind, &detail);
+        cluster.record_event(None, kind, &detail);
     }
-    let configured = supervisor.configure_tls(supervisor.config.tls);
+    let configured = tls.configure_tls(cluster.config.tls);
     configured.map_err(io::Error::other).map_err(failed("serve TLS"))?;
-    let tls_metrics = TlsMetrics::new(&registry, vec![("http", supervisor.acceptor.clone())])?;
-    let metrics_token = MetricsToken::read(&supervisor.config.clients).map_err(io::Error::other);
+    let tls_metrics = TlsMetrics::new(&registry, vec![("http", tls.acceptor.clone())])?;
+    let metrics_token = MetricsToken::read(&cluster.config.clients).map_err(io::Error::other);
     let metrics_token = metrics_token.map_err(failed("serve metrics"))?;
     let token = Token::read_or_make(&directory.console_token())?;
     let listener = listen(&directory.supervisor_address())?;
@@ -178,30 +123,41 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
         Rc::new(SupervisorProbe(supervisor.clone(), tls_metrics)),
         Some(console.clone()),
         HttpAccess {
-            policy: OriginPolicy::new(&supervisor.config.clients),
-            acceptor: supervisor.acceptor.clone(),
+            policy: OriginPolicy::new(&cluster.config.clients),
+            acceptor: tls.acceptor.clone(),
             routes_need_certificate: false,
             metrics_token,
         },
     )?;
-    bring_up(&supervisor, found);
+    let launcher = Rc::new(Launcher {
+        cluster: cluster.clone(),
+        nodes: nodes.clone(),
+        tls: tls.clone(),
+        leadership: leadership.clone(),
+        distributor: faults.distributor.clone(),
+        effects: faults.effects.clone(),
+        kvnode,
+    });
+    let poller = Rc::new(Poller {
+        cluster: cluster.clone(),
+        nodes: nodes.clone(),
+        leadership: leadership.clone(),
+        distributor: faults.distributor.clone(),
+        membership: membership.clone(),
+    });
+    bring_up(&launcher, found);
     let mut tasks = tokio::task::JoinSet::new();
-    tasks.spawn_local(console.renew_token());
-    tasks.spawn_local(supervisor.clone().renew_certificates());
-    tasks.spawn_local(supervisor.clone().run_timers());
-    tasks.spawn_local(supervisor.clone().persist_state());
-    tasks.spawn_local(supervisor.clone().expire_faults());
-    tasks.spawn_local(supervisor.clone().collect_evidence());
-    tasks.spawn_local(supervisor.clone().maintain_targets());
-    tasks.spawn_local(supervisor.clone().poll_alerts());
-    tasks.spawn_local(supervisor.clone().sample_throughput());
-    for which in Sidecar::ALL {
-        tasks.spawn_local(supervisor.clone().supervise_sidecar(which));
-    }
-    let ids: Vec<_> = supervisor.inner.borrow().nodes.keys().copied().collect();
-    ids.into_iter().for_each(|id| supervisor.start_polling(id));
-    supervisor.wait_for_adopted_nodes().await;
-
+    tasks.spawn_local(launcher.run_starts(requested_starts));
+    tasks.spawn_local(poller.poll_nodes());
+    tasks.spawn_local(console.renew_token(directory.console_token()));
+    tasks.spawn_local(tls.clone().renew_certificates());
+    tasks.spawn_local(nodes.clone().run_timers());
+    tasks.spawn_local(cluster.clone().persist_state());
+    tasks.spawn_local(faults.clone().expire_faults());
+    tasks.spawn_local(byzantine::collect_evidence(cluster.clone()));
+    tasks.spawn_local(supervisor.monitoring.clone().run());
+    tasks.spawn_local(sample_throughput(nodes.clone(), supervisor.throughput.clone()));
+    nodes.wait_for_adopted_nodes().await;
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
     let server = Server::new(listener, options);
@@ -221,7 +177,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
         }
     };
     let ended = tokio::select! {
-        () = wait_until_down(&supervisor) => SupervisorExit::Down,
+        _ = supervisor.wait_until_down() => SupervisorExit::Down,
         () = owner_ended => {
             supervisor.down(None).await;
             SupervisorExit::Down
@@ -245,23 +201,18 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
 
 /// Handles a signal: ends the cluster in the foreground, and only this process in the background.
 async fn handle_signal(supervisor: &Rc<Supervisor>, name: &str) -> SupervisorExit {
-    if supervisor.foreground || supervisor.inner.borrow().phase != Phase::Up {
+    if supervisor.foreground || supervisor.cluster.check_up().is_err() {
         tracing::info!(target: LOG_TARGET, "{name}: taking the cluster down");
         supervisor.down(None).await;
         return SupervisorExit::Down;
     }
-    supervisor.record_event(None, "supervisor-stopped", &format!("{name}; the nodes keep running"));
-    supervisor.wait_until_saved().await;
+    supervisor.cluster.record_event(
+        None,
+        "supervisor-stopped",
+        &format!("{name}; the nodes keep running"),
+    );
+    supervisor.cluster.wait_until_saved().await;
     SupervisorExit::NodesRunOn
-}
-
-async fn wait_until_down(supervisor: &Rc<Supervisor>) {
-    let mut updates = supervisor.updates();
-    while !matches!(supervisor.inner.borrow().phase, Phase::Down(_)) {
-        if updates.changed().await.is_err() {
-            return;
-        }
-    }
 }
 
 /// Returns `None` if the process has already exited.
@@ -280,23 +231,11 @@ fn find_nodes(
     directory: &ClusterDirectory,
     state: &StateFile,
 ) -> Result<RunningNodes, SupervisorError> {
-    let look = |id, record: &super::state::NodeRecord| -> io::Result<Option<Process>> {
-        if let Some(identity) = &record.process
-            && let Some(process) = Process::of_identity(identity)?
-        {
-            return Ok(Some(process));
-        }
-        let toml = directory.node(id).node_toml();
-        for identity in process::running("kvnode", &toml)? {
-            if let Some(process) = Process::of_identity(&identity)? {
-                return Ok(Some(process));
-            }
-        }
-        Ok(None)
-    };
     let mut found = Vec::new();
     for (id, record) in state.live() {
-        let process = look(id, record).map_err(failed(format!("look for node {id}")))?;
+        let process =
+            process::find(record.process.as_ref(), &["kvnode"], &directory.node(id).node_toml())
+                .map_err(failed(format!("look for node {id}")))?;
         found.extend(process.map(|process| (id, process)));
     }
     Ok(found)
@@ -347,7 +286,7 @@ fn prepare(
         _ => {}
     }
     if config.tls.mode != TlsMode::Off
-        && let Err(error) = certificates::provide(directory, config, Some(state))
+        && let Err(error) = certificate_set::provide(directory, config, Some(state))
     {
         // The existing certificates may suffice, for example on a full disk.
         tracing::error!(target: LOG_TARGET, "cannot issue certificates: {error}");
@@ -366,26 +305,22 @@ fn prepare(
 }
 
 /// Adopts the running nodes and starts the missing ones.
-fn bring_up(supervisor: &Rc<Supervisor>, found: RunningNodes) {
+fn bring_up(launcher: &Rc<Launcher>, found: RunningNodes) {
+    let nodes = &launcher.nodes;
     for (id, process) in found {
-        supervisor.adopt(id, process);
+        launcher.adopt(id, process);
     }
-    let records = supervisor.inner.borrow().state.nodes.clone();
+    let records = nodes.cluster.state().nodes.clone();
     for (id, record) in records {
         match record {
-            _ if supervisor
-                .inner
-                .borrow()
-                .nodes
-                .get(&id)
-                .is_some_and(|it| it.process.is_some()) => {}
+            _ if nodes.process(id).is_some() => {}
             record if record.stay_down => {}
             record => match record.given_up {
-                Some(why) => supervisor.transition(id, |node, _| {
+                Some(why) => nodes.transition(id, |node, _| {
                     node.given_up(why);
                     Vec::new()
                 }),
-                None => supervisor.transition(id, |node, _| node.up()),
+                None => nodes.transition(id, |node, _| node.up()),
             },
         }
     }

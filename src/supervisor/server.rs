@@ -3,11 +3,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::admin_client::GoalError;
 use super::daemon::Supervisor;
-use super::leader::GoalError;
-use kvraft_api::control::{MAX_GRACE, payload};
+use kvraft_chaos::FaultId;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultId};
+use kvraft_control::{HealResult, MAX_GRACE, payload};
 use kvraft_schema::control_capnp::supervisor;
 
 /// Maximum number of events in one response.
@@ -95,10 +95,10 @@ impl supervisor::Server for SupervisorService {
         let limit = (params.get_limit() as usize).min(MAX_EVENTS);
         let wait = Duration::from_millis(params.get_wait_millis().into()).min(MAX_WAIT);
         let end = tokio::time::Instant::now() + wait;
-        let mut updates = self.0.updates();
+        let mut updates = self.0.cluster.updates.subscribe();
         let events = loop {
             updates.borrow_and_update();
-            let events = self.0.inner.borrow().events.after(after, limit);
+            let events = self.0.cluster.events.borrow().after(after, limit);
             if !events.is_empty() || limit == 0 {
                 break events;
             }
@@ -122,7 +122,7 @@ impl supervisor::Server for SupervisorService {
         let params = params.get()?;
         let (node, learner) = (optional_node(params.get_node()), params.get_learner());
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.member_add(node, learner, timeout).await {
+        match self.0.membership.member_add(node, learner, timeout).await {
             Ok(node) => results.get().set_node(node.0),
             Err(GoalError::Refused(why)) => results.get().set_refused(&why),
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
@@ -137,7 +137,7 @@ impl supervisor::Server for SupervisorService {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.member_promote(NodeId(params.get_node()), timeout).await {
+        match self.0.membership.member_promote(NodeId(params.get_node()), timeout).await {
             Ok(()) => {}
             Err(GoalError::Refused(why)) => results.get().set_refused(&why),
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
@@ -153,7 +153,7 @@ impl supervisor::Server for SupervisorService {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
         let (node, purge) = (NodeId(params.get_node()), params.get_purge());
-        match self.0.member_remove(node, purge, timeout).await {
+        match self.0.membership.member_remove(node, purge, timeout).await {
             Ok(()) => {}
             Err(GoalError::Refused(why)) => results.get().set_refused(&why),
             Err(GoalError::Unfinished(why)) => results.get().set_unfinished(&why),
@@ -168,7 +168,7 @@ impl supervisor::Server for SupervisorService {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.transfer(optional_node(params.get_to()), timeout).await {
+        match self.0.admin.transfer(optional_node(params.get_to()), timeout).await {
             Ok(handover) => {
                 let mut to = results.get().init_handover();
                 to.set_from(handover.from.0);
@@ -193,7 +193,7 @@ impl supervisor::Server for SupervisorService {
         let begun = match injection {
             // Runs in its own task, so that it continues even if the client disconnects.
             Ok(injection) => {
-                tokio::task::spawn_local(async move { daemon.inject(injection, yes).await })
+                tokio::task::spawn_local(async move { daemon.faults.inject(injection, yes).await })
                     .await
                     .map_err(|error| capnp::Error::failed(error.to_string()))?
             }
@@ -203,9 +203,9 @@ impl supervisor::Server for SupervisorService {
         match begun {
             Ok(begun) => {
                 payload::injected_fault::write(&begun.fault, results.reborrow());
-                results.set_warning(&begun.warning);
-                let mut unheard = results.init_unheard(begun.unconfirmed.len() as u32);
-                (0..).zip(&begun.unconfirmed).for_each(|(at, id)| unheard.set(at, id.0));
+                results.set_warning(begun.warning.unwrap_or_default());
+                let mut unheard = results.init_unheard(begun.unheard.len() as u32);
+                (0..).zip(&begun.unheard).for_each(|(at, id)| unheard.set(at, id.0));
             }
             Err(why) => {
                 results.set_guarded(why.can_override());
@@ -222,11 +222,11 @@ impl supervisor::Server for SupervisorService {
     ) -> Result<(), capnp::Error> {
         let ids: Vec<_> = params.get()?.get_faults()?.iter().map(FaultId).collect();
         let daemon = self.0.clone();
-        let healed = tokio::task::spawn_local(async move { daemon.heal(&ids).await });
+        let healed = tokio::task::spawn_local(async move { daemon.faults.heal(&ids).await });
         let healed = healed.await.map_err(|error| capnp::Error::failed(error.to_string()))?;
         let mut results = results.get();
         match healed {
-            Ok((healed, still)) => {
+            Ok(HealResult { healed, unheard: still, .. }) => {
                 payload::healed::write(&healed, results.reborrow());
                 let mut unheard = results.init_unheard(still.len() as u32);
                 (0..).zip(&still).for_each(|(at, id)| unheard.set(at, id.0));
@@ -242,7 +242,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::JudgedResults,
     ) -> Result<(), capnp::Error> {
         let judged = payload::verdict::read(params.get()?).map_err(|error| error.to_string());
-        if let Err(why) = judged.and_then(|judged| self.0.record_verdict(&judged)) {
+        if let Err(why) = judged.and_then(|judged| self.0.cluster.record_verdict(&judged)) {
             results.get().set_refused(format!("invalid verdict: {why}").as_str());
         }
         Ok(())
@@ -254,7 +254,7 @@ impl supervisor::Server for SupervisorService {
         mut results: supervisor::OpsResults,
     ) -> Result<(), capnp::Error> {
         let done = match payload::monitoring_request::read(params.get()?) {
-            Ok(request) => self.0.handle_monitoring_request(request).await,
+            Ok(request) => self.0.monitoring.handle(request).await,
             Err(error) => Err(format!("invalid monitoring request: {error}")),
         };
         match done {
@@ -269,8 +269,7 @@ impl supervisor::Server for SupervisorService {
         _: supervisor::FaultsParams,
         mut results: supervisor::FaultsResults,
     ) -> Result<(), capnp::Error> {
-        let faults: Vec<_> = self.0.faults().iter().map(Fault::shown).collect();
-        payload::active_faults::write(&faults, results.get());
+        payload::active_faults::write(&self.0.cluster.state().chaos.shown(), results.get());
         Ok(())
     }
 
@@ -291,7 +290,7 @@ impl supervisor::Server for SupervisorService {
     ) -> Result<(), capnp::Error> {
         let params = params.get()?;
         let timeout = timeout(params.get_timeout_millis());
-        match self.0.take_snapshots(optional_node(params.get_node()), timeout).await {
+        match self.0.admin.take_snapshots(optional_node(params.get_node()), timeout).await {
             Ok(taken) => {
                 let mut list = results.get().init_taken(taken.len() as u32);
                 for (at, taken) in (0..).zip(&taken) {

@@ -3,25 +3,26 @@
 //! The file is replaced atomically after every relevant change. Assigned ports stay the same,
 //! unless another process takes one while it is not in use. Processes may have ended since: a
 //! recorded one is accepted only if boot, pid and start time still match (see
-//! [`process`](super::process)).
+//! [`process`](kvraft_process)).
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::certificates;
-use super::chaos::ChaosState;
-use super::monitoring::MonitoringSettings;
-use super::process::Identity;
-use kvraft_api::control::MembershipIntent;
-use kvraft_consensus::types::{ClusterId, NodeId};
-use kvraft_engine::config::{
+use super::fault_ledger::ChaosState;
+use kvraft_ca as certificates;
+use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
     TlsMode, Transport, replace_file,
 };
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_control::MembershipIntent;
+use kvraft_monitoring::MonitoringSettings;
+use kvraft_process::Identity;
+use kvraft_process::port_holder::is_taken;
 
 mod port_allocator;
 
@@ -169,12 +170,6 @@ pub(super) fn free_port() -> Result<SocketAddr, StateError> {
     PortAllocator::default().next()
 }
 
-/// True if another process took this port while it was not in use. Lingering connections do not
-/// count: the standard library binds with SO_REUSEADDR, as the nodes do.
-pub(super) fn is_taken(address: SocketAddr) -> bool {
-    TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
-}
-
 impl StateFile {
     /// Creates the state of a new cluster and assigns its ports.
     pub fn new(
@@ -189,7 +184,7 @@ impl StateFile {
         }
         Ok(StateFile {
             version: VERSION,
-            build: kvraft_api::observe::VERSION.to_owned(),
+            build: kvraft_observe::VERSION.to_owned(),
             cluster: config.id,
             transport: config.transport,
             mode: Mode::Up,
@@ -213,7 +208,7 @@ impl StateFile {
         let mut state: StateFile =
             serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
         // The next write comes from this version.
-        state.build = kvraft_api::observe::VERSION.to_owned();
+        state.build = kvraft_observe::VERSION.to_owned();
         match state.version {
             VERSION => Ok(Some(state)),
             other => {
@@ -449,6 +444,14 @@ impl StateFile {
             }),
             join: self.join_addresses_for(node),
         })
+    }
+}
+
+#[doc(hidden)]
+impl StateFile {
+    #[deprecated(note = "renamed to `describe_nodes`")]
+    pub fn roll(&self) -> String {
+        self.describe_nodes()
     }
 }
 

@@ -17,14 +17,19 @@
 //!   So while a node is paused, only responses to requests made during the pause count. Such
 //!   requests are sent only if the process is seen to run.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::daemon::Supervisor;
-use super::process::Identity;
-use kvraft_api::control::{NodeClient, NodeStatus, Role, State, unix_millis};
+use crate::cluster::Cluster;
+use crate::fault_distribution::FaultDistributor;
+use crate::leadership::Leadership;
+use crate::membership::Membership;
+use crate::nodes::Nodes;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::Address;
+use kvraft_control::{NodeClient, NodeStatus, Role, State};
+use kvraft_process::Identity;
+use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::supervisor::poll";
 
@@ -44,31 +49,40 @@ const FAST_POLL_DURATION: Duration = Duration::from_secs(10);
 /// Timeout of one request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Supervisor {
-    /// Starts to poll `node`, until it is removed.
-    pub(super) fn start_polling(self: &Rc<Self>, id: NodeId) {
-        tokio::task::spawn_local(self.clone().poll_node(id));
+pub struct Poller {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    pub leadership: Rc<Leadership>,
+    pub distributor: Rc<FaultDistributor>,
+    pub membership: Rc<Membership>,
+}
+
+impl Poller {
+    /// Polls each node from its first change on, until it is removed. Runs forever.
+    pub async fn poll_nodes(self: Rc<Self>) {
+        let (mut changes, mut polled) = (self.nodes.changes.subscribe(), BTreeSet::new());
+        loop {
+            for id in self.nodes.ids().into_iter().filter(|id| polled.insert(*id)) {
+                tokio::task::spawn_local(self.clone().poll_node(id));
+            }
+            let _ = changes.changed().await;
+        }
     }
 
     async fn poll_node(self: Rc<Self>, id: NodeId) {
-        let mut changes = self.changes();
+        let mut changes = self.nodes.changes.subscribe();
         let mut connection: Option<(Identity, NodeClient)> = None;
-        let interval = if self.config.timings.slow.is_real_time() {
+        let interval = if self.cluster.config.timings.slow.is_real_time() {
             POLL_INTERVAL
         } else {
             SLOW_MOTION_POLL_INTERVAL
         };
         loop {
             changes.borrow_and_update();
-            let asked = match self.inner.borrow().nodes.get(&id) {
-                None => return,
-                Some(node) => node.process.clone().map(|it| (it, node.lifecycle.state())),
-            };
-            let Some((process, state)) = asked else {
+            let Some(state) = self.nodes.state_of(id) else { return };
+            let Some(process) = self.nodes.process(id) else {
                 connection = None;
-                if changes.changed().await.is_err() {
-                    return;
-                }
+                let _ = changes.changed().await;
                 continue;
             };
             if state != State::Paused || !process.is_paused() {
@@ -81,7 +95,8 @@ impl Supervisor {
                     }
                     Err(error) => {
                         tracing::debug!(target: LOG_TARGET, node = %id, %error, "no status");
-                        let paused = process.is_paused() && !self.is_slowed(id);
+                        let paused =
+                            process.is_paused() && !self.cluster.state().chaos.is_slowed(id);
                         self.handle_poll_failure(id, paused);
                     }
                 }
@@ -101,13 +116,10 @@ impl Supervisor {
         &self,
         id: NodeId,
         client: Option<NodeClient>,
-    ) -> Result<(NodeClient, NodeStatus), kvraft_api::control::ControlError> {
+    ) -> Result<(NodeClient, NodeStatus), kvraft_control::ControlError> {
         let client = match client {
             Some(client) => client,
-            None => {
-                let address = Address::Unix(self.directory.node(id).socket("control"));
-                NodeClient::connect(id, &address).await?
-            }
+            None => NodeClient::connect(id, &self.cluster.control_address(id)).await?,
         };
         let status = client.status(STATUS_TIMEOUT).await?;
         Ok((client, status))
@@ -120,11 +132,11 @@ impl Supervisor {
         status: NodeStatus,
         asked_in: State,
     ) {
-        let now = self.now();
+        let now = self.nodes.now();
         let leads = (status.role == Role::Leader).then(|| status.clone());
         let is_current = {
-            let mut inner = self.inner.borrow_mut();
-            let Some(node) = inner.nodes.get_mut(&id) else { return };
+            let mut table = self.nodes.table.borrow_mut();
+            let Some(node) = table.get_mut(&id) else { return };
             let same = node.process.as_ref().is_some_and(|process| process.identity == *of);
             let state = node.lifecycle.state();
             let is_current = same && (state != State::Paused || asked_in == State::Paused);
@@ -135,36 +147,31 @@ impl Supervisor {
             is_current
         };
         if is_current {
-            self.transition(id, |node, _| node.answered());
-            self.resend_faults_if_stale(id);
-            self.update_leader();
-            self.notify_update();
+            self.nodes.transition(id, |node, _| node.answered());
+            self.distributor.resend_faults_if_stale(id);
+            self.leadership.update_leader();
+            self.cluster.updates.notify();
             if let Some(leader) = leads {
-                self.detect_removed_nodes(&leader);
+                self.membership.detect_removed_nodes(&leader);
             }
         }
     }
 
     fn handle_poll_failure(self: &Rc<Self>, id: NodeId, paused: bool) {
-        let threshold = Duration::from_millis(self.config.supervisor.unresponsive_after_millis);
-        let silence = {
-            let inner = self.inner.borrow();
-            inner.nodes.get(&id).map_or(Duration::ZERO, |node| self.now().since(node.last_response))
-        };
+        let threshold =
+            Duration::from_millis(self.cluster.config.supervisor.unresponsive_after_millis);
+
         if paused {
-            self.transition(id, |node, _| node.seen_paused());
-            self.update_leader();
-        } else if silence > threshold {
-            self.transition(id, |node, _| node.silent(threshold));
+            self.nodes.transition(id, |node, _| node.seen_paused());
+            self.leadership.update_leader();
+        } else if self.nodes.silence(id) > threshold {
+            self.nodes.transition(id, |node, _| node.silent(threshold));
         }
     }
 
     /// True if a client may be waiting for a change.
     fn is_unsettled(&self) -> bool {
-        let lately = {
-            let inner = self.inner.borrow();
-            self.now().since(inner.last_change) < FAST_POLL_DURATION
-        };
-        lately && !self.is_ready()
+        self.nodes.now().since(self.nodes.last_change.get()) < FAST_POLL_DURATION
+            && self.leadership.why_not_ready().is_some()
     }
 }

@@ -4,13 +4,15 @@
 //! that has just connected knows no rate and no past values. The supervisor polls the reports
 //! anyway, and keeps one sample per half second, [`MAX_SAMPLES`] in all.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::daemon::Supervisor;
-use kvraft_api::control::{ServedRequests, State, Throughput, unix_millis};
+use crate::nodes::Nodes;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::{ServedRequests, State, Throughput};
+use kvraft_text::unix_millis;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -103,27 +105,18 @@ fn has_restarted(before: &Reading, after: &Reading) -> bool {
     before.pid != after.pid || after.at_millis < before.at_millis || fell
 }
 
-impl Supervisor {
-    /// Takes a sample per interval. Runs forever.
-    pub(super) async fn sample_throughput(self: Rc<Self>) {
-        let mut ticker = tokio::time::interval(INTERVAL);
-        ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            ticker.tick().await;
-            let newest = self.newest_readings();
-            self.throughput.borrow_mut().record(unix_millis(), newest);
-        }
-    }
-
-    fn newest_readings(&self) -> BTreeMap<NodeId, Reading> {
-        let inner = self.inner.borrow();
-        let runs = inner.nodes.iter().filter(|(_, it)| it.lifecycle.state() == State::Running);
-        let reading = |(id, node): (&NodeId, &super::daemon::SupervisedNode)| {
-            let (report, at_millis) = node.report.as_ref()?;
-            let (pid, served) = (report.pid, report.served.clone());
-            Some((*id, Reading { at_millis: *at_millis, pid, served }))
-        };
-        runs.filter_map(reading).collect()
+/// Takes a sample per interval. Runs forever.
+pub async fn sample_throughput(nodes: Rc<Nodes>, history: Rc<RefCell<ThroughputHistory>>) {
+    let mut ticker = tokio::time::interval(INTERVAL);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let reading = |id| {
+        let (report, at_millis) = nodes.get(id)?.report.clone()?;
+        Some((id, Reading { at_millis, pid: report.pid, served: report.served }))
+    };
+    loop {
+        ticker.tick().await;
+        let newest = nodes.in_state(State::Running).into_iter().filter_map(reading).collect();
+        history.borrow_mut().record(unix_millis(), newest);
     }
 }
 

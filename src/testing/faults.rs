@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Cluster, TestError};
-use kvraft_api::control::{ControlError, HealResult, InjectionResult};
-use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection};
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
+use kvraft_control::{ControlError, HealResult, InjectionResult};
 use kvraft_supervisor::launch::{self, Until};
 
 /// Maximum wait for a leader that a fault names.

@@ -36,28 +36,27 @@ use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
+use kvraft_client::{Client, ClientError, Consistency, Options};
+use kvraft_config::{Home, PeerEndpoint, TlsMode};
+use kvraft_net::tls::{Credentials, cluster_credentials, cluster_mode};
+use kvraft_process::{Identity, Process, Signal};
+use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
+use kvraft_supervisor::leak_check;
+
 pub use async_cluster::AsyncCluster;
-pub use kvraft_api::control::{
+pub use kvraft_chaos::link::Policy;
+pub use kvraft_chaos::{
+    Fault, FaultId, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
+};
+pub use kvraft_config::{
+    Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
+};
+pub use kvraft_consensus::types::NodeId;
+pub use kvraft_control::{
     Action, ClusterStatus, ControlError, Event, HealResult, InjectionResult, LeaderTransfer,
     NodeState, SnapshotResult, State, SupervisorClient,
 };
-pub use kvraft_consensus::types::NodeId;
-pub use kvraft_engine::chaos::{
-    Fault, FaultId, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,
-};
-pub use kvraft_engine::config::{
-    Address, ClusterConfig, ClusterDirectory, ClusterName, Durability, Transport,
-};
-pub use kvraft_engine::link::Policy;
 pub use kvraft_supervisor::launch::{LaunchError, ShutdownReport};
-
-use kvraft_api::client::{Client, ClientError, Consistency, Options};
-use kvraft_api::tls::{Credentials, cluster_credentials, cluster_mode};
-use kvraft_engine::config::{Home, PeerEndpoint, TlsMode};
-use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
-use kvraft_supervisor::leak_check;
-use kvraft_supervisor::lifecycle::Signal;
-use kvraft_supervisor::process::{Identity, Process};
 
 /// Default time limit for a cluster to become ready, or for a condition to become true.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

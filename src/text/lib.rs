@@ -10,10 +10,12 @@
 //! [`why_not_text`] reports the first invalid byte.
 
 pub mod units;
+mod words;
 
 use std::io::{self, Read};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::io::{AsyncRead, ReadBuf};
 
@@ -242,6 +244,12 @@ impl<R: AsyncRead + Unpin> AsyncRead for TextReader<R> {
         buffer.put_slice(this.decoded(buffer.remaining()));
         Poll::Ready(Ok(()))
     }
+}
+
+/// Returns the current Unix time in milliseconds.
+pub fn unix_millis() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

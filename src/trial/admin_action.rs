@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
-use kvraft_api::control::{Action, ControlError, SupervisorClient};
+use kvraft_config::Address;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::Address;
+use kvraft_control::{Action, ControlError, SupervisorClient};
 
 /// Delay before a request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

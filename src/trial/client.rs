@@ -20,10 +20,10 @@ use bytes::Bytes;
 use super::history_writer::OperationEnd;
 use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadReads;
-use kvraft_api::client::{CasResponse, Client, ClientError};
 use kvraft_checker::history::{Call, Found, Outcome};
+use kvraft_client::{CasResponse, Client, ClientError};
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::Expected;
+use kvraft_kv::Expected;
 
 /// Maximum number of swaps for one append. If other clients win all of them, the append fails.
 const MAX_SWAP_ATTEMPTS: usize = 8;
@@ -118,7 +118,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use kvraft_api::client::FailureDetails;
+    use kvraft_client::FailureDetails;
 
     #[test]
     fn only_errors_that_rule_out_an_effect_are_failures() {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::verdict::Unmet;
-use kvraft_api::control::SupervisorClient;
-use kvraft_api::evidence::evidence_file;
-use kvraft_engine::chaos::LIAR;
-use kvraft_engine::config::Address;
+use crate::check::Unmet;
+use kvraft_chaos::LIAR;
+use kvraft_config::Address;
+use kvraft_control::SupervisorClient;
+use kvraft_evidence::evidence_file;
 use kvraft_supervisor::events::LIAR_CONVICTED;
 
 /// Number of recent events that are searched for convictions and for the faults that explain them.

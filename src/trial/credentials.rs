@@ -3,16 +3,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::load_generator::connect;
+use super::check::TrialError;
 use super::node_endpoints::NodeEndpoints;
-use super::run::TrialError;
-use kvraft_api::Login;
-use kvraft_api::client::{ClientError, Consistency, Range};
-use kvraft_api::control::ClusterStatus;
-use kvraft_api::etcd_client::{Client, Options};
-use kvraft_api::tls::{Credentials, cluster_credentials};
+use kvraft_client::{ClientError, Consistency, Range};
+use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_consensus::types::ClusterId;
-use kvraft_engine::config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
+use kvraft_control::ClusterStatus;
+use kvraft_etcd_client::{Client, Options};
+use kvraft_net::login::Login;
+use kvraft_net::tls::{Credentials, cluster_credentials};
 use kvraft_supervisor::remote::ClientAccess;
 
 /// Time limit for testing the credentials.
@@ -47,7 +46,7 @@ impl ClientCredentials {
             remote: remote.and(directory),
             tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
             login,
-            witnesses: match status.consensus().is_byzantine() {
+            witnesses: match status.consensus().capabilities().signatures {
                 true => status.nodes.iter().map(|node| node.client.clone()).collect(),
                 false => Vec::new(),
             },
@@ -105,4 +104,31 @@ impl ClientCredentials {
         }
         Ok(client.with_login(self.login.clone()))
     }
+}
+
+/// Connects to one node and to no other, unless nodes may lie. Returns `None` if that fails.
+pub(super) async fn connect(
+    address: &Address,
+    credentials: &ClientCredentials,
+    timeout: Duration,
+    connect_timeout: Duration,
+) -> Option<kvraft_client::Client> {
+    let options = kvraft_client::Options {
+        timeout,
+        // Leaves time for a second attempt, so that a lost message does not fail the request.
+        attempt_timeout: timeout / 3,
+        connect_timeout,
+        max_in_flight: 1,
+    };
+    let ClientCredentials { cluster, tls, login, witnesses, .. } = credentials;
+    let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
+    let places: Vec<_> = addresses.iter().map(|it| credentials.place_of(it)).collect();
+    let client = kvraft_client::Client::connect_to_cluster(*cluster, &places, options, tls.clone())
+        .await
+        .ok()?;
+    client.set_login(login.clone());
+    if !witnesses.is_empty() {
+        client.expect_liars();
+    }
+    Some(client)
 }

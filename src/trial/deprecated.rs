@@ -1,16 +1,11 @@
 //! Former names of methods, for programs written against the released library.
 
-use crate::HistoryHandle;
-use crate::InjectedFault;
-use crate::LeaderMonitor;
-use crate::LiveScenarioRunner;
-use crate::Nemesis;
-use crate::disruptions::DisruptionTotals;
-use crate::disruptions::Disruptions;
+use crate::disruptions::{DisruptionTotals, Disruptions};
 use crate::history_handle::ClockFaultGuard;
 use crate::lease_tracker::LeaseTracker;
 use crate::scenario_runner::TimedMessage;
 use crate::watchers::WatchPeriod;
+use crate::{HistoryHandle, InjectedFault, LeaderMonitor, LiveScenarioRunner, Nemesis};
 use kvraft_consensus::types::LeaseId;
 
 #[doc(hidden)]

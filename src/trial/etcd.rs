@@ -19,13 +19,14 @@
 
 use bytes::Bytes;
 
+use super::completion::{error_completion, ok};
 use super::history_writer::OperationEnd;
 use super::lock_service;
 use super::planned_operation::PlannedOperation;
 use super::workload::{WorkloadKind, WorkloadReads};
-use kvraft_api::etcd_client::{Client, Error, pb};
 use kvraft_checker::history::{Call, Found, Outcome, Step, TxnAction};
 use kvraft_consensus::types::LeaseId;
+use kvraft_etcd_client::{Client, Error, pb};
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 use pb::response_op::Response;
@@ -230,10 +231,6 @@ fn operation(request: Request) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
-pub(super) fn ok(found: Found, rev: Option<u64>) -> Outcome {
-    Outcome::Ok { found, rev }
-}
-
 /// Returns the revision in a header. A history does not require one.
 fn revision(header: Option<&pb::ResponseHeader>) -> Option<u64> {
     header.and_then(|header| u64::try_from(header.revision).ok())
@@ -245,12 +242,4 @@ fn is_lease_not_found(error: &Error) -> bool {
 
 fn failed(why: String) -> OperationEnd {
     OperationEnd { outcome: Outcome::Failed, error: Some(why) }
-}
-
-pub(super) fn error_completion(error: &Error) -> OperationEnd {
-    let outcome = match error.is_without_effect() {
-        true => Outcome::Failed,
-        false => Outcome::Unknown,
-    };
-    OperationEnd { outcome, error: Some(error.to_string()) }
 }

@@ -10,9 +10,9 @@ use super::history_writer::{
     HistoryWriter, Invocation, OperationEnd, RecordedHistory, TrialProgress,
 };
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
-use kvraft_api::control::unix_millis;
 use kvraft_checker::history::Event;
 use kvraft_consensus::types::LeaseId;
+use kvraft_text::unix_millis;
 
 /// Clock and history. Clones are cheap and share both.
 #[derive(Clone)]

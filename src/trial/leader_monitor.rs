@@ -15,12 +15,12 @@ use serde::Serialize;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
 use super::history_handle::HistoryHandle;
-use super::verdict::{TrialCheck, Unmet};
-use kvraft_api::control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
+use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Term};
-use kvraft_engine::config::Address;
+use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -130,7 +130,7 @@ async fn poll_supervisor(
     let supervisor = SupervisorClient::connect(address).await?;
     loop {
         let status = supervisor.status().await?;
-        if !status.consensus().is_byzantine() {
+        if status.consensus().capabilities().stable_leader {
             seen.borrow_mut().record_leader(&status, history_handle.now());
         }
         seen.borrow_mut().record_reports(&status, history_handle.began_unix_millis());

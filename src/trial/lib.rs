@@ -46,7 +46,9 @@
 //! effects depend on the cluster and differ from run to run.
 
 pub mod admin_action;
+pub mod check;
 pub mod client;
+mod completion;
 mod convictions;
 pub mod credentials;
 mod deprecated;
@@ -77,13 +79,15 @@ pub mod workload;
 #[cfg(test)]
 mod tests;
 
+pub use check::TrialCheck;
+pub use check::TrialError;
 pub use history_handle::HistoryHandle;
 pub use leader_monitor::{LeaderMonitor, Leadership};
 pub use load_generator::LoadGenerator;
 pub use nemesis::{InjectedFault, Nemesis};
 pub use node_endpoints::NodeEndpoints;
-pub use run::{Trial, TrialError, TrialOptions};
+pub use run::{Trial, TrialOptions};
 pub use scenario_runner::LiveScenarioRunner;
 pub use statistics::Statistics;
-pub use verdict::{TrialCheck, TrialRecording, TrialResult, TrialVerdict};
+pub use verdict::{TrialRecording, TrialResult, TrialVerdict};
 pub use workload::{Workload, WorkloadKind, WorkloadReads};

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::client::perform;
-use super::credentials::ClientCredentials;
+use super::credentials::{ClientCredentials, connect};
 use super::etcd;
 use super::generator::{Generator, KeyPool, lease_id_range};
 use super::history_handle::HistoryHandle;
@@ -26,11 +26,10 @@ use super::history_writer::{Invocation, OperationEnd};
 use super::node_endpoints::NodeEndpoints;
 use super::watchers::Watchers;
 use super::workload::Workload;
-use kvraft_api::client::{Client, Options};
-use kvraft_api::etcd_client;
 use kvraft_checker::history::Outcome;
+use kvraft_client::Client;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::config::Address;
+use kvraft_etcd_client as etcd_client;
 
 /// Number of operations that a client performs on one node before it switches to another.
 const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;
@@ -145,31 +144,6 @@ impl Drop for Tasks {
     fn drop(&mut self) {
         self.0.iter().for_each(JoinHandle::abort);
     }
-}
-
-/// Connects to one node and to no other, unless nodes may lie. Returns `None` if that fails.
-pub(super) async fn connect(
-    address: &Address,
-    credentials: &ClientCredentials,
-    timeout: Duration,
-    connect_timeout: Duration,
-) -> Option<Client> {
-    let options = Options {
-        timeout,
-        // Leaves time for a second attempt, so that a lost message does not fail the request.
-        attempt_timeout: timeout / 3,
-        connect_timeout,
-        max_in_flight: 1,
-    };
-    let ClientCredentials { cluster, tls, login, witnesses, .. } = credentials;
-    let addresses = if witnesses.is_empty() { std::slice::from_ref(address) } else { witnesses };
-    let places: Vec<_> = addresses.iter().map(|it| credentials.place_of(it)).collect();
-    let client = Client::connect_to_cluster(*cluster, &places, options, tls.clone()).await.ok()?;
-    client.set_login(login.clone());
-    if !witnesses.is_empty() {
-        client.expect_liars();
-    }
-    Some(client)
 }
 
 /// Connections of one client to one node.

@@ -22,11 +22,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::etcd::{error_completion, ok};
+use super::completion::{error_completion, ok};
 use super::history_writer::OperationEnd;
-use kvraft_api::etcd_client::{Client, pb};
 use kvraft_checker::history::{Found, Outcome};
 use kvraft_consensus::types::LeaseId;
+use kvraft_etcd_client::{Client, pb};
 
 /// Time that a client waits for its turn. It is a fraction of the shortest lease, because the lease
 /// gets no keep-alives meanwhile.
@@ -75,7 +75,8 @@ mod tests {
     use crate::planned_operation::PlannedOperation;
     use crate::workload::WorkloadKind;
     use kvraft_checker::history::Call;
-    use kvraft_checker::judge::{Limits, Property, SubjectVerdict, check_history};
+    use kvraft_checker::judge::Property;
+    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
 
     /// Records the responses of one lock to clients with leases of one hour, each a process.
     /// Returns the violated property, if there is one.

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use kvraft_api::control::ClusterStatus;
+use kvraft_config::Address;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::Address;
+use kvraft_control::ClusterStatus;
 
 /// Node with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ impl NodeEndpoints {
     /// Returns the running nodes, without those that were stopped on purpose.
     pub fn running(status: &ClusterStatus) -> Vec<NodeEndpoints> {
         let runs = status.nodes.iter().filter(|state| state.state.is_alive());
-        let endpoints = |state: &kvraft_api::control::NodeState| NodeEndpoints {
+        let endpoints = |state: &kvraft_control::NodeState| NodeEndpoints {
             node: state.node,
             client: state.client.clone(),
             grpc: state.grpc,

@@ -13,13 +13,14 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::check::TrialCheck;
 use super::properties::{PropertyVerdict, properties};
 use super::statistics::{Curves, Statistics};
-use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, TrialResult, TrialVerdict};
+use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
-use kvraft_api::observe::VERSION;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
 use kvraft_checker::judge::{Subject, SubjectVerdict, Violation};
+use kvraft_observe::VERSION;
 
 const TEMPLATE: &str = include_str!("report.html");
 const SCRIPT: &str = include_str!("report.js");

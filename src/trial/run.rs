@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use super::check::{TrialCheck, TrialError, Unmet};
 use super::credentials::ClientCredentials;
 use super::final_checks::{self, FinalChecks};
 use super::history_handle::HistoryHandle;
@@ -13,28 +14,13 @@ use super::nemesis::fault_kinds::NemesisFaultKind;
 use super::nemesis::plan::NemesisPlan;
 use super::nemesis::{InjectedFault, Nemesis};
 use super::node_endpoints::NodeEndpoints;
-use super::verdict::{ClusterDescription, TrialCheck, TrialRecording, Unmet};
+use super::verdict::{ClusterDescription, TrialRecording};
 use super::workload::Workload;
-use kvraft_api::Login;
-use kvraft_api::control::{ControlError, SupervisorClient};
+use kvraft_chaos::Fault;
+use kvraft_config::Address;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::Fault;
-use kvraft_engine::config::Address;
-
-/// Reason why there is no record.
-#[derive(Debug, thiserror::Error)]
-pub enum TrialError {
-    #[error(transparent)]
-    Control(#[from] ControlError),
-    /// The workload is invalid.
-    #[error("{0}")]
-    Invalid(String),
-    /// The current state of the cluster does not allow a trial.
-    #[error("{0}")]
-    NotNow(String),
-    #[error("there is nothing to check: {0}")]
-    Recording(String),
-}
+use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_net::login::Login;
 
 /// Settings of a trial.
 pub struct TrialOptions {

@@ -19,13 +19,11 @@ use tokio::time::Instant;
 use super::admin_action::{ResolvedAdminAction, execute};
 use super::history_handle::HistoryHandle;
 use super::nemesis::InjectedFault;
-use kvraft_api::control::{
-    Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient,
-};
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
 use kvraft_checker::history::{Call, History, Operation, Outcome};
+use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Term};
-use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
-use kvraft_engine::config::Address;
+use kvraft_control::{Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
 use kvraft_scenario::action::{AdminStep, StepAction};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
@@ -191,7 +189,7 @@ impl LiveScenarioRunner {
     fn observe(&mut self, status: &ClusterStatus, now: Duration, messages: &mut Vec<TimedMessage>) {
         if let Some(leader) = status.leader
             && status.term > self.term
-            && !status.consensus().is_byzantine()
+            && status.consensus().capabilities().stable_leader
         {
             (self.term, self.elections) = (status.term, self.elections + 1);
             self.timeline.elections.push((now, leader));

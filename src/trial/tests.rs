@@ -9,11 +9,11 @@ use super::verdict::ClusterDescription;
 use super::{
     InjectedFault, Leadership, Statistics, TrialCheck, TrialRecording, TrialVerdict, Workload,
 };
+use kvraft_chaos::FaultId;
 use kvraft_checker::generate::{GeneratorOptions, generate};
 use kvraft_checker::history::{Event, Reader, Type};
 use kvraft_checker::judge::Limits;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::FaultId;
 
 const SECOND: u64 = 1_000_000_000;
 

@@ -4,67 +4,17 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::check::TrialCheck;
 use super::disruptions::Disruptions;
 use super::history_writer::RecordedHistory;
 use super::leader_monitor::Leadership;
 use super::nemesis::InjectedFault;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
-use kvraft_api::control::{ClusterStatus, ControlError};
 use kvraft_checker::history::History;
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_control::ClusterStatus;
 use kvraft_scenario::ExpectationResult;
-use kvraft_supervisor::launch::LaunchError;
-
-/// Condition that must hold, in addition to a consistent history.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TrialCheck {
-    pub name: &'static str,
-    pub held: ExpectationResult,
-    /// Observation that shows it.
-    pub detail: String,
-}
-
-/// Reason why a condition is not known to have held.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unmet {
-    /// The condition did not hold.
-    Broken(String),
-    /// The condition could not be checked.
-    Unseen(String),
-}
-
-impl From<ControlError> for Unmet {
-    /// A supervisor that has exited or does not respond proves nothing about the store.
-    fn from(error: ControlError) -> Unmet {
-        match error {
-            ControlError::Refused(_) | ControlError::Unfinished(_) => {
-                Unmet::Broken(error.to_string())
-            }
-            error => Unmet::Unseen(error.to_string()),
-        }
-    }
-}
-
-impl From<LaunchError> for Unmet {
-    fn from(error: LaunchError) -> Unmet {
-        match error {
-            LaunchError::Control(error) => error.into(),
-            error => Unmet::Broken(error.to_string()),
-        }
-    }
-}
-
-impl TrialCheck {
-    pub fn new(name: &'static str, seen: Result<String, Unmet>) -> TrialCheck {
-        let (held, detail) = match seen {
-            Ok(seen) => (ExpectationResult::Yes, seen),
-            Err(Unmet::Broken(why)) => (ExpectationResult::No, why),
-            Err(Unmet::Unseen(why)) => (ExpectationResult::Unknown, why),
-        };
-        TrialCheck { name, held, detail }
-    }
-}
 
 /// Cluster of a trial.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -180,6 +130,7 @@ pub struct TrialResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::Unmet;
     use kvraft_checker::judge::UnknownReason;
 
     #[test]

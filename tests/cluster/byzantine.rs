@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use futures::future::join_all;
+
 use kvraft::chaos::{FaultSpec, NodeFault, NodeSelector};
 use kvraft::client::{Consistency, Range};
 use kvraft::config::Address;
@@ -11,10 +12,10 @@ use kvraft::rpc::{Connection, Limits, client_messages, connect, peer_messages};
 use kvraft::schema::{client_capnp, peer_capnp};
 use kvraft::testing::Cluster;
 use kvraft::types::{LogIndex, NodeId};
-use kvraft_api::keys::{PublicKeys, public_keys_file, secret_key_file};
 use kvraft_consensus::{Algorithm, Lie};
-use kvraft_engine::kv::{Command, Operation, SessionId, SessionStamp};
-use kvraft_engine::replica::{Request, Response};
+use kvraft_evidence::keys::{PublicKeys, public_keys_file, secret_key_file};
+use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
+use kvraft_protocol::{Request, Response};
 
 fn start() -> Cluster {
     Cluster::builder(4).configure(|it| it.consensus = Algorithm::Bft).start().unwrap()

@@ -5,7 +5,7 @@ use super::sources;
 
 /// Code that may name Raft, each file or directory with its reason.
 const ADAPTERS: &[(&str, &str)] = &[
-    ("src/api/rpc/raft_messages.rs", "encodes its messages"),
+    ("src/peer/raft_messages.rs", "encodes its messages"),
     ("src/sim/raft/", "checks its properties"),
     ("src/cli/sim/known_bugs.rs", "lists its known bugs"),
     ("src/cli/replay/core_choice.rs", "chooses the core"),
@@ -19,7 +19,7 @@ const ADAPTERS: &[(&str, &str)] = &[
 ];
 
 /// Files of tests that their names do not show to be tests.
-const OTHER_TESTS: &[&str] = &["src/engine/replica/pending/unapplied/retries.rs"];
+const OTHER_TESTS: &[&str] = &["src/replica/pending/unapplied/retries.rs"];
 
 /// Returns the lines that name a type of Raft or a path through `raft`, outside of tests.
 fn lines_naming_raft(name: &str, text: &str) -> Vec<usize> {
@@ -28,7 +28,7 @@ fn lines_naming_raft(name: &str, text: &str) -> Vec<usize> {
     }
     // Clippy allows no items after the module of tests.
     let code = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    let words = words(code);
+    let words = if code.replace("kvraft", "").contains("aft") { words(code) } else { Vec::new() };
     let is_declared = |at: usize| at > 0 && words[at - 1].0 == "mod";
     let found = words
         .iter()
@@ -59,6 +59,6 @@ fn raft_is_found_in_code_but_not_in_comments_strings_or_tests() {
     assert!(names("use kvraft_consensus::{raft as core, Role};"));
     assert!(names("fn f(_: kvraft_consensus::raft::Message) {}"));
     assert!(names("let replica = Replica::<Raft, _>::open();"));
-    assert!(!names("pub mod raft; // Raft\nconst A: &str = \"raft::Raft\"; use kvraft_api::B;"));
+    assert!(!names("pub mod raft; // Raft\nconst A: &str = \"raft::Raft\"; use kvraft_rpc::B;"));
     assert!(!names("fn f() {}\n#[cfg(test)]\nmod tests {\n    use raft::Raft;\n}"));
 }

@@ -4,6 +4,10 @@
 //! in braces after `::` can only be a `use`. That is enough to see every `use` and every
 //! qualified name, and nothing that is not one can look like it.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 /// A path as if it had been written out from the crate's root, and where it begins.
 #[derive(Debug, PartialEq)]
 pub struct Reference {
@@ -165,93 +169,26 @@ impl Reader<'_> {
     }
 }
 
+/// Comments and literals, and then the three kinds of tokens.
+const TOKEN: &str = r##"(?xs)
+    //[^\n]* | /\*.*?\*/ | b?r\#\#".*?"\#\# | b?r\#".*?"\# | b?r"[^"]*" | b?"(?:\\.|[^"\\])*"
+    | b?'(?:\\.[^']*|[^'\\])' | [0-9][[:word:]]* | [[:word:]]+ | :: | \S"##;
+
 /// Splits `text`, each token with its line, from 1.
 fn tokens(text: &str) -> Vec<(Token, usize)> {
-    let chars: Vec<char> = text.chars().collect();
-    let mut tokens = Vec::new();
-    let (mut at, mut line) = (0, 1);
-    while at < chars.len() {
-        let began = at;
-        let c = chars[at];
-        let next = chars.get(at + 1).copied();
-        if c == '/' && next == Some('/') {
-            at += chars[at..].iter().take_while(|c| **c != '\n').count();
-        } else if c == '/' && next == Some('*') {
-            at = after_comment(&chars, at);
-        } else if let Some(end) = after_string(&chars, at) {
-            at = end;
-        } else if c == '\'' {
-            at = after_quote(&chars, at);
-        } else if c.is_alphanumeric() || c == '_' {
-            at += chars[at..].iter().take_while(|c| c.is_alphanumeric() || **c == '_').count();
-            if !c.is_ascii_digit() {
-                tokens.push((Token::Word(chars[began..at].iter().collect()), line));
-            }
-        } else if c == ':' && next == Some(':') {
-            at += 2;
-            tokens.push((Token::Colons, line));
-        } else {
-            at += 1;
-            if !c.is_whitespace() {
-                tokens.push((Token::Other(c), line));
-            }
-        }
-        line += chars[began..at.min(chars.len())].iter().filter(|c| **c == '\n').count();
-    }
-    tokens
-}
-
-/// Block comments nest.
-fn after_comment(chars: &[char], mut at: usize) -> usize {
-    let mut depth = 0;
-    while at < chars.len() {
-        match (chars[at], chars.get(at + 1)) {
-            ('/', Some('*')) => (depth, at) = (depth + 1, at + 2),
-            ('*', Some('/')) => (depth, at) = (depth - 1, at + 2),
-            _ => at += 1,
-        }
-        if depth == 0 {
-            break;
-        }
-    }
-    at
-}
-
-/// The place after the string literal that begins at `at`, of any kind, if one does.
-fn after_string(chars: &[char], at: usize) -> Option<usize> {
-    let mut quote = at;
-    if matches!(chars[quote], 'b' | 'c') && matches!(chars.get(quote + 1), Some('r' | '"')) {
-        quote += 1;
-    }
-    let raw = chars[quote] == 'r' && matches!(chars.get(quote + 1), Some('#' | '"'));
-    if raw {
-        let hashes = chars[quote + 1..].iter().take_while(|c| **c == '#').count();
-        let open = quote + 1 + hashes;
-        if chars.get(open) != Some(&'"') {
-            return None; // r#name
-        }
-        let closes =
-            |i: &usize| chars[*i] == '"' && (1..=hashes).all(|n| chars.get(i + n) == Some(&'#'));
-        return Some((open + 1..chars.len()).find(closes).map_or(chars.len(), |i| i + 1 + hashes));
-    }
-    if chars[quote] != '"' {
-        return None;
-    }
-    let mut end = quote + 1;
-    while end < chars.len() && chars[end] != '"' {
-        end += if chars[end] == '\\' { 2 } else { 1 };
-    }
-    Some(end + 1)
-}
-
-/// After a character literal or a lifetime, which begin alike.
-fn after_quote(chars: &[char], at: usize) -> usize {
-    match (chars.get(at + 1), chars.get(at + 2)) {
-        (Some('\\'), _) => {
-            let rest = chars.get(at + 3..).unwrap_or_default();
-            at + 4 + rest.iter().take_while(|c| **c != '\'').count()
-        }
-        (Some(_), Some('\'')) => at + 3,
-        _ => at + 1,
-    }
+    static PATTERN: LazyLock<Regex> = LazyLock::new(|| Regex::new(TOKEN).unwrap());
+    let (mut line, mut counted) = (1, 0);
+    let token = |found: regex::Match<'_>| {
+        line += text[counted..found.start()].matches('\n').count();
+        counted = found.start();
+        let token = match found.as_str().as_bytes() {
+            b"::" => Token::Colons,
+            [b'0'..=b'9', ..] | [_, .., b'"' | b'\'' | b'#'] => return None,
+            [b'a'..=b'z' | b'A'..=b'Z' | b'_', ..] => Token::Word(found.as_str().to_owned()),
+            [other] => Token::Other(char::from(*other)),
+            _ => return None,
+        };
+        Some((token, line))
+    };
+    PATTERN.find_iter(text).filter_map(token).collect()
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::replica::clients::TIMEOUT;
+use crate::replica::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
 use kvraft::kv::{
     Answer, Command, Operation, OperationResult, Outcome, PutRequest, RequestOp, SessionId,
     SessionStamp, Transaction,
@@ -10,10 +12,7 @@ use kvraft::kv::{
 use kvraft::replica::{AdminRequest, LeaseRequest, RefusalReason, Request, Response};
 use kvraft::sim::schedule::{SimFaultKind, Target};
 use kvraft::types::{Instant, LeaseId, LogIndex, NodeId, Random, RequestId};
-use kvraft_engine::kv::auth::Envelope;
-
-use crate::replica::clients::TIMEOUT;
-use crate::replica::world::{FOREVER, MILLI, TEST_TICKETS, TestResult, World};
+use kvraft_kv::auth::Envelope;
 
 /// Maximum drift of a node's clock from the simulated time.
 const DRIFT: f64 = 0.05;

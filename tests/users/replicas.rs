@@ -1,15 +1,14 @@
 //! Rights on nodes that lag, on open streams, and for the cluster's own entries.
 
+use crate::kvctl_home::wait_until;
+use crate::tls::tls_cluster::TlsCluster;
+use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
 use kvraft::client::{self, Address, Consistency};
 use kvraft::etcd_client::WatchOptions;
 use kvraft::kv::{Command, Operation};
 use kvraft::rpc::{self, Limits};
 use kvraft::schema::client_capnp;
-use kvraft_engine::kv::auth::Caller;
-
-use crate::kvctl_home::wait_until;
-use crate::tls::tls_cluster::TlsCluster;
-use crate::users::user_cluster::{DENIED, NO_USER, UserCluster, password};
+use kvraft_kv::auth::Caller;
 
 #[test]
 fn a_watch_delivers_nothing_after_its_role_is_revoked() {

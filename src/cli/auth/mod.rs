@@ -5,15 +5,15 @@ pub mod user;
 
 use serde::Serialize;
 
-pub use role::Role;
-pub use user::User;
-
 use super::Global;
 use super::etcd_connection::{self, EtcdConnectOptions, EtcdConnection};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
-use kvraft_api::etcd_client::Error;
-use kvraft_engine::kv::auth::{AuthError, ROOT, validate_name};
+use kvraft_etcd_client::Error;
+use kvraft_kv::auth::{AuthError, ROOT, validate_name};
+
+pub use role::Role;
+pub use user::User;
 
 /// Subcommands of `kvctl auth`.
 #[derive(Debug, clap::Subcommand)]

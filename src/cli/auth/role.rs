@@ -11,8 +11,8 @@ use crate::failure::CommandResult;
 use crate::key_encoding::{Encoding, serialize_bytes_entry};
 use crate::key_range::KeyRangeArgs;
 use crate::output::{self, Format};
-use kvraft_api::client::prefix_end;
-use kvraft_api::etcd_client::{Permission, PermissionType};
+use kvraft_client::prefix_end;
+use kvraft_etcd_client::{Permission, PermissionType};
 
 /// Subcommands of `kvctl role`.
 #[derive(Debug, clap::Subcommand)]

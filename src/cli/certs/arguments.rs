@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::units::parse_positive_duration;
-use kvraft_engine::config::{HostPort, PEER_PORT};
-use kvraft_supervisor::certificates::{CaFiles, CertificateName};
+use kvraft_ca::{CaFiles, CertificateName};
+use kvraft_config::{HostPort, PEER_PORT};
 
 /// Issue, list, rotate and revoke the certificates for TLS
 #[derive(Debug, clap::Args)]

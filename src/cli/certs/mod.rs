@@ -9,11 +9,12 @@ use super::output::{self, Format};
 use super::units::timestamp;
 use super::{Global, connection};
 use arguments::{Certs, Hosts, Issue, Revoke, Rotate};
-use kvraft_api::tls::{ADMIN, PeerName};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, TlsMode};
-use kvraft_supervisor::certificates::{
-    self, Authority, CertificateError, CertificateName, CertificateRow, SUPERVISOR, Subject,
+use kvraft_ca::{
+    self as certificates, Authority, CertificateError, CertificateName, CertificateRow, SUPERVISOR,
+    Subject,
 };
+use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode};
+use kvraft_net::tls::{ADMIN, PeerName};
 use kvraft_supervisor::state::StateFile;
 
 pub use arguments::CertsCommand;
@@ -50,7 +51,8 @@ pub fn provide(
     config: &ClusterConfig,
 ) -> Result<(), Failure> {
     let state = StateFile::read(directory).map_err(|error| Failure::failed(error.to_string()))?;
-    certificates::provide(directory, config, state.as_ref()).map_err(|it| explain(global, it))
+    kvraft_supervisor::certificate_set::provide(directory, config, state.as_ref())
+        .map_err(|it| explain(global, it))
 }
 
 pub fn run(global: &Global, CertsCommand { dir, command }: CertsCommand) -> CommandResult {

@@ -1,24 +1,20 @@
 //! `kvctl chaos`: fault injection.
 
 mod drill;
+mod fault_args;
 mod heal;
 mod inject;
-mod liar;
 mod lint;
-mod nodes;
 mod run;
 mod status;
 
 pub use lint::load;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use super::Global;
 use super::failure::CommandResult;
-use super::units::{parse_fraction, parse_positive_duration, parse_rate};
-use kvraft_engine::chaos::{FaultId, Flap, NodeSelector};
-use kvraft_engine::link::Distribution;
+use kvraft_chaos::FaultId;
 
 /// Subcommands of `kvctl chaos`.
 #[derive(Debug, clap::Subcommand)]
@@ -41,254 +37,13 @@ Select nodes by ID or by their role when the fault begins: leader, followers, ma
 minority, all. Faults can be combined. A fault without --for lasts until `heal`, across restarts of
 nodes and of the supervisor; no fault outlives its cluster.")]
 pub enum Chaos {
-    Partition(Partition),
-    Isolate(Isolate),
-    OneWay(OneWay),
-    Rings(Rings),
-    Bridge(Bridge),
-    Cut(Cut),
-    Stall(Stall),
-    Delay(Delay),
-    Loss(Loss),
-    Dup(Dup),
-    Reorder(Reorder),
-    Rate(Rate),
-    Pause(Pause),
-    Kill(nodes::Kill),
-    Terminate(nodes::Terminate),
-    CrashLoop(nodes::CrashLoop),
-    SlowCpu(nodes::SlowCpu),
-    Memory(nodes::Memory),
-    #[command(subcommand)]
-    Clock(nodes::Clock),
-    #[command(subcommand)]
-    Disk(nodes::Disk),
-    Corrupt(nodes::Corrupt),
-    Liar(liar::Liar),
+    #[command(flatten)]
+    Fault(fault_args::FaultArgs),
     Drill(drill::DrillCommand),
     Status(Status),
     Heal(Heal),
     Lint(Lint),
     Run(run::Run),
-}
-
-/// Duration and origin of a fault.
-#[derive(Clone, Debug, clap::Args)]
-pub struct FaultOptions {
-    /// Duration of the fault [default: until `chaos heal`]
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_positive_duration)]
-    pub lasts: Option<Duration>,
-    /// Times for which the fault is alternately on and off, such as `2s/1s`
-    #[arg(long, value_name = "ON/OFF", value_parser = str::parse::<Flap>)]
-    pub flap: Option<Flap>,
-    /// Name to show in `chaos status` and in the history [default: your user name]
-    #[arg(long, value_name = "NAME")]
-    pub by: Option<String>,
-    /// Proceed even if a protected cluster loses its quorum
-    #[arg(long)]
-    pub yes: bool,
-}
-
-/// Links affected by a fault.
-#[derive(Clone, Debug, clap::Args)]
-pub struct LinkFaultArgs {
-    /// Affected links: `2-3` for both directions, `1:2` for 1 to 2 only; separated by commas
-    /// [default: all]
-    #[arg(long, value_name = "LINKS")]
-    pub links: Option<String>,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Split the cluster into groups that cannot reach each other
-///
-/// Nodes that are in no group form an additional one. A single group is thus cut off from the rest.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos partition '1,2|3,4,5'
-  kvctl chaos partition 1,2 3,4,5             the same; `|` is also the shell's pipe
-  kvctl chaos partition leader --for 30s      the leader against the rest
-  kvctl chaos partition minority --flap 2s/1s
-  kvctl chaos partition 1 2 3,4,5 -o json | jq .fault.id
-
-JSON fields: schema_version, fault (id, wish, links, policy, nodes, flap, since_millis,
-until_millis, by, at_begin), warning, unheard (running nodes that did not answer: they get the
-fault when they do)")]
-pub struct Partition {
-    /// Groups of nodes, separated by `|`, `/` or a space
-    #[arg(required = true, value_name = "GROUPS")]
-    pub groups: Vec<String>,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Cut nodes off from all other nodes, including each other
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos isolate leader
-  kvctl chaos isolate 2,3 --for 10s")]
-pub struct Isolate {
-    /// Nodes to isolate
-    #[arg(required = true, value_name = "NODES")]
-    pub nodes: Vec<String>,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Cut links in one direction: messages from FROM do not reach TO, but the way back is open
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos one-way leader followers        the leader can receive but not send
-  kvctl chaos one-way 3 1,2 --for 10s")]
-pub struct OneWay {
-    /// Nodes whose messages are lost
-    #[arg(value_name = "FROM")]
-    pub from: String,
-    /// Nodes that do not receive these messages
-    #[arg(value_name = "TO")]
-    pub to: String,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Cut links so that every node sees a majority, and no two nodes the same one
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  kvctl chaos rings --for 20s")]
-pub struct Rings {
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Split the cluster into two halves that are connected through one node only
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  kvctl chaos bridge 3\n  kvctl chaos bridge leader --for 20s")]
-pub struct Bridge {
-    /// Node that reaches both halves
-    #[arg(value_name = "NODE")]
-    pub node: NodeSelector,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Cut individual links
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos cut 1-2                         both ways: the half-dead leader, if 1 leads
-  kvctl chaos cut 1:2,3-4 --for 10s")]
-pub struct Cut {
-    /// Links to cut: `2-3` for both directions, `1:2` for 1 to 2 only; separated by commas
-    #[arg(value_name = "LINKS")]
-    pub links: String,
-    #[command(flatten)]
-    pub lease: FaultOptions,
-}
-
-/// Hold all messages back while connections stay open; they arrive when the fault ends
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos stall --links leader:followers --for 2s")]
-pub struct Stall {
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Delay messages
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos delay 100ms
-  kvctl chaos delay 40ms --jitter 10ms --distribution long-tail --links leader-followers")]
-pub struct Delay {
-    /// Delay of each message, in one direction
-    #[arg(value_name = "TIME", allow_hyphen_values = true,
-          value_parser = super::units::parse_duration)]
-    pub delay: Duration,
-    /// Variation of the delay
-    #[arg(long, default_value = "0s", value_name = "TIME",
-          value_parser = super::units::parse_duration)]
-    pub jitter: Duration,
-    /// Shape of the variation: `uniform` within delay ± jitter; `normal`; or `long-tail`, which is
-    /// never below the delay and sometimes far above it
-    #[arg(long, default_value = "uniform", value_name = "SHAPE")]
-    pub distribution: Distribution,
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Drop a share of all messages
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos loss 5%
-  kvctl chaos loss 20% --burst 10 --links 2-3    the same share, ten in a row on average")]
-pub struct Loss {
-    /// Share of messages to drop: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
-    pub share: f64,
-    /// Average number of messages lost in a row
-    #[arg(long, default_value_t = 1.0, value_name = "MESSAGES")]
-    pub burst: f64,
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Deliver a share of all messages twice
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  kvctl chaos dup 10%")]
-pub struct Dup {
-    /// Share of messages to duplicate: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
-    pub share: f64,
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Hold a share of all messages back, so that later ones overtake them
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  kvctl chaos reorder 10% --hold 20ms")]
-pub struct Reorder {
-    /// Share of messages to hold back: `5%` or `0.05`; `1` is 100%
-    #[arg(value_name = "SHARE", value_parser = parse_fraction)]
-    pub share: f64,
-    /// Time for which a message is held back
-    #[arg(long, default_value = "10ms", value_name = "TIME",
-          value_parser = parse_positive_duration)]
-    pub hold: Duration,
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Limit the bandwidth of links
-#[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  kvctl chaos rate 64KiB --links leader:2")]
-pub struct Rate {
-    /// Bytes per second on each link: `64KiB`, `1MB`
-    #[arg(value_name = "SIZE", value_parser = parse_rate)]
-    pub bytes: usize,
-    #[command(flatten)]
-    pub on: LinkFaultArgs,
-}
-
-/// Pause nodes (SIGSTOP): they are alive and keep their sockets open, but are silent
-///
-/// Unlike `node pause`, this fault can end by itself: with --for, the nodes resume on time even if
-/// the supervisor has died.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Examples:
-  kvctl chaos pause leader --for 5s
-  kvctl chaos pause 2,3")]
-pub struct Pause {
-    /// Nodes to pause
-    #[arg(required = true, value_name = "NODES")]
-    pub nodes: Vec<String>,
-    #[command(flatten)]
-    pub lease: FaultOptions,
 }
 
 /// Show active faults: their start, their end and their origin
@@ -354,6 +109,6 @@ pub async fn run(global: &Global, command: Chaos) -> CommandResult {
         Chaos::Drill(drill) => drill::run(global, drill).await,
         Chaos::Lint(lint) => lint::run(global, &lint),
         Chaos::Run(run) => run::run(global, run).await,
-        other => inject::run(global, other).await,
+        Chaos::Fault(fault) => inject::run(global, fault).await,
     }
 }

@@ -8,7 +8,7 @@ use crate::failure::CommandResult;
 use crate::output::{self, Format};
 use crate::units::{short_duration, since, unix_millis};
 use crate::{Global, cluster};
-use kvraft_engine::chaos::Fault;
+use kvraft_chaos::Fault;
 
 /// JSON output of the command.
 #[derive(Serialize)]

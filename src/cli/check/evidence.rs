@@ -7,10 +7,10 @@ use serde::Serialize;
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format};
-use kvraft_api::evidence::EvidenceFile;
-use kvraft_api::keys::{PublicKeys, public_keys_file};
+use kvraft_config::Home;
 use kvraft_consensus::types::{ClusterId, NodeId};
-use kvraft_engine::config::Home;
+use kvraft_evidence::EvidenceFile;
+use kvraft_evidence::keys::{PublicKeys, public_keys_file};
 
 #[derive(Serialize)]
 struct EvidenceOutput<'a> {

@@ -15,11 +15,10 @@ use std::time::{Duration, Instant};
 
 use tokio::task::spawn_blocking;
 
-use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::Progress;
-use super::units;
+use super::{Global, units};
 use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
 use kvraft_text::TextReader;

@@ -1,7 +1,7 @@
 //! Warnings about a full disk.
 
 use crate::output;
-use kvraft_api::control::{ClusterStatus, State};
+use kvraft_control::{ClusterStatus, State};
 
 /// Free space below which a disk counts as full, because a new log file does not fit.
 const FULL_BYTES: u64 = 1 << 20;
@@ -27,7 +27,7 @@ fn is_full(status: &ClusterStatus) -> bool {
 }
 
 fn warning(status: &ClusterStatus, is_full: bool) -> Option<String> {
-    let refuses = |node: &&kvraft_api::control::NodeState| {
+    let refuses = |node: &&kvraft_control::NodeState| {
         let report = node.report.as_ref().filter(|_| node.state == State::Running);
         report.is_some_and(|report| report.disk_full)
     };

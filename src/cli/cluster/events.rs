@@ -8,7 +8,7 @@ use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::timestamp;
-use kvraft_api::control::Event;
+use kvraft_control::Event;
 
 /// Maximum time for which the supervisor may hold a request if there are no new events.
 const LONG_POLL_TIMEOUT: Duration = Duration::from_secs(20);

@@ -9,7 +9,7 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
-use kvraft_engine::config::{ClusterName, Home};
+use kvraft_config::{ClusterName, Home};
 use kvraft_supervisor::fork::fork;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 

@@ -8,8 +8,8 @@ use tokio::time::timeout;
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
-use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
+use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
+use kvraft_control::{ClusterStatus, State, SupervisorClient};
 
 /// Time limit for each supervisor, so that a paused or overloaded one does not hold up the list.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

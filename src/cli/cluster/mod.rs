@@ -17,15 +17,15 @@ mod wait;
 
 use std::rc::Rc;
 
+use super::failure::{CommandResult, Failure};
+use super::{Global, connection, output};
+use kvraft_config::ClusterDirectory;
+use kvraft_control::{ClusterStatus, ControlError, NodeClient, NodeState, SupervisorClient};
+use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
+
 pub use run::TemporaryCluster;
 pub use status::endpoint as short_address;
 pub use up::{initial_nodes, warn_about_size};
-
-use super::failure::{CommandResult, Failure};
-use super::{Global, connection, output};
-use kvraft_api::control::{ClusterStatus, ControlError, NodeClient, NodeState, SupervisorClient};
-use kvraft_engine::config::ClusterDirectory;
-use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Subcommands of `kvctl cluster`.
 #[derive(Debug, clap::Subcommand)]

@@ -1,6 +1,6 @@
 //! Ports of the nodes for other programs.
 
-use kvraft_api::control::{ClusterStatus, NodeState};
+use kvraft_control::{ClusterStatus, NodeState};
 
 /// Lists the ports of every node in one line of text.
 pub fn line(status: &ClusterStatus) -> String {

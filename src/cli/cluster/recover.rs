@@ -11,8 +11,8 @@ use crate::host_data::HostData;
 use crate::output::{self, Format, format_ids};
 use crate::revision_bump::RevisionBump;
 use crate::{Global, connection};
+use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{HostPort, PEER_PORT};
 use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost

@@ -9,8 +9,8 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
-use kvraft_api::control::{Action, ClusterStatus, NodeState, SupervisorClient};
 use kvraft_consensus::types::NodeId;
+use kvraft_control::{Action, ClusterStatus, NodeState, SupervisorClient};
 
 /// Interval between status requests to the supervisor.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -99,7 +99,7 @@ async fn restart(
     // attempt.
     for is_last in [false, true] {
         let status = supervisor.status().await?;
-        if status.leader != Some(node) || status.consensus().is_byzantine() {
+        if status.leader != Some(node) || !status.consensus().capabilities().stable_leader {
             break;
         }
         match supervisor.transfer(None, timeout.min(TRANSFER_TIMEOUT)).await {

@@ -15,18 +15,17 @@ use tempfile::TempDir;
 use tokio::process::Child;
 
 use super::up::warn_about_size;
-use crate::Global;
 use crate::env::{file_variables, tls_files, variables};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Progress};
-use crate::subprocess;
 use crate::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
 use crate::units::parse_positive_duration;
 use crate::verify::output_files::redirect_runs;
-use kvraft_api::control::ClusterStatus;
+use crate::{Global, subprocess};
+use kvraft_config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, TlsMode, Transport};
 use kvraft_consensus::Algorithm;
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home, MAX_NODES, TlsMode, Transport};
+use kvraft_control::ClusterStatus;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
 
 /// Run a command with a temporary cluster

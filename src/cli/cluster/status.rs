@@ -2,21 +2,20 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-
 use anstyle::{AnsiColor, Style};
+use serde::Serialize;
 
 use super::{disk, ports};
 use crate::Global;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::{self, short_duration};
-use kvraft_api::control::{ClusterStatus, NodeState, Role, State};
-use kvraft_api::evidence::evidence_file;
-use kvraft_api::tls::cluster_mode;
-use kvraft_consensus::Algorithm;
+use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
+use kvraft_consensus::{Algorithm, Capabilities};
+use kvraft_control::{ClusterStatus, NodeState, Role, State};
+use kvraft_evidence::evidence_file;
+use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::remote::{Attachment, stray_endpoints};
 
 /// Show the nodes: state, role, progress, endpoints
@@ -84,9 +83,9 @@ struct ClusterStatusOutput<'a> {
 
 fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<(), Failure> {
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
-    let is_byzantine = status.consensus().is_byzantine();
+    let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
     let leader = match status.leader {
-        _ if is_byzantine => format!("Byzantine fault tolerant, view {}", status.term),
+        _ if !stable_leader => format!("Byzantine fault tolerant, view {}", status.term),
         Some(leader) => format!("node {leader} leads in term {}", status.term),
         None => "no leader".to_owned(),
     };
@@ -101,7 +100,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         durability(status.durability),
         slow(status.slow),
     ))?;
-    let term = if is_byzantine { "view" } else { "term" };
+
     let head = [
         "node", "state", "role", term, "commit", "applied", "keys", "pid", "up", "restarts",
         "endpoint",
@@ -115,7 +114,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
             Some(remote) => remote.endpoint(node.node).map_or("-".to_owned(), |it| it.to_string()),
             None => endpoint(status, &node.client),
         };
-        let cells = row(node, output::escaped(client), is_byzantine);
+        let cells = row(node, output::escaped(client), stable_leader);
         table.add_row(columns().map(|at| cells[at].clone()).collect::<Vec<_>>());
     }
     output::print_rows(&mut table, |row| output::styled_line(row))?;
@@ -169,10 +168,10 @@ fn slow(slow: SlowMotion) -> String {
     }
 }
 
-fn row(node: &NodeState, client: String, is_byzantine: bool) -> Vec<String> {
+fn row(node: &NodeState, client: String, stable_leader: bool) -> Vec<String> {
     let none = || "-".to_owned();
     let report = node.report.as_ref().filter(|_| node.state == State::Running);
-    let cell = |pick: fn(&kvraft_api::control::NodeStatus) -> u64| {
+    let cell = |pick: fn(&kvraft_control::NodeStatus) -> u64| {
         report.map_or_else(none, |report| pick(report).to_string())
     };
     let since = units::since(node.since_millis);
@@ -180,7 +179,7 @@ fn row(node: &NodeState, client: String, is_byzantine: bool) -> Vec<String> {
         node.node.to_string(),
         paint(state_colour(node.state), node.state.as_str()),
         match node.role() {
-            Some(_) if is_byzantine => "voter".to_owned(),
+            Some(_) if !stable_leader => "voter".to_owned(),
             Some(Role::Leader) => paint(Some(AnsiColor::Green), "leader"),
             Some(role) => role.to_string(),
             None => none(),

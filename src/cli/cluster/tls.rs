@@ -10,9 +10,9 @@ use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::units::parse_positive_duration;
 use crate::{Global, certs, connection};
-use kvraft_api::tls::{Credentials, TlsFiles, cluster_mode};
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
-use kvraft_supervisor::certificates::{self, SUPERVISOR};
+use kvraft_ca::{self as certificates, SUPERVISOR};
+use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, replace_file};
+use kvraft_net::tls::{Credentials, TlsFiles, cluster_mode};
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// File in `tls/` that exists while some nodes may still run in the previous mode.

@@ -8,12 +8,12 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
-use kvraft_api::control::{ClusterStatus, State, SupervisorClient};
-use kvraft_consensus::{Algorithm, FaultModel};
-use kvraft_engine::config::{
+use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
     Transport,
 };
+use kvraft_consensus::{Algorithm, FaultModel};
+use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_supervisor::launch::{
     self, LaunchError, PortList, Ports, RequestedSettings, StartOptions, Until,
 };
@@ -171,7 +171,7 @@ pub fn initial_nodes(
 ) -> Result<u32, Failure> {
     let least = algorithm.min_nodes();
     match requested {
-        None => Ok(if algorithm.is_byzantine() { least } else { default }),
+        None => Ok(if least > 1 { least } else { default }),
         Some(nodes) if nodes >= least => Ok(nodes),
         Some(_) => Err(Failure::usage(format!(
             "fewer than {least} nodes tolerate no liar, so --consensus {algorithm} needs {least}"

@@ -7,9 +7,9 @@ use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
-use kvraft_api::control::{ClusterStatus, SupervisorClient};
+use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{HostPort, PEER_PORT};
+use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -7,8 +7,8 @@ use futures::future::try_join_all;
 use crate::connection::ClusterConnection;
 use crate::failure::Failure;
 use kvraft_consensus::types::LeaseId;
-use kvraft_engine::kv::KeyValue;
-use kvraft_engine::replica::Consistency;
+use kvraft_kv::KeyValue;
+use kvraft_protocol::Consistency;
 
 /// Remaining seconds of each lease, as of the first key attached to it.
 #[derive(Debug, Default)]

@@ -9,9 +9,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use kvraft_api::client::{Client, ClientError};
+use kvraft_client::{Client, ClientError};
 use kvraft_consensus::types::LeaseId;
-use kvraft_engine::kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
+use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
 
 /// New leases by the IDs of the old ones.
 #[derive(Debug, Default)]

@@ -5,7 +5,7 @@ use super::trace::ReplayTrace;
 use super::verdict::{self, ReplayResult};
 use crate::failure::Failure;
 use kvraft_consensus::raft::Raft;
-use kvraft_engine::record::Reader;
+use kvraft_record::Reader;
 use kvraft_simplex::Simplex;
 
 /// Returns true if this program's Simplex has recorded one of the files.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use crate::failure::Failure;
 use kvraft_consensus::Consensus;
-use kvraft_engine::record::{MAX_FILE, Reader, Record, State, Unreadable, block};
 use kvraft_node::recorder::spool::{Part, UnwrittenParts};
 use kvraft_node::recorder::{self, ring};
+use kvraft_record::{MAX_FILE, Reader, Record, State, Unreadable, block};
 
 /// Files that existed when the directory was read, oldest first.
 pub struct RecordingFiles {

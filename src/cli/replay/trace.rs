@@ -3,7 +3,7 @@
 use super::time_argument::TimeWindow;
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Role};
-use kvraft_engine::record::ReplayedStep;
+use kvraft_record::ReplayedStep;
 use kvraft_sim::properties::with_term_and_vote;
 use kvraft_sim::{SimulatedCore, format};
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::files::RecordingFiles;
 use super::trace::ReplayTrace;
 use crate::failure::{Exit, Failure};
-use kvraft_engine::record::{
+use kvraft_record::{
     Damage, Divergence, Ending, Header, Reader, Replayed, State, Unreadable, replay,
 };
 use kvraft_sim::SimulatedCore;

@@ -11,12 +11,10 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use self::known_bugs::KnownBug;
-use super::Global;
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
-use super::units;
-use kvraft_consensus::FaultModel;
+use super::{Global, units};
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
@@ -148,10 +146,6 @@ impl Sim {
         self.jobs.map_or(cores, usize::from)
     }
 
-    fn is_byzantine(&self) -> bool {
-        self.consensus.fault_model() == FaultModel::Byzantine
-    }
-
     /// Refuses what a Byzantine cluster cannot do, and raises the default number of nodes.
     fn prepare_byzantine(&mut self) -> Result<(), Failure> {
         let users = kvraft_sim::users::SEEDS;
@@ -201,7 +195,7 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
     } else if command.hosts {
         command.from = seed_in(kvraft_sim::hosts::SEEDS, command.from);
     }
-    if command.is_byzantine() {
+    if command.consensus.capabilities().signatures {
         command.prepare_byzantine()?;
     }
     let is_one = command.seed.is_some() || command.life.is_some();

@@ -140,7 +140,7 @@ pub fn print_summary(
     match &plan.scenario {
         Some(_) => print_expectations(&summary.expectations)?,
         None if command.hosts => {}
-        None => print_coverage(totals, command.is_byzantine())?,
+        None => print_coverage(totals, !command.consensus.is_default())?,
     }
     line(&format!(
         "\n{} seeds in {} ({:.0}/s), {} steps ({:.0} thousand/s), {} simulated, {} writes \
@@ -157,7 +157,7 @@ pub fn print_summary(
         print_violation(found)?;
     }
     // Scenarios, and runs with users, hosts or liars, leave out some kinds of events on purpose.
-    let is_special = command.users || command.hosts || command.is_byzantine();
+    let is_special = command.users || command.hosts || !command.consensus.is_default();
     warn_of_gaps(totals, plan.scenario.is_none() && !is_special);
     if totals.interrupted {
         let next = totals.next;

@@ -12,8 +12,8 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::short_size;
-use kvraft_api::grpc::etcd_database;
 use kvraft_consensus::types::Revision;
+use kvraft_grpc::etcd_database;
 use kvraft_supervisor::backup::{self, BackupError};
 
 /// Write a saved snapshot in etcd's format

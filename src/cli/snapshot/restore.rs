@@ -12,10 +12,10 @@ use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
 use crate::units::parse_positive_duration;
 use crate::{Global, cluster};
-use kvraft_api::control::ClusterStatus;
-use kvraft_engine::config::{
+use kvraft_config::{
     ClusterConfig, Durability, Home, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
+use kvraft_control::ClusterStatus;
 use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 

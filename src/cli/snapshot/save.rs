@@ -29,12 +29,12 @@ use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
-use kvraft_api::control::{
+use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
+use kvraft_control::{
     NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
 };
-use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
-use kvraft_engine::kv::Query;
-use kvraft_engine::replica::{AdminRequest, AdminResult, Consistency};
+use kvraft_kv::Query;
+use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_supervisor::backup::SnapshotVerifier;
 
 /// Interval between checks of a node that has not applied enough yet.

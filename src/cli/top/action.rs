@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use crate::{Global, cluster};
-use kvraft_api::control::{Action, ControlError, SupervisorClient};
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{FaultSpec, Injection, LinkSelector, Links, NodeSelector};
-use kvraft_engine::link::Policy;
+use kvraft_control::{Action, ControlError, SupervisorClient};
 
 /// Time limit for a transfer of leadership.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(20);

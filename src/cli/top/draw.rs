@@ -13,9 +13,11 @@ use ratatui::widgets::{Clear, Paragraph};
 use super::sparkline;
 use super::view::{HISTORY_WINDOW, LogExtent, Panel, ViewState};
 use crate::units::timestamp;
-use kvraft_api::control::{Health, NodeState, Role, State, Throughput, unix_millis};
+use kvraft_chaos::Fault;
+use kvraft_consensus::Capabilities;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::Fault;
+use kvraft_control::{Health, NodeState, Role, State, Throughput};
+use kvraft_text::unix_millis;
 
 /// Width of the bar that shows the progress of a node's log.
 const BAR: usize = 14;
@@ -87,8 +89,8 @@ pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     }
 }
 
-fn is_byzantine(view: &ViewState) -> bool {
-    view.status.as_ref().is_some_and(|status| status.consensus().is_byzantine())
+fn capabilities(view: &ViewState) -> Capabilities {
+    view.status.as_ref().map(|status| status.consensus()).unwrap_or_default().capabilities()
 }
 
 fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
@@ -100,9 +102,9 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
     let total = view.total();
     let mut first = vec![
         Span::styled(status.name.to_string(), BOLD),
-        Span::raw(match is_byzantine(view) {
-            true => format!(" BFT, view {}  ", status.term),
-            false => format!(" {leader} leads, term {}  ", status.term),
+        Span::raw(match capabilities(view).stable_leader {
+            false => format!(" BFT, view {}  ", status.term),
+            true => format!(" {leader} leads, term {}  ", status.term),
         }),
     ];
     match (view.unreachable_for(), status.health()) {
@@ -151,7 +153,9 @@ fn history_line(view: &ViewState) -> Line<'static> {
 }
 
 fn node_lines(view: &ViewState) -> Vec<Line<'static>> {
-    let (term, last) = if is_byzantine(view) { ("VIEW", "EVIDENCE") } else { ("TERM", "BELIEVES") };
+    let Capabilities { term_name, signatures, .. } = capabilities(view);
+    let (term, last) =
+        (&term_name.to_uppercase(), if signatures { "EVIDENCE" } else { "BELIEVES" });
     let head = format!(
         "  {:<4} {:<13} {:<9} {:>5} {:>8} {:>6}  {:<BAR$}  {}",
         "NODE", "STATE", "ROLE", term, "COMMIT", "LAG", "LOG", last,
@@ -179,9 +183,9 @@ fn node_line(
         (Some(since), state) => format!("{} {}", state.as_str(), seconds(since)),
         (None, state) => state.as_str().to_owned(),
     };
-    let (report, is_byzantine) = (node.report.as_ref(), is_byzantine(view));
+    let (report, core) = (node.report.as_ref(), capabilities(view));
     let role = match report.map(|it| it.role) {
-        Some(_) if is_byzantine => "voter".to_owned(),
+        Some(_) if !core.stable_leader => "voter".to_owned(),
         Some(Role::PreCandidate) => "pre-cand.".to_owned(),
         Some(role) => role.to_string(),
         None => "-".to_owned(),
@@ -190,7 +194,7 @@ fn node_line(
     let commit = report.map(|it| it.commit_index.0);
     let lag = extent.as_ref().map(LogExtent::behind);
     let believes = match (report.and_then(|it| it.leader), &view.status) {
-        (_, Some(status)) if is_byzantine => {
+        (_, Some(status)) if core.signatures => {
             if status.convicted().contains(&node.node) { "has lied" } else { "none" }.to_owned()
         }
         (Some(leader), Some(status)) if Some(leader) == status.leader => format!("{leader}"),
@@ -208,7 +212,7 @@ fn node_line(
         _ => style(Color::Red),
     };
     let of_role = match report.map(|it| it.role) {
-        Some(Role::Leader) if unknown.is_none() && !is_byzantine => {
+        Some(Role::Leader) if unknown.is_none() && core.stable_leader => {
             style(Color::Yellow).add_modifier(BOLD)
         }
         _ => Style::new(),

@@ -28,7 +28,7 @@ use self::view::ViewState;
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::{Global, cluster};
-use kvraft_api::control::SupervisorClient;
+use kvraft_control::SupervisorClient;
 
 /// Monitor the cluster and inject faults in the terminal
 ///

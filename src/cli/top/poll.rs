@@ -8,8 +8,8 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::failure::Failure;
 use crate::{Global, connection};
-use kvraft_api::control::{ClusterStatus, ControlError, Event, SupervisorClient, Throughput};
-use kvraft_engine::chaos::Fault;
+use kvraft_chaos::Fault;
+use kvraft_control::{ClusterStatus, ControlError, Event, SupervisorClient, Throughput};
 use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
-use kvraft_api::control::{ClusterStatus, Event, NodeState, State, Throughput, unix_millis};
+use kvraft_chaos::Fault;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::Fault;
+use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
+use kvraft_text::unix_millis;
 
 /// Age above which a report does not describe the current state of a node.
 const STALE_AFTER: Duration = Duration::from_secs(2);

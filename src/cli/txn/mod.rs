@@ -7,14 +7,13 @@ mod render;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::PathBuf;
 
-use super::Global;
 use super::connection::{self, ConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::key_encoding::Encoding;
-use super::output;
 use super::put::read_input;
-use kvraft_engine::kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
-use kvraft_engine::kv::{Operation, OperationResult};
+use super::{Global, output};
+use kvraft_kv::limits::{MAX_REQUEST_BYTES, MAX_TRANSACTION_OPS};
+use kvraft_kv::{Operation, OperationResult};
 use parse::{Part, TransactionParts};
 
 /// Compare keys, then apply one of two lists of operations, at one revision

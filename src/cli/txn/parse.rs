@@ -17,7 +17,7 @@ use crate::key_encoding::{Encoding, parse_lease};
 use crate::key_range::{KeyRangeArgs, RangeOptions};
 use crate::put::PutOptions;
 use kvraft_consensus::types::{LeaseId, Revision};
-use kvraft_engine::kv::{
+use kvraft_kv::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, RequestOp, Transaction, after,
 };
 use kvraft_text as text;
@@ -269,7 +269,7 @@ fn operation(text: &str, words: &[String], encoding: Encoding) -> Result<ParsedO
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::kv::{PutRequest, RangeRequest, SortOrder};
+    use kvraft_kv::{PutRequest, RangeRequest, SortOrder};
 
     fn read(text: &str) -> Result<Transaction, String> {
         let parts = parse(text.as_bytes(), Encoding::default());

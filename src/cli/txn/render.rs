@@ -9,7 +9,7 @@ use crate::key_encoding::{Encoding, JsonItem};
 use crate::listing::line;
 use crate::output::{self, Format};
 use kvraft_consensus::types::Revision;
-use kvraft_engine::kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
+use kvraft_kv::{KeyValue, RequestOp, ResponseOp, TransactionResult};
 
 /// JSON output of the command.
 #[derive(Serialize)]

@@ -22,14 +22,13 @@ use super::check::{CheckResult, render as checked, run_blocking};
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Progress};
-use super::units;
-use super::{Global, cluster, connection};
-use kvraft_api::control::{ClusterStatus, VerdictReport};
+use super::{Global, cluster, connection, units};
+use kvraft_chaos::LIAR;
 use kvraft_checker::judge::{self, Limits};
+use kvraft_config::ClusterDirectory;
 use kvraft_consensus::Algorithm;
-use kvraft_engine::chaos::LIAR;
-use kvraft_engine::config::ClusterDirectory;
-use kvraft_engine::replica::byzantine::unsupported;
+use kvraft_control::{ClusterStatus, VerdictReport};
+use kvraft_protocol::unsupported;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::nemesis::fault_kinds::{self, NemesisFaultKind};
@@ -170,7 +169,8 @@ impl Verify {
     }
 
     fn kinds(&self, algorithm: Algorithm) -> Result<Vec<WorkloadKind>, Failure> {
-        let is_possible = |kind: &WorkloadKind| !(algorithm.is_byzantine() && kind.needs_leases());
+        let is_possible =
+            |kind: &WorkloadKind| algorithm.capabilities().leases || !kind.needs_leases();
         let parse = |name: &&str| match name.parse()? {
             kind if is_possible(&kind) => Ok(kind),
             kind => Err(unsupported(&format!("leases, which the workload {kind} needs"))),
@@ -193,7 +193,7 @@ impl Verify {
             |name: &&str| if *name == liar.name { Ok(liar) } else { parse_fault_kind(name) };
         match self.faults.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             ["all"] => {
-                let liar = (algorithm.is_byzantine() && !has_liar).then_some(liar);
+                let liar = (algorithm.capabilities().signatures && !has_liar).then_some(liar);
                 Ok(fault_kinds::FAULT_KINDS.iter().chain(liar).collect())
             }
             ["none"] => Ok(Vec::new()),
@@ -252,7 +252,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         Some(remote) => remote_fault_kinds(&command, rows, remote.can_inject())?,
         None => rows,
     };
-    if command.users && algorithm.is_byzantine() {
+    if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));
     }
     launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await.map_err(Failure::from)?;

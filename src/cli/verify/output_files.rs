@@ -14,7 +14,7 @@ use nix::unistd::{AccessFlags, access};
 
 use crate::failure::Failure;
 use crate::units::unix_millis;
-use kvraft_engine::config::{ClusterDirectory, Home};
+use kvraft_config::{ClusterDirectory, Home};
 use kvraft_supervisor::remote::ClientAccess;
 
 /// Number of runs to keep.

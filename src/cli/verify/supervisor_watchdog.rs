@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::output;
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 /// Interval between checks.

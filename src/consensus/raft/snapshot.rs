@@ -88,7 +88,7 @@ use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
-use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata};
+use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
 
 /// Snapshot that the leader is sending to a follower.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -144,14 +144,9 @@ impl SnapshotSend {
 /// Snapshot that this server is receiving from a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SnapshotReceive {
-    from: NodeId,
-    index: LogIndex,
-    term: Term,
-    /// Number of chunks that are being written, and the position after the last of them.
+    transfer: SnapshotTransfer,
+    /// Number of chunks that are being written.
     writing: u64,
-    next: u64,
-    /// True while the complete snapshot is being written and verified.
-    is_complete: bool,
 }
 
 /// Snapshots of this server, and compaction.
@@ -353,33 +348,19 @@ impl Raft {
             self.reply_installed(from, index);
             return;
         }
-        let known = SnapshotReceive {
-            from,
-            index,
-            term: snapshot_term,
-            writing: 0,
-            next: 0,
-            is_complete: false,
-        };
-        let receiving = match &mut self.receiving {
-            Some(it) if (it.from, it.index, it.term) == (from, index, snapshot_term) => it,
-            other => other.insert(known),
-        };
-        if receiving.is_complete || receiving.writing >= MAX_WINDOW {
-            return;
-        }
-        if offset != receiving.next {
+        self.receiving.take_if(|it| !it.transfer.is_of(from, index, snapshot_term));
+        let transfer = SnapshotTransfer::new(from, index, snapshot_term);
+        let receiving = self.receiving.get_or_insert(SnapshotReceive { transfer, writing: 0 });
+        let chunk = SnapshotChunk { data, done };
+        if receiving.writing >= MAX_WINDOW || !receiving.transfer.accept(offset, &chunk) {
             // A pending write causes a response of its own.
             if receiving.writing == 0 {
-                let bytes = receiving.next;
+                let bytes = receiving.transfer.next;
                 self.reply_received(from, index, bytes);
             }
             return;
         }
         receiving.writing += 1;
-        receiving.next += data.len() as u64;
-        receiving.is_complete = done;
-        let chunk = SnapshotChunk { data, done };
         self.effect(Effect::WriteSnapshot { index, term: snapshot_term, offset, chunk });
     }
 
@@ -400,32 +381,32 @@ impl Raft {
 
     /// Handles the completion of a chunk's write.
     pub(super) fn snapshot_written(&mut self, index: LogIndex, bytes: u64) {
-        let Some(receiving) = self.receiving.as_mut().filter(|it| it.index == index) else {
+        let Some(receiving) = self.receiving.as_mut().filter(|it| it.transfer.index == index)
+        else {
             return;
         };
         receiving.writing = receiving.writing.saturating_sub(1);
         // The disk knows best: it may have refused a chunk.
         if receiving.writing == 0 {
-            (receiving.next, receiving.is_complete) = (bytes, false);
+            (receiving.transfer.next, receiving.transfer.is_complete) = (bytes, false);
         }
-        let from = receiving.from;
+        let from = receiving.transfer.from;
         self.reply_received(from, index, bytes);
     }
 
     /// Handles a damaged snapshot: the leader must send it again from the beginning.
     pub(super) fn snapshot_rejected(&mut self, index: LogIndex) {
-        if let Some(receiving) = self.receiving.take_if(|receiving| receiving.index == index) {
-            self.reply_received(receiving.from, index, 0);
+        if let Some(receiving) = self.receiving.take_if(|it| it.transfer.index == index) {
+            self.reply_received(receiving.transfer.from, index, 0);
         }
     }
 
     /// Installs a complete, verified and durable snapshot: resets the state machine, and continues
     /// the log after the snapshot (figure 13, steps 5–8).
     pub(super) fn snapshot_received(&mut self, mark: SnapshotMetadata) {
-        let expected = |it: &mut SnapshotReceive| (it.index, it.term) == (mark.index, mark.term);
-        let Some(SnapshotReceive { from, index, .. }) = self.receiving.take_if(expected) else {
-            return;
-        };
+        let expected = |it: &SnapshotTransfer| (it.index, it.term) == (mark.index, mark.term);
+        let Some(done) = self.receiving.take_if(|it| expected(&it.transfer)) else { return };
+        let SnapshotTransfer { from, index, .. } = done.transfer;
         if index <= self.commit_index && !self.has_bug(Bug::OldSnapshotInstalled) {
             self.reply_installed(from, index);
             return;

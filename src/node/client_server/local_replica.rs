@@ -7,10 +7,10 @@ use futures::FutureExt;
 use futures::future::{LocalBoxFuture, ready};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests};
-use kvraft_api::access::LocalReplica;
-use kvraft_api::grpc::watch::Source;
-use kvraft_engine::kv::{Query, StateMachine};
-use kvraft_engine::replica::{Consistency, Request, Response};
+use kvraft_access::LocalReplica;
+use kvraft_grpc::watch::Source;
+use kvraft_kv::{Query, StateMachine};
+use kvraft_protocol::{Consistency, Request, Response};
 
 pub struct NodeReplica {
     pub in_flight: Rc<InFlightRequests>,

@@ -9,7 +9,7 @@
 //!
 //! # The rule
 //! The replica only confirms such a read, as if the client had asked for the revision. If the read
-//! turns out to be [little work](kvraft_engine::kv::StateMachine::query_small), it is then answered
+//! turns out to be [little work](kvraft_kv::StateMachine::query_small), it is then answered
 //! at once from the state. Otherwise a separate thread answers it from a copy. Only a few such
 //! reads run at the same time. The others wait, but no longer than their clients do. A waiting read
 //! counts as a request in flight, and these are limited.
@@ -23,11 +23,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::in_flight::{ConnectionShare, InFlightRequests, refused};
 use crate::read_batcher::ReadBatcher;
-use kvraft_api::access::{Access, AccessError, Action};
-use kvraft_api::observe::trace;
-use kvraft_engine::kv::auth::Requirement;
-use kvraft_engine::kv::{Query, StateMachine};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response};
+use kvraft_access::{Access, AccessError, Action};
+use kvraft_kv::auth::Requirement;
+use kvraft_kv::{Query, StateMachine};
+use kvraft_net::trace;
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 
 /// Maximum number of answers that are computed at the same time.
 const MAX_CONCURRENT: usize = 2;
@@ -118,10 +118,11 @@ mod tests {
     use crate::client_server::local_replica::{FixedState, NodeReplica};
     use crate::in_flight::InFlightLimits;
     use crate::inbox::Inbox;
-    use kvraft_api::access::{ConnectionAccess, Remote};
+    use kvraft_access::ConnectionAccess;
     use kvraft_consensus::raft::Raft;
-    use kvraft_engine::kv::{Command, Operation, RangeRequest, SortTarget};
-    use kvraft_engine::replica::Event;
+    use kvraft_kv::{Command, Operation, RangeRequest, SortTarget};
+    use kvraft_net::tls::Remote;
+    use kvraft_replica::Event;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use kvraft_api::evidence::{EvidenceFile, evidence_file};
-use kvraft_api::keys::PublicKeys;
 use kvraft_consensus::types::NodeId;
+use kvraft_evidence::keys::PublicKeys;
+use kvraft_evidence::{EvidenceFile, evidence_file};
 use kvraft_simplex::Simplex;
 
 const LOG_TARGET: &str = "kvraft::node::evidence";

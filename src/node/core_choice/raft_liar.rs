@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kvraft_consensus::raft::{Message, Raft};
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{CommandCheck, Config, Lie, Payload, Signer};
-use kvraft_engine::kv::{Command, Operation, RequestOp};
+use kvraft_kv::{Command, Operation, RequestOp};
 
 /// Filter for the messages of one node. Raft has no signatures, so it signs and checks nothing.
 pub struct RaftLiar {

@@ -5,7 +5,7 @@ use futures::FutureExt;
 
 use super::*;
 use kvraft_consensus::raft::Raft;
-use kvraft_engine::replica::Event;
+use kvraft_replica::Event;
 
 fn fixture(limits: InFlightLimits) -> (Rc<Inbox<Raft>>, Rc<InFlightRequests>, Rc<ConnectionShare>) {
     let inbox = Rc::new(Inbox::<Raft>::default());

@@ -33,10 +33,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kvraft_config::ignore_not_found;
 use kvraft_consensus::types::{ClusterId, Instant, NodeId};
 use kvraft_consensus::{Consensus, Effect, Input};
-use kvraft_engine::record::{Header, Record, State, begin_file, digest, write_record};
-use kvraft_engine::replica;
+use kvraft_record::{Header, Record, State, begin_file, digest, write_record};
+use kvraft_replica as replica;
 use ring::Ring;
 use spool::{Spool, UnwrittenParts};
 use write_queue::WriteQueue;
@@ -126,7 +127,7 @@ impl Recorder {
         let header = Header {
             cluster: options.cluster,
             node: options.node,
-            build: kvraft_api::observe::VERSION.into(),
+            build: kvraft_observe::VERSION.into(),
             core: String::new(),
             life: unix_nanos(),
             first_step: 0,
@@ -254,10 +255,7 @@ fn begin_spool(directory: &Path, ring: &mut Ring) -> Option<Arc<Spool>> {
     }
     let begin = || {
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        match std::fs::rename(&path, &killed) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        ignore_not_found(std::fs::rename(&path, &killed))?;
         Spool::create(&path)
     };
     match begin() {

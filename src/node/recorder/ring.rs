@@ -11,7 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::spool::{Part, UnwrittenParts};
-use kvraft_engine::record::block;
+use kvraft_record::block;
 
 /// Maximum number of files, however short.
 const MAX_FILES: usize = 1024;

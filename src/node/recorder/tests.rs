@@ -10,8 +10,8 @@ use super::*;
 use kvraft_consensus::raft::Raft;
 use kvraft_consensus::types::RequestId;
 use kvraft_consensus::{Config, Configuration, PersistedState, Proposal, SnapshotMetadata};
-use kvraft_engine::record::{Ending, Reader, Replayed, replay};
-use kvraft_engine::replica::Recorder as _;
+use kvraft_record::{Ending, Reader, Replayed, replay};
+use kvraft_replica::Recorder as _;
 
 /// Only member of a group, and its recorder.
 struct SingleNode {

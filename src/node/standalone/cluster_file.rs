@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::HostError;
+use kvraft_config::read_toml;
 use kvraft_consensus::types::ClusterId;
-use kvraft_engine::config::read_toml;
 use kvraft_text::units::timestamp;
 
 /// Contents of the file.

@@ -6,7 +6,7 @@ use tokio::io::{copy, split, stdin, stdout};
 
 use super::{DataDirectory, HostError};
 use crate::NodeError;
-use kvraft_api::rpc::connect;
+use kvraft_rpc::connect;
 
 /// Relays bytes until either side closes.
 pub fn relay_control_socket(data: &DataDirectory) -> Result<(), HostError> {

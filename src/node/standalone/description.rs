@@ -1,9 +1,9 @@
 //! Encoding of a host's description: `HostDescription` in `peer.capnp`.
 
+use kvraft_config::{HostPort, MAX_NODES, PEER_PORT};
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
-use kvraft_engine::config::{HostPort, MAX_NODES, PEER_PORT};
-use kvraft_engine::hosts::generation::Generation;
-use kvraft_engine::hosts::{Description, Founder, HostState, MemberState};
+use kvraft_hosts::description::Generation;
+use kvraft_hosts::{Description, Founder, HostState, MemberState};
 use kvraft_schema::peer_capnp::host_description as schema;
 
 /// Maximum length of a list in a description.

@@ -7,24 +7,24 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::data_directory::Membership;
-use super::description;
 use super::host::Host;
-use super::{HostError, LOG_TARGET};
+use super::{HostError, LOG_TARGET, description};
 use crate::NodeError;
 use crate::host_metrics::HostMetrics;
 use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
 use crate::tls::NodeSecurity;
-use kvraft_api::control::unix_millis;
-use kvraft_api::observe::{HttpServer, MetricsToken, ProbeSource, Registry};
+use kvraft_config::new_cluster_id;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::new_cluster_id;
-use kvraft_engine::hosts::enrolment::{Step, decide};
-use kvraft_engine::hosts::generation::{Generation, RestoreStep, start_restored};
-use kvraft_engine::hosts::review::{Verdict, foreign_members, review};
-use kvraft_engine::hosts::{Answer, Description, Founder, HostState};
+use kvraft_hosts::description::Generation;
+use kvraft_hosts::enrolment::{Step, decide};
+use kvraft_hosts::generation::{RestoreStep, start_restored};
+use kvraft_hosts::review::{Verdict, foreign_members, review};
+use kvraft_hosts::{Answer, Description, Founder, HostState};
+use kvraft_observe::{HttpServer, MetricsToken, ProbeSource, Registry};
 use kvraft_schema::client_capnp::client;
 use kvraft_schema::peer_capnp::{discovery, peer};
 use kvraft_text::units::short_size;
+use kvraft_text::unix_millis;
 
 /// Pause between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

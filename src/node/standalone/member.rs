@@ -16,11 +16,11 @@ use super::admission::Admission;
 use super::description::{self, read_host};
 use super::host::Host;
 use crate::hosting::{HostServices, Hosting, NodeHandle};
-use kvraft_api::access::Remote;
 use kvraft_consensus::types::LogIndex;
-use kvraft_engine::hosts::review::{Verdict, foreign_members, review};
-use kvraft_engine::hosts::{Answer, Description, Founder, HostState, MemberState, silent};
-use kvraft_engine::replica::{MemberRequest, Request};
+use kvraft_hosts::review::{Verdict, foreign_members, review};
+use kvraft_hosts::{Answer, Description, Founder, HostState, MemberState, silent};
+use kvraft_net::tls::Remote;
+use kvraft_protocol::{MemberRequest, Request};
 use kvraft_schema::peer_capnp::discovery;
 
 /// Interval between two checks of the node.

@@ -1,6 +1,6 @@
 //! A node on a host of its own, without a supervisor: `kvnode run --peers h1,h2,h3`.
 //!
-//! [`kvraft_engine::hosts`] makes the decisions. This module adds files, sockets and time.
+//! [`kvraft_hosts`] makes the decisions. This module adds files, sockets and time.
 
 mod admission;
 mod cluster_file;
@@ -22,13 +22,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::LocalSet;
 
-use super::run::{Launch, install_log};
+use super::entry::install_log;
+use super::run::Launch;
 use super::{DirectoryLock, core_choice, sandbox};
 use host::Host;
-use kvraft_api::observe::VERSION;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::hosts::generation::GenerationRecord;
-use kvraft_engine::hosts::review::Verdict;
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::review::Verdict;
+use kvraft_observe::VERSION;
 use lobby::Lobby;
 use member::Member;
 
@@ -50,7 +51,7 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
     );
     sandbox::enter_with(&host.config, &host.readable_paths());
     #[cfg(feature = "otel")]
-    super::run::start_export(None);
+    crate::entry::start_export(None);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let stopping = runtime.block_on(async { watch_signals() })?;
     let result = loop {
@@ -66,7 +67,7 @@ pub fn run(options: HostOptions) -> Result<(), HostError> {
         tracing::info!(target: LOG_TARGET, "stopped");
     }
     #[cfg(feature = "otel")]
-    super::run::stop_export();
+    crate::entry::stop_export();
     result
 }
 

@@ -6,8 +6,8 @@ use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
 use super::PeerSource;
-use kvraft_engine::config::{HostPort, MAX_NODES, PEER_PORT};
-use kvraft_engine::hosts::join;
+use kvraft_config::{HostPort, MAX_NODES, PEER_PORT};
+use kvraft_hosts::join;
 
 /// Maximum size of a file with hosts.
 const MAX_FILE_BYTES: u64 = 64 << 10;

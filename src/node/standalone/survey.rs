@@ -7,13 +7,14 @@ use futures::future::join_all;
 use super::LOG_TARGET;
 use super::description::{self, read_text};
 use crate::peer_connector::PeerConnector;
-use kvraft_api::control::unix_millis;
-use kvraft_api::rpc::{Connection, Limits, LogThrottle};
-use kvraft_api::tls::Credentials;
+use kvraft_config::HostPort;
 use kvraft_consensus::types::{ClusterId, NodeId};
-use kvraft_engine::config::HostPort;
-use kvraft_engine::hosts::{Answer, Description, Founder};
+use kvraft_hosts::{Answer, Description, Founder};
+use kvraft_net::rate_limit::LogThrottle;
+use kvraft_net::tls::Credentials;
+use kvraft_rpc::{Connection, Limits};
 use kvraft_schema::peer_capnp::{discovery, peer};
+use kvraft_text::unix_millis;
 
 /// Time limit for a description. The limits of the connector add up to less.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -120,7 +121,7 @@ fn clock_warning(other: &Description, own_millis: u64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::hosts::HostState;
+    use kvraft_hosts::HostState;
 
     #[test]
     fn a_clock_that_is_ten_minutes_off_is_named() {

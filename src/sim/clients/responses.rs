@@ -11,11 +11,11 @@ use crate::trace::Trace;
 use crate::{format, users};
 use kvraft_checker::register::{Action, RegisterResponse};
 use kvraft_consensus::types::Instant;
-use kvraft_engine::replica::{RefusalReason, Response};
+use kvraft_protocol::{RefusalReason, Response};
 
 impl Clients {
     /// Processes a response. Returns the delay before the client's next action.
-    pub(super) fn handle_response(
+    pub(crate) fn handle_response(
         &mut self,
         index: usize,
         now: Instant,

@@ -1,16 +1,17 @@
 //! Clients of a cluster in which a liar deceives clients. They ask all nodes, and follow the same
-//! [rule](kvraft_engine::replica::witnesses) as the real client.
+//! [rule](kvraft_protocol::witnesses) as the real client.
 
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_consensus::types::RequestId;
-use kvraft_engine::replica::witnesses::{ResultTally, RoundEnd};
-use kvraft_engine::replica::{Consistency, RefusalReason, Request, Response, deception};
+use kvraft_protocol::witnesses::{ResultTally, RoundEnd};
+use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
+use kvraft_replica::deception;
 
 impl<C: SimulatedCore> Simulation<C> {
     /// Returns the request that a client sends to all nodes, or `None` if it asks only one.
-    pub(super) fn request_for_all(&mut self, client: usize) -> Option<Request> {
+    pub(crate) fn request_for_all(&mut self, client: usize) -> Option<Request> {
         let has_deceivers = !self.clients.deceivers.is_empty();
         let witnesses = C::FAULT_MODEL.witnesses(self.nodes.len());
         let client = &mut self.clients.clients[client];

@@ -1,12 +1,12 @@
 //! A simulated host, and the log on its volume.
 
 use crate::SimulatedCore;
+use kvraft_config::HostPort;
 use kvraft_consensus::types::{ClusterId, Instant, LogIndex, NodeId, RequestId};
-use kvraft_engine::config::HostPort;
-use kvraft_engine::hosts::generation::GenerationRecord;
-use kvraft_engine::hosts::{Founder, HostState, MemberState, NodeState};
-use kvraft_engine::replica::{Replica, start_barrier};
-use kvraft_engine::storage::{Identity, MemoryDisk};
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::{Founder, HostState, MemberState, NodeState};
+use kvraft_replica::Replica;
+use kvraft_storage::{Identity, MemoryDisk};
 
 pub struct Log {
     pub disk: MemoryDisk,
@@ -64,7 +64,7 @@ impl<C: SimulatedCore> Host<C> {
     pub fn serves(&self) -> bool {
         self.replica
             .as_ref()
-            .is_some_and(|it| start_barrier::is_passed(it) && it.leader().is_some())
+            .is_some_and(|it| kvraft_replica::has_passed_barrier(it) && it.leader().is_some())
     }
 
     pub fn node_state(&self) -> Option<NodeState> {

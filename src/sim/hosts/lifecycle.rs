@@ -6,17 +6,18 @@ use super::host::{Host, Log};
 use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
-use crate::simulation::unsound;
+use crate::properties::soundness::unsound;
 use kvraft_consensus::Config;
 use kvraft_consensus::known_bugs::HostBug;
 use kvraft_consensus::types::{ClusterId, NodeId, RequestId};
-use kvraft_engine::hosts::enrolment::{Step, decide, founding};
-use kvraft_engine::hosts::generation::{GenerationRecord, RestoreStep, start_restored};
-use kvraft_engine::hosts::review::{Verdict, review};
-use kvraft_engine::hosts::{Answer, Description, Founder, HostState, admission};
-use kvraft_engine::kv::Announcement;
-use kvraft_engine::replica::{AdminRequest, Event, MemberRequest, Options, Replica, Request};
-use kvraft_engine::storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_hosts::enrolment::{Step, decide, founding};
+use kvraft_hosts::generation::{GenerationRecord, RestoreStep, start_restored};
+use kvraft_hosts::review::{Verdict, review};
+use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
+use kvraft_kv::Announcement;
+use kvraft_protocol::{AdminRequest, MemberRequest, Request};
+use kvraft_replica::{Event, Options, Replica};
+use kvraft_storage::{Crash, Identity, LogOptions, MemoryDisk, SegmentLog};
 
 impl<C: SimulatedCore> World<C> {
     /// Small segments keep the runs with an operator fast.

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::{SimulatedCore, format};
+use kvraft_chaos::link::rate::Rate;
+use kvraft_chaos::link::{Class, Policy};
 use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
 use kvraft_consensus::types::{Instant, NodeId};
-use kvraft_engine::link::rate::Rate;
-use kvraft_engine::link::{Class, Policy};
-use kvraft_engine::replica::PeerMessage;
-use kvraft_engine::storage::Identity;
-use kvraft_engine::transport::{ResendFilter, delivery_timeout, is_congested};
+use kvraft_replica::PeerMessage;
+use kvraft_replica::transport::{ResendFilter, delivery_timeout, is_congested};
+use kvraft_storage::Identity;
 
 /// Message with its sender and its receiver.
 pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);

@@ -1,7 +1,7 @@
 //! Runs with standalone hosts: an operator's procedures in any order, or a slow link.
 //!
 //! The hosts run real replicas, and take their decisions with the same code as `kvnode run --peers`
-//! ([`kvraft_engine::hosts`], [`kvraft_engine::transport`]). The seed alone decides what happens,
+//! ([`kvraft_hosts`], [`kvraft_replica::transport`]). The seed alone decides what happens,
 //! so the schedule lists no faults.
 //!
 //! Time advances in ticks. Disks complete at once and lose nothing, and a host gets the answers of

@@ -9,12 +9,12 @@ use crate::properties::PropertyResult;
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::known_bugs::HostBug;
 use kvraft_consensus::types::{ClusterId, NodeId, Term};
-use kvraft_engine::hosts::enrolment::voters_at;
-use kvraft_engine::hosts::generation::GenerationRecord;
-use kvraft_engine::hosts::offline::OfflineLog;
-use kvraft_engine::kv::StateMachine;
-use kvraft_engine::kv::revision_bump::bump_revision;
-use kvraft_engine::storage::{Identity, MemoryDisk, SegmentLog};
+use kvraft_hosts::enrolment::voters_at;
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::offline::OfflineLog;
+use kvraft_kv::StateMachine;
+use kvraft_kv::revision_bump::bump_revision;
+use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
 
 type Backup = (ClusterId, Term, StateMachine);
 

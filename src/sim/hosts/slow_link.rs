@@ -10,7 +10,8 @@ use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use kvraft_consensus::types::RequestId;
-use kvraft_engine::replica::{AdminRequest, Event};
+use kvraft_protocol::AdminRequest;
+use kvraft_replica::Event;
 
 const SECOND: Duration = Duration::from_secs(1);
 

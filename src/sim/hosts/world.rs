@@ -13,9 +13,10 @@ use crate::trace::Trace;
 use crate::{PropertyViolation, Schedule, SimulatedCore};
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::{Instant, LogIndex, Random, RequestId, Revision};
-use kvraft_engine::kv::{Command, Operation, Outcome};
-use kvraft_engine::replica::{AdminResult, Event, Output, Request, Response, start_barrier};
-use kvraft_engine::storage::Identity;
+use kvraft_kv::{Command, Operation, Outcome};
+use kvraft_protocol::{AdminResult, Request, Response};
+use kvraft_replica::{Event, Output};
+use kvraft_storage::Identity;
 
 const TICK: Duration = Duration::from_millis(5);
 
@@ -174,7 +175,10 @@ impl<C: SimulatedCore> World<C> {
             replica.handle(self.now, std::mem::replace(&mut event, Event::Disk));
             let (identity, history) = (log.identity, log.history);
             let outputs = replica.finish_turn(self.now).map_err(|fatal| {
-                crate::simulation::unsound(format!("node {} stops: {fatal}", identity.node))
+                crate::properties::soundness::unsound(format!(
+                    "node {} stops: {fatal}",
+                    identity.node
+                ))
             })?;
             let is_idle = !log.disk.has_completions();
             outputs.into_iter().try_for_each(|it| self.carry_out(at, identity, history, it))?;
@@ -228,7 +232,7 @@ impl<C: SimulatedCore> World<C> {
             return ONE_HISTORY
                 .violated(format!("{} has another state at index {index}", host.name));
         }
-        if start_barrier::is_passed(replica) {
+        if kvraft_replica::has_passed_barrier(replica) {
             freshness::check(log.identity.node, index, host.committed_at_start)?;
         }
         Ok(())

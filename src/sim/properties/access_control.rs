@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::{PropertyResult, Rule};
 use kvraft_consensus::types::{LogIndex, NodeId};
-use kvraft_engine::kv::auth::{AuthOperation, Caller, Envelope, PermissionKind, ROOT};
-use kvraft_engine::kv::{
+use kvraft_kv::auth::{AuthOperation, Caller, Envelope, PermissionKind, ROOT};
+use kvraft_kv::{
     Command, Operation, OperationResult, Outcome, Refusal, RequestOp, SessionId, Transaction,
 };
 

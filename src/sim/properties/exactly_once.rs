@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use super::{PropertyResult, Rule};
 use kvraft_consensus::SignedCommand;
 use kvraft_consensus::types::LogIndex;
-use kvraft_engine::kv::auth::Envelope;
-use kvraft_engine::kv::{Command, OperationResult, Outcome, SessionId};
+use kvraft_kv::auth::Envelope;
+use kvraft_kv::{Command, OperationResult, Outcome, SessionId};
 
 /// Rule that this module checks.
 pub static RULE: Rule = Rule {

@@ -2,29 +2,18 @@
 
 use std::time::Duration;
 
-use super::{RESTART_DELAY, SimScenarioRunner};
+use super::RESTART_DELAY;
 use crate::SimulatedCore;
 use crate::properties::{PropertyResult, PropertyViolation};
+use crate::scenario_state::{PendingStep, SimScenarioRunner};
 use crate::schedule::{OperatorRequest, Target};
 use crate::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::types::{Instant, NodeId};
-use kvraft_engine::chaos::{NodeFault, NodeSelector};
+use kvraft_chaos::{NodeFault, NodeSelector};
+use kvraft_consensus::types::NodeId;
 use kvraft_scenario::action::{AdminStep, StepAction};
 
 /// Delay before an operator repeats a request.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Step that may take several requests. Its selector was resolved when it began.
-#[derive(Clone, Debug)]
-pub struct PendingStep {
-    step: AdminStep,
-    /// Node that the step names or adds.
-    node: Option<NodeId>,
-    /// Leader when the step began.
-    leader: Option<NodeId>,
-    /// Time of the next request.
-    due: Instant,
-}
 
 /// Next action for a step.
 enum Next {

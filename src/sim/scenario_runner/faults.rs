@@ -9,17 +9,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{RESTART_DELAY, SimScenarioRunner, millis};
+use super::{RESTART_DELAY, millis};
 use crate::SimulatedCore;
 use crate::properties::{PropertyResult, PropertyViolation};
+use crate::scenario_state::SimScenarioRunner;
 use crate::schedule::CrashLoss;
 use crate::simulation::{ScheduledEvent, Simulation};
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
-use kvraft_engine::link::Policy;
-use kvraft_engine::storage::DiskFaultPolicy;
 use kvraft_scenario::action::StepAction;
 use kvraft_scenario::{Diagnostic, Scenario, Step};
+use kvraft_storage::DiskFaultPolicy;
 
 /// Period of a CPU limit in milliseconds. A limited node is paused for the rest of each period.
 const PERIOD: u64 = 100;

@@ -1,6 +1,6 @@
 //! Runs a scenario in the simulator.
 //!
-//! The faults are those of [`chaos`](kvraft_engine::chaos), and the links receive them in the same
+//! The faults are those of [`chaos`](kvraft_chaos), and the links receive them in the same
 //! tables as in real nodes. Operators' requests are repeated until they succeed. The scenario
 //! begins when the cluster is ready. Its expectations are evaluated after the faults have ended and
 //! all histories have been checked.
@@ -12,18 +12,17 @@ mod admin;
 pub mod faults;
 mod verdict;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::admin::PendingStep;
+use super::SimulatedCore;
 use super::properties::{PropertyResult, PropertyViolation};
+use super::scenario_state::SimScenarioRunner;
 use super::simulation::{ScheduledEvent, Simulation};
-use crate::SimulatedCore;
+use kvraft_chaos::ClusterView;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
-use kvraft_engine::chaos::{ClusterView, FaultId};
 use kvraft_scenario::action::StepAction;
-use kvraft_scenario::{ClusterObservation, Finding, Scenario, Step, StepScheduler, Timeline};
+use kvraft_scenario::{ClusterObservation, Step, StepScheduler};
 
 /// Interval between two observations of the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -31,72 +30,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 /// Maximum lag of a member that follows closely: it has applied what was committed this long ago.
 const MAX_LAG: Duration = Duration::from_millis(200);
-
-/// Scenario in progress.
-#[derive(Debug)]
-pub struct SimScenarioRunner {
-    scenario: Arc<Scenario>,
-    scheduler: StepScheduler,
-    timeline: Timeline,
-    /// Time at which the cluster was ready and the scenario began.
-    began: Option<Instant>,
-    /// Time of the latest step or end of a fault. The cluster may not be ready right after it.
-    touched: Instant,
-    /// Number of faults started so far.
-    faults: u64,
-    /// Indexes of the stopped nodes.
-    stopped: BTreeSet<usize>,
-    /// Operators' steps that have begun and are not complete.
-    pending_steps: Vec<PendingStep>,
-    /// Time of the latest reading of the commit index, its result, and the result before it.
-    commit_samples: (Instant, LogIndex, LogIndex),
-    /// Time at which a fault next changes by itself, in milliseconds of simulated time.
-    changes_at: Option<u64>,
-    /// Number of clock jumps made, by node index and fault. A node without an entry has a correct
-    /// clock.
-    jumps: BTreeMap<usize, BTreeMap<FaultId, u64>>,
-    /// Number of kills by each crash loop.
-    kills: BTreeMap<FaultId, u64>,
-    /// Indexes of the nodes that a CPU limit has paused, by fault.
-    throttled: BTreeMap<FaultId, BTreeSet<usize>>,
-    /// Start counters of the nodes when the faults were last applied.
-    incarnations: Vec<u64>,
-    findings: Vec<Finding>,
-}
-
-impl SimScenarioRunner {
-    /// Prepares the run of a scenario.
-    pub fn new(scenario: Arc<Scenario>) -> SimScenarioRunner {
-        SimScenarioRunner {
-            scheduler: StepScheduler::default(),
-            timeline: Timeline::new(&scenario),
-            scenario,
-            began: None,
-            touched: Instant::default(),
-            faults: 0,
-            stopped: BTreeSet::new(),
-            pending_steps: Vec::new(),
-            commit_samples: (Instant::default(), LogIndex(0), LogIndex(0)),
-            changes_at: None,
-            jumps: BTreeMap::new(),
-            kills: BTreeMap::new(),
-            throttled: BTreeMap::new(),
-            incarnations: Vec::new(),
-            findings: Vec::new(),
-        }
-    }
-
-    /// Records a change that may keep the cluster from being ready.
-    fn touch(&mut self, now: Instant, since_the_beginning: Duration) {
-        self.touched = now;
-        self.timeline.is_ready(since_the_beginning, false);
-    }
-
-    /// Returns the results of the expectations.
-    pub fn into_findings(self) -> Vec<Finding> {
-        self.findings
-    }
-}
 
 fn millis(now: Instant) -> u64 {
     now.0.as_millis() as u64

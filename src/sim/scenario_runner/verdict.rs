@@ -1,8 +1,8 @@
 //! Evaluates the expectations of a scenario.
 
-use super::SimScenarioRunner;
 use crate::SimulatedCore;
 use crate::properties::{PropertyResult, expectation};
+use crate::scenario_state::SimScenarioRunner;
 use crate::simulation::Simulation;
 use kvraft_consensus::types::Instant;
 use kvraft_scenario::expectation::OperationKind;

@@ -16,8 +16,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub(crate) use schedule::adapt;
-
 use crate::bug_search::BugSearch;
 use crate::coverage::CoverageEvent;
 use crate::properties::{Properties, PropertyResult};
@@ -25,11 +23,13 @@ use crate::{Rule, Schedule, SimulatedCore, SimulationOptions};
 use kvraft_consensus::known_bugs::{ByzantineBug, EnabledBug};
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Config, Consensus, Entry, Lie, Payload, Persist, SignedCommand, Signer};
-use kvraft_engine::kv::Command;
+use kvraft_kv::Command;
 use kvraft_simplex::keys::{Keyring, Scheme};
 use kvraft_simplex::liar::Liar;
 use kvraft_simplex::safety::SafetyCheck;
 use kvraft_simplex::{Block, Digest, HardState, Message, Signature, Simplex, Voters};
+
+pub(crate) use schedule::adapt;
 
 /// The votes of the honest nodes allow only one chain.
 pub static SAFE_VOTES: Rule = Rule {

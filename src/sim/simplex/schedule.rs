@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::Schedule;
 use crate::schedule::{FaultTrigger, OperatorRequest, SimFaultKind};
-use kvraft_consensus::FaultModel;
-use kvraft_consensus::Lie;
 use kvraft_consensus::types::{NodeId, Random};
+use kvraft_consensus::{FaultModel, Lie};
 
 /// Size of a log segment. A node drops a block that does not fit, and certificates make blocks
 /// larger than Raft's messages.
@@ -25,7 +24,7 @@ pub(super) fn liars(schedule: &Schedule) -> BTreeMap<NodeId, BTreeSet<Lie>> {
     liars
 }
 
-/// Removes what a [Byzantine cluster](kvraft_engine::replica::byzantine) does not survive or have.
+/// Removes what a [Byzantine cluster](kvraft_replica::byzantine) does not survive or have.
 /// Requests that it refuses stay, so that the refusals are tested.
 pub(crate) fn adapt(schedule: &mut Schedule) {
     schedule.spares = 0;

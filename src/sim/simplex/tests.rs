@@ -6,12 +6,10 @@ use crate::schedule::CrashLoss;
 use crate::{Algorithm, Simulate, SimulationOptions};
 use kvraft_consensus::Configuration;
 use kvraft_consensus::types::{Instant, LeaseId, LogIndex, RequestId, Term};
-use kvraft_engine::kv::version::LATEST_VERSION;
-use kvraft_engine::kv::{Operation, SessionId, SessionStamp};
-use kvraft_engine::replica::{
-    AdminRequest, AdminResult, Event, LeaseRequest, Output, PeerMessage, RepairVerdict, Request,
-    Response,
-};
+use kvraft_kv::version::LATEST_VERSION;
+use kvraft_kv::{Operation, SessionId, SessionStamp};
+use kvraft_protocol::{AdminRequest, AdminResult, LeaseRequest, Request, Response};
+use kvraft_replica::{Event, Output, PeerMessage, RepairVerdict};
 use kvraft_simplex::Statement;
 use kvraft_simplex::block::Header;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvraft_consensus::types::{Instant, LogIndex, NodeId};
-use kvraft_consensus::{Effect, SnapshotChunk, SnapshotMetadata};
+use kvraft_consensus::{Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
 use serde::{Deserialize, Serialize};
 
 use super::{Content, SnapshotOffer};
@@ -46,7 +46,7 @@ impl Pace {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Download {
     offer: SnapshotOffer,
-    from: NodeId,
+    transfer: SnapshotTransfer,
     received: Content,
     chunks: u64,
     /// Start of the current period.
@@ -74,9 +74,10 @@ impl Simplex {
             self.snapshots.downloads += 1;
             let from = witnesses[self.snapshots.downloads % witnesses.len()];
             self.snapshots.pace.abandoned.remove(&from);
+            let transfer = SnapshotTransfer::new(from, offer.index, offer.view);
             let received = Content::default();
             self.snapshots.download =
-                Some(Download { offer, from, received, chunks: 0, since: now, asked: None });
+                Some(Download { offer, transfer, received, chunks: 0, since: now, asked: None });
             self.ask_for_chunk(now);
         }
     }
@@ -98,17 +99,18 @@ impl Simplex {
     fn ask_for_chunk(&mut self, now: Instant) {
         let Some(download) = &mut self.snapshots.download else { return };
         download.asked = Some(now);
-        let (to, index, offset) = (download.from, download.offer.index, download.received.bytes);
+        let SnapshotTransfer { from: to, index, next: offset, .. } = download.transfer;
         self.send(to, Message::FetchSnapshot { index, offset });
     }
 
     /// Repeats a request that may have been lost, or gives up. `timeout` is the shortest period.
     pub(super) fn retry_download(&mut self, now: Instant, timeout: Duration) {
-        let Some(Download { from, since, asked: Some(last), .. }) = self.snapshots.download else {
+        let Some(Download { transfer, since, asked: Some(last), .. }) = self.snapshots.download
+        else {
             return;
         };
         if now >= since + timeout * (1 << self.snapshots.pace.doublings) {
-            self.snapshots.pace.abandoned.insert(from);
+            self.snapshots.pace.abandoned.insert(transfer.from);
             self.snapshots.download = None;
         } else if now >= last + self.config.election_timeout.start {
             self.ask_for_chunk(now);
@@ -126,8 +128,8 @@ impl Simplex {
         else {
             return;
         };
-        let Download { offer, received, .. } = download;
-        if (download.from, offer.index, received.bytes) != (from, index, offset) {
+        let Download { offer, transfer, received, .. } = download;
+        if !transfer.is_of(from, index, offer.view) || !transfer.accept(offset, &chunk) {
             return;
         }
         received.extend(&chunk.data);

@@ -1,5 +1,5 @@
 use super::*;
-use kvraft_engine::storage::snapshot_format::SnapshotEncoder;
+use kvraft_storage::snapshot_format::SnapshotEncoder;
 
 fn file(directory: &Path) -> PathBuf {
     let mut machine = StateMachine::new();

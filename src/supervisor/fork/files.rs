@@ -11,7 +11,7 @@ use std::time::SystemTime;
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use crate::launch::removal::ignore_not_found;
+use kvraft_config::ignore_not_found;
 
 /// Files and directories that belong only to the original, by their depth below the cluster.
 const OWN_FILES: [(usize, &str); 6] = [

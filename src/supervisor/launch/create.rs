@@ -4,11 +4,11 @@ use std::io;
 
 use super::ports::{self, Ports};
 use super::{LaunchError, failed, name_of};
-use kvraft_consensus::Algorithm;
-use kvraft_engine::config::{
+use kvraft_config::{
     ClusterConfig, ClusterDirectory, ConfigError, Durability, Home, LogFormat, SlowMotion, Timings,
     TlsMode, TlsSettings, Transport, create_file,
 };
+use kvraft_consensus::Algorithm;
 
 /// Requested settings. `None` keeps the setting of an existing cluster, and means the default for a
 /// new one.

@@ -5,13 +5,12 @@
 //! kilobytes. So each cluster keeps an empty file of fixed size and deletes it when the disk is
 //! full.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
 
 /// Size of the reserve. All small files of a supervisor and its nodes fit several times.
 const BYTES: u64 = 512 << 10;

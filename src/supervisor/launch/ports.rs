@@ -14,14 +14,15 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{LaunchError, failed, has_nodes, name_of, port_holder, recorded_directory};
-use crate::run::lock;
-use crate::state::{Mode, StateFile, free_port, is_taken};
-use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{
+use super::{LaunchError, failed, has_nodes, name_of, recorded_directory};
+use crate::directory_lock::lock;
+use crate::state::{Mode, StateFile, free_port};
+use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, ConfigError, MAX_NODES, Transport, read_toml,
     replace_file,
 };
+use kvraft_consensus::types::NodeId;
+use kvraft_process::port_holder::{self, is_taken};
 
 /// Ports of all nodes for one purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]

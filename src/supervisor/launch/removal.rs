@@ -5,9 +5,10 @@
 //! point and then fails; of a symbolic link, it removes only the link and leaves the data. The
 //! functions here always delete the data and return the directories that remain.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use kvraft_config::ignore_not_found;
 
 /// Directory that a file system creates on each volume for its own repairs.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -56,14 +57,6 @@ pub fn remove_entry(path: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir()) {
         true => remove(path, None),
         false => ignore_not_found(fs::remove_file(path)).map(|()| Vec::new()),
-    }
-}
-
-/// Treats a missing file as success.
-pub fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
     }
 }
 

@@ -8,12 +8,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     LaunchError, POLL_INTERVAL, StartOptions, connect_or_start, failed, has_nodes, name_of, removal,
 };
+use crate::directory_lock::lock;
 use crate::leak_check::{self, LeakReport};
-use crate::lifecycle::Signal;
-use crate::process::Process;
-use crate::run::lock;
-use kvraft_api::control::Stopped;
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
+use kvraft_control::Stopped;
+use kvraft_process::{Process, Signal};
 
 /// Maximum wait for a supervisor to exit after it took the cluster down, or after SIGKILL.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::LaunchError;
 use crate::state;
-use kvraft_engine::config::ClusterDirectory;
+use kvraft_config::ClusterDirectory;
 
 /// Fields that a file of any version has.
 #[derive(Deserialize)]

@@ -1,6 +1,6 @@
 //! Recovery from the data of one standalone node.
 //!
-//! The survivor's state begins a new [generation](kvraft_engine::hosts::generation). The other
+//! The survivor's state begins a new [generation](kvraft_hosts::generation). The other
 //! hosts give up their logs when they find it, and join it.
 
 use std::fs::{self, File};
@@ -14,11 +14,11 @@ use super::{
 };
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
-use kvraft_api::control::unix_millis;
+use kvraft_config::{HostPort, PeerUrls, json_file, new_cluster_id};
 use kvraft_consensus::{Algorithm, SnapshotMetadata};
-use kvraft_engine::config::{HostPort, PeerUrls, json_file, new_cluster_id};
-use kvraft_engine::hosts::generation::GenerationRecord;
-use kvraft_engine::storage::{Identity, LogOptions};
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_storage::{Identity, LogOptions};
+use kvraft_text::unix_millis;
 
 /// Planned recovery. The caller must keep the node from running until it is carried out.
 #[derive(Debug)]

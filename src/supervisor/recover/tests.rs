@@ -1,9 +1,9 @@
 //! Tests of the plan, and of the rule that planning changes nothing.
 
 use super::*;
+use kvraft_config::Durability;
 use kvraft_consensus::raft::HardState;
-use kvraft_engine::config::Durability;
-use kvraft_engine::storage::{FileDisk, SegmentLog};
+use kvraft_storage::{FileDisk, SegmentLog};
 
 /// Returns a log that consists of runs of entries, each with a term and a length.
 fn log_summary(runs: &[(u64, u64)], voters: &[u64], outgoing: &[u64]) -> LogSummary {

@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use kvraft_api::tls::{Credentials, TlsError, TlsFiles};
-use kvraft_engine::config::{ClusterDirectory, HostPort};
+use kvraft_config::{ClusterDirectory, HostPort};
+use kvraft_net::tls::{Credentials, TlsError, TlsFiles};
 
 const FILE: &str = "remote.json";
 

@@ -9,22 +9,21 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
+use super::cluster::{NO_PROCESSES, RemoteCluster};
 use super::place::{NEEDS_EXEC, Place};
-use super::{NO_PROCESSES, RemoteCluster};
-use crate::chaos::ChaosState;
-use crate::daemon::Supervisor;
-use kvraft_api::control::{State, unix_millis};
+use crate::fault_distribution::FaultDistributor;
+use kvraft_chaos::FaultSpec;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultSpec};
+use kvraft_control::State;
 
 /// Time limit for a node to save its faults.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Supervisor {
+impl FaultDistributor {
     /// Checks that the nodes' faults can be changed, and that they can enforce `wish` themselves.
     /// Does nothing for a cluster on this machine.
-    pub(crate) async fn check_remote_faults(&self, wish: Option<&FaultSpec>) -> Result<(), String> {
-        let Some(cluster) = self.remote.get() else { return Ok(()) };
+    pub async fn check_remote_faults(&self, wish: Option<&FaultSpec>) -> Result<(), String> {
+        let Some(cluster) = self.cluster.remote.as_ref() else { return Ok(()) };
         if let Some(FaultSpec::Node { fault, .. }) = wish
             && !fault.is_enforced_by_node()
         {
@@ -32,9 +31,9 @@ impl Supervisor {
         }
         cluster.options.exec.as_ref().ok_or(NEEDS_EXEC)?;
         // A wrong command must fail now, instead of leaving a fault that no node has.
-        let nodes = self.status().nodes.into_iter().filter(|node| node.state == State::Running);
+        let nodes = self.nodes.in_state(State::Running).into_iter();
         let reach = async |id| cluster.place(id)?.control().await.map(drop);
-        let reached = join_all(nodes.map(|node| reach(node.node))).await;
+        let reached = join_all(nodes.map(reach)).await;
         match reached.iter().any(Result::is_ok) {
             true => Ok(()),
             false => reached.into_iter().next().unwrap_or(Err("no node answers".to_owned())),
@@ -42,8 +41,8 @@ impl Supervisor {
     }
 
     /// Makes `id` save its faults. Returns false if it has not confirmed them.
-    pub(crate) async fn save_faults_on(&self, cluster: &RemoteCluster, id: NodeId) -> bool {
-        let is_running = self.status().node(id).is_some_and(|node| node.state == State::Running);
+    pub async fn save_faults_on(&self, cluster: &RemoteCluster, id: NodeId) -> bool {
+        let is_running = self.nodes.state_of(id) == Some(State::Running);
         match cluster.place(id) {
             Ok(place) if is_running => self.save_faults_at(&place, id).await,
             _ => false,
@@ -52,8 +51,8 @@ impl Supervisor {
 
     async fn save_faults_at(&self, place: &Place, id: NodeId) -> bool {
         let Ok(client) = place.control().await else { return false };
-        let chaos = self.inner.borrow().state.chaos.clone();
-        let table = Fault::table(chaos.version, &chaos.faults, id).to_json();
+        let chaos = self.cluster.state().chaos.clone();
+        let table = chaos.table_of(id).to_json();
         let Ok(ledger) = serde_json::to_string(&chaos) else { return false };
         let is_saved = client.save_faults(&table, &ledger, SAVE_TIMEOUT).await.is_ok();
         if !is_saved {
@@ -63,19 +62,14 @@ impl Supervisor {
     }
 
     /// Brings this supervisor or node `id`, whose faults have `version`, up to date.
-    pub(super) async fn exchange_faults(
-        self: &Rc<Self>,
-        place: &Rc<Place>,
-        id: NodeId,
-        version: u64,
-    ) {
-        let own = self.inner.borrow().state.chaos.version;
+    pub async fn exchange_faults(self: &Rc<Self>, place: &Rc<Place>, id: NodeId, version: u64) {
+        let own = self.cluster.state().chaos.version;
         if version > own {
             let saved = async { place.admin().await.ok()?.saved_faults().await.ok() };
             if let Some((ledger, now_millis)) = saved.await
                 && let Ok(ledger) = serde_json::from_str(&ledger)
             {
-                self.adopt_ledger(ledger, now_millis);
+                self.cluster.state_mut().chaos.adopt_ledger(ledger, now_millis);
             }
         } else if version < own {
             let (this, place) = (self.clone(), place.clone());
@@ -85,20 +79,6 @@ impl Supervisor {
                     this.save_faults_at(&place, id).await;
                 }
             });
-        }
-    }
-
-    /// Takes over a newer `ledger`, whose clock shows `now_millis`.
-    fn adopt_ledger(&self, mut ledger: ChaosState, now_millis: u64) {
-        let ahead_millis = unix_millis().wrapping_sub(now_millis) as i64;
-        ledger.faults.retain(|fault| !fault.is_over(now_millis));
-        for fault in &mut ledger.faults {
-            let times = [&mut fault.since_millis].into_iter().chain(&mut fault.until_millis);
-            times.for_each(|time| *time = time.saturating_add_signed(ahead_millis));
-        }
-        let chaos = &mut self.inner.borrow_mut().state.chaos;
-        if ledger.version > chaos.version {
-            *chaos = ledger;
         }
     }
 }

@@ -6,6 +6,7 @@
 //! keep the faults (`faults`). Its directory is temporary.
 
 mod client_access;
+pub(crate) mod cluster;
 mod faults;
 mod place;
 mod poll;
@@ -13,50 +14,33 @@ mod poll;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 use std::rc::Rc;
 
 use futures::future::join_all;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use super::console::{Console, Token};
+use super::cluster::Cluster;
 use super::daemon::Supervisor;
 use super::events::EventLog;
-use super::leader::GoalError;
 use super::metrics::Metrics;
 use super::server::SupervisorService;
 use super::state::StateFile;
 use super::status::SupervisorProbe;
-use kvraft_api::Login;
-use kvraft_api::control::{ControlError, NodeClient, NodeStatus};
-use kvraft_api::observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
-use kvraft_api::rpc::{Limits, Server, ServerOptions, listen};
-use kvraft_api::tls::Credentials;
-use kvraft_consensus::types::{LogIndex, NodeId, Term};
-use kvraft_engine::config::{
-    ClusterConfig, ClusterDirectory, Endpoint, HostPort, Transport, create_file,
-};
+use super::throughput::sample_throughput;
+use cluster::RemoteCluster;
+use kvraft_config::{ClusterConfig, ClusterDirectory, Endpoint, HostPort, Transport, create_file};
+use kvraft_consensus::types::NodeId;
+use kvraft_console::{Console, Token};
+use kvraft_control::{ControlError, NodeClient, NodeStatus};
+use kvraft_observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
+use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
 use place::Place;
+use poll::RemotePoller;
 
 pub use client_access::ClientAccess;
-
-/// Refusal of a request that needs a node's process.
-pub(super) const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it \
-                                       reaches through --endpoints: use systemctl or kubectl";
-
-/// Ways to reach a cluster.
-#[derive(Clone, Debug)]
-pub struct RemoteOptions {
-    /// Some or all of its nodes.
-    pub endpoints: Vec<Endpoint>,
-    pub tls: Option<Credentials>,
-    pub login: Option<Login>,
-    /// Command that runs `kvnode control` on a node's host. `{host}` stands for the host, and
-    /// `{name}` for the host without its domain. Faults need it.
-    pub exec: Option<Vec<String>>,
-}
+pub use place::RemoteOptions;
 
 /// Reason why a cluster cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,38 +54,6 @@ pub enum AttachError {
 
 fn failed(error: impl ToString) -> AttachError {
     AttachError::Failed(error.to_string())
-}
-
-/// The supervisor's view of a cluster on other machines.
-pub(super) struct RemoteCluster {
-    options: Rc<RemoteOptions>,
-    /// Endpoints that are polled.
-    places: RefCell<BTreeMap<Endpoint, Rc<Place>>>,
-    /// Endpoint of each member, where one is known.
-    place_of: RefCell<BTreeMap<NodeId, Rc<Place>>>,
-    /// Address of each member for its peers.
-    hosts: RefCell<BTreeMap<NodeId, HostPort>>,
-    /// Position of the report from which the members were taken.
-    newest: Cell<(LogIndex, Term)>,
-    access: RefCell<ClientAccess>,
-}
-
-impl RemoteCluster {
-    fn place(&self, node: NodeId) -> Result<Rc<Place>, String> {
-        let place = self.place_of.borrow().get(&node).cloned();
-        place.ok_or_else(|| "its address is unknown: add it to --endpoints".to_owned())
-    }
-
-    /// Connects to `node` for admin requests.
-    pub async fn admin(&self, node: NodeId) -> Result<Rc<NodeClient>, ControlError> {
-        let client = async { self.place(node)?.admin().await }.await;
-        client.map_err(|why| ControlError::Unreachable { who: format!("node {node}"), why })
-    }
-
-    /// Returns the reason why `node` did not answer the last request.
-    pub fn problem(&self, node: NodeId) -> Option<String> {
-        self.place(node).map_or_else(Some, |place| place.problem())
-    }
 }
 
 /// Supervisor of a cluster on other machines. It must be used and dropped on a `LocalSet`.
@@ -143,16 +95,23 @@ impl Attachment {
             return Err(failed(format!("{first} and {other} belong to different clusters")));
         }
         let mut attachment = Attachment::serve(cluster.clone(), report)?;
-        let supervisor = attachment.supervisor.clone();
+        let Supervisor { nodes, leadership, faults, .. } = &*attachment.supervisor;
+        let poller = Rc::new(RemotePoller {
+            cluster: nodes.cluster.clone(),
+            nodes: nodes.clone(),
+            leadership: leadership.clone(),
+            distributor: faults.distributor.clone(),
+            endpoints: cluster.clone(),
+        });
         // The members must be known before the other answers can be assigned to them.
-        reports().for_each(|(_, answer)| supervisor.update_members(&cluster, answer));
+        reports().for_each(|(_, answer)| poller.update_members(answer));
         for (place, answer) in given.iter().zip(answers) {
-            supervisor.handle_answer(&cluster, place, answer).await;
+            poller.handle_answer(place, answer).await;
         }
         let mut others = cluster.needed_places();
         others.retain(|place| !cluster.options.endpoints.contains(&place.endpoint));
-        join_all(others.iter().map(|place| supervisor.poll_place(&cluster, place))).await;
-        attachment._tasks.spawn_local(supervisor.poll_places(cluster));
+        join_all(others.iter().map(|place| poller.poll_place(place))).await;
+        attachment._tasks.spawn_local(poller.poll_places());
         Ok(attachment)
     }
 
@@ -174,16 +133,12 @@ impl Attachment {
         cluster.access.borrow().write(&directory).map_err(failed)?;
         let state = StateFile::new(&ClusterConfig { nodes: 0, ..config.clone() }, &directory);
         let registry = Rc::new(Registry::new("kvsupd").map_err(failed)?);
-        let supervisor = Supervisor::new(
-            directory.clone(),
-            config,
-            state.map_err(failed)?,
-            EventLog::open(&directory).map_err(failed)?,
-            PathBuf::new(),
-            false,
-            Metrics::new(&registry).map_err(failed)?,
-        );
-        supervisor.remote.get_or_init(|| cluster.clone());
+        let (events, metrics) =
+            (EventLog::open(&directory).map_err(failed)?, Metrics::new(&registry).map_err(failed)?);
+        let mut shared =
+            Cluster::new(directory.clone(), config, state.map_err(failed)?, events, metrics);
+        shared.remote = Some(cluster.clone());
+        let supervisor = Supervisor::new(shared, tokio::sync::mpsc::unbounded_channel().0, false);
         let token = Token::read_or_make(&directory.console_token()).map_err(failed)?;
         let tls_metrics = TlsMetrics::new(&registry, Vec::new()).map_err(failed)?;
         let http = HttpServer::start(
@@ -194,7 +149,7 @@ impl Attachment {
             Some(Rc::new(Console::new(supervisor.clone(), token))),
         );
         let http = http.map_err(failed)?;
-        supervisor.inner.borrow_mut().state.http = http.address();
+        supervisor.cluster.state_mut().http = http.address();
         let limits = Limits::default();
         let options = ServerOptions { whom: "operators", max_connections: 64, limits };
         let server = Server::new(listen(&directory.supervisor_address()).map_err(failed)?, options);
@@ -202,14 +157,17 @@ impl Attachment {
         tasks.spawn_local(server.run(move || {
             capnp_rpc::new_client::<supervisor::Client, _>(SupervisorService(served.clone())).client
         }));
-        tasks.spawn_local(supervisor.clone().expire_faults());
-        tasks.spawn_local(supervisor.clone().sample_throughput());
+        tasks.spawn_local(supervisor.faults.clone().expire_faults());
+        tasks.spawn_local(sample_throughput(
+            supervisor.nodes.clone(),
+            supervisor.throughput.clone(),
+        ));
         Ok(Attachment { supervisor, cluster, _http: http, _tasks: tasks, _temporary: temporary })
     }
 
     /// Directory in which commands find the supervisor, as they do for a local cluster.
     pub fn directory(&self) -> &ClusterDirectory {
-        &self.supervisor.directory
+        &self.supervisor.cluster.directory
     }
 
     /// Returns the address of each member for its peers.
@@ -244,13 +202,4 @@ pub fn stray_endpoints(attachment: &Attachment) -> Vec<String> {
         (attachment.cluster.places.borrow(), attachment.cluster.place_of.borrow());
     let strays = places.values().filter(|place| !members.values().any(|it| Rc::ptr_eq(it, place)));
     strays.filter_map(|place| place.problem()).collect()
-}
-
-impl Supervisor {
-    /// Refuses to add or promote a member on other machines.
-    pub(super) fn refuse_if_remote(&self) -> Result<(), GoalError> {
-        let how = "a host joins and gets its vote by itself: add it to the peers of every host, \
-                   and start it";
-        self.remote.get().map_or(Ok(()), |_| Err(GoalError::Refused(how.to_owned())))
-    }
 }

@@ -12,10 +12,11 @@ use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::RemoteOptions;
-use kvraft_api::control::{MemberAddress, NodeClient, NodeStatus};
-use kvraft_api::rpc::{Stream, dial};
-use kvraft_engine::config::{Address, Endpoint};
+use kvraft_config::{Address, Endpoint};
+use kvraft_control::{MemberAddress, NodeClient, NodeStatus};
+use kvraft_net::login::Login;
+use kvraft_net::tls::Credentials;
+use kvraft_rpc::{Stream, dial};
 
 /// Time limit for connecting, with the login.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -147,4 +148,16 @@ fn spawn(words: &[String]) -> std::io::Result<(Stream, Child)> {
         .spawn()?;
     ours.set_nonblocking(true)?;
     Ok((Stream::Unix(tokio::net::UnixStream::from_std(ours)?), child))
+}
+
+/// Ways to reach a cluster.
+#[derive(Clone, Debug)]
+pub struct RemoteOptions {
+    /// Some or all of its nodes.
+    pub endpoints: Vec<Endpoint>,
+    pub tls: Option<Credentials>,
+    pub login: Option<Login>,
+    /// Command that runs `kvnode control` on a node's host. `{host}` stands for the host, and
+    /// `{name}` for the host without its domain. Faults need it.
+    pub exec: Option<Vec<String>>,
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
 use super::{StateError, StateFile};
-use kvraft_engine::config::Address;
+use kvraft_config::Address;
 
 /// Source of ports. All of them stay bound until the last one is assigned, so that no port is
 /// assigned twice.
@@ -47,7 +47,7 @@ impl PortAllocator {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kvraft_engine::config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
+    use kvraft_config::{ClusterConfig, ClusterDirectory, ClusterName, Transport};
 
     #[test]
     fn a_new_node_never_gets_the_port_of_a_stopped_one() {

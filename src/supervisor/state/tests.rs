@@ -1,5 +1,7 @@
 //! Tests of the state file and its checks against the configuration.
 
+use std::net::TcpListener;
+
 use super::*;
 
 fn cluster(transport: Transport) -> (tempfile::TempDir, ClusterDirectory, ClusterConfig) {

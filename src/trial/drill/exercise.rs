@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kvraft_engine::chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
-use kvraft_engine::link::Policy;
-use kvraft_engine::storage::DiskFaultPolicy;
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_storage::DiskFaultPolicy;
 
 /// Remedy for a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,9 +149,9 @@ pub fn exercise(name: &str) -> Option<&'static Exercise> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_chaos::{ClusterView, FaultId, Injection};
     use kvraft_consensus::FaultModel;
     use kvraft_consensus::types::NodeId;
-    use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
     #[test]
     fn every_exercise_can_be_injected_and_is_hidden() {

@@ -25,14 +25,15 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::exercise::Exercise;
 use self::operator_actions::{OperatorAction, action_from_event};
+use super::check::TrialError;
 use super::nemesis::{InjectedFault, heal_all_of};
-use super::run::{Trial, TrialError, TrialOptions};
+use super::run::{Trial, TrialOptions};
 use super::workload::Workload;
-use kvraft_api::Login;
-use kvraft_api::control::{ControlError, Event, State, SupervisorClient};
+use kvraft_chaos::{Fault, FaultId, Injection, NodeSelector};
+use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::chaos::{Fault, FaultId, Injection, NodeSelector};
-use kvraft_engine::config::Address;
+use kvraft_control::{ControlError, Event, State, SupervisorClient};
+use kvraft_net::login::Login;
 use kvraft_supervisor::launch::{self, Until};
 
 /// Time limit for the cluster to become ready before a drill, and for a supervisor to respond.

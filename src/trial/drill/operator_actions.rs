@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::exercise::Remedy;
-use kvraft_api::control::Event;
+use kvraft_chaos::{Fault, FaultId};
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::chaos::{Fault, FaultId};
+use kvraft_control::Event;
 
 /// Operator's action on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,8 +59,8 @@ fn is_healed(event: &Event, id: FaultId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
     use kvraft_consensus::FaultModel;
-    use kvraft_engine::chaos::{ClusterView, FaultSpec, Injection, NodeFault, NodeSelector};
 
     fn fault() -> Fault {
         let spec = FaultSpec::Node { nodes: vec![NodeSelector::Leader], fault: NodeFault::Kill };

@@ -6,13 +6,11 @@
 
 use std::time::Duration;
 
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_consensus::types::{NodeId, Random};
 use kvraft_consensus::{Algorithm, Lie};
-use kvraft_engine::chaos::{
-    ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector,
-};
-use kvraft_engine::link::Policy;
-use kvraft_engine::storage::DiskFaultPolicy;
+use kvraft_storage::DiskFaultPolicy;
 
 /// A kind of fault.
 #[derive(Debug)]
@@ -78,7 +76,7 @@ pub static FAULT_KINDS: &[NemesisFaultKind] = &[
 pub fn liar(algorithm: Algorithm) -> &'static NemesisFaultKind {
     static TOLERATED: NemesisFaultKind = NemesisFaultKind::new(LIAR, 4, lying_node);
     static HARMFUL: NemesisFaultKind = NemesisFaultKind::new(LIAR, 1, lying_leader);
-    if algorithm.is_byzantine() { &TOLERATED } else { &HARMFUL }
+    if algorithm.capabilities().signatures { &TOLERATED } else { &HARMFUL }
 }
 
 /// Draws the lies of the last node. It is always the same one, because a lie outlasts its fault:
@@ -289,8 +287,8 @@ fn corrupt(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kvraft_chaos::{ClusterView, FaultId, Injection};
     use kvraft_consensus::FaultModel;
-    use kvraft_engine::chaos::{ClusterView, FaultId, Injection};
 
     #[test]
     fn every_generated_fault_can_be_injected() {

@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep};
 
 use self::plan::{NemesisPlan, PlannedFault};
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
-use kvraft_api::control::{ControlError, SupervisorClient};
-use kvraft_engine::chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
-use kvraft_engine::config::Address;
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
+use kvraft_config::Address;
+use kvraft_control::{ControlError, SupervisorClient};
 
 /// Time for which a refused fault is retried. For example, a fault that targets the leader is
 /// refused while there is none.

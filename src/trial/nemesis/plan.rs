@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use super::fault_kinds::NemesisFaultKind;
+use kvraft_chaos::FaultSpec;
 use kvraft_consensus::types::{NodeId, Random};
-use kvraft_engine::chaos::FaultSpec;
 
 /// Planned fault.
 #[derive(Clone, Debug, PartialEq)]

@@ -9,13 +9,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::USERS;
+use crate::check::TrialError;
 use crate::credentials::ClientCredentials;
 use crate::node_endpoints::NodeEndpoints;
-use crate::run::TrialError;
-use kvraft_api::Login;
-use kvraft_api::etcd_client::{Client, Error, Kind, Options};
-use kvraft_engine::config::replace_file;
-use kvraft_engine::kv::auth::{AuthError, ROOT};
+use kvraft_config::replace_file;
+use kvraft_etcd_client::{Client, Error, Kind, Options};
+use kvraft_kv::auth::{AuthError, ROOT};
+use kvraft_net::login::Login;
 
 /// Name of the administrator, and prefix of the names of all other users and of all roles.
 pub const NAME: &str = "kvctl-verify";

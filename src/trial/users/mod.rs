@@ -18,17 +18,16 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tokio::task::JoinSet;
 
-use super::credentials::ClientCredentials;
-use super::load_generator::connect;
+use super::check::{TrialCheck, TrialError, Unmet};
+use super::credentials::{ClientCredentials, connect};
 use super::node_endpoints::NodeEndpoints;
-use super::run::TrialError;
-use super::verdict::{TrialCheck, Unmet};
 use accounts::Accounts;
-use kvraft_api::Login;
-use kvraft_api::client::Consistency;
-use kvraft_api::control::{ClusterStatus, unix_millis};
 use kvraft_checker::access::{Decision, Grant, Observation, violations};
+use kvraft_client::Consistency;
 use kvraft_consensus::types::Random;
+use kvraft_control::ClusterStatus;
+use kvraft_net::login::Login;
+use kvraft_text::unix_millis;
 use tenant::Tenant;
 
 const USERS: u8 = 3;

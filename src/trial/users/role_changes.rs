@@ -11,10 +11,10 @@ use tokio::time::sleep;
 
 use super::accounts::is;
 use super::{AREAS, Ledger};
-use kvraft_api::etcd_client::{Client, Error, Permission, PermissionType, pb};
 use kvraft_checker::access::{Grant, Right};
 use kvraft_consensus::types::Random;
-use kvraft_engine::kv::auth::AuthError;
+use kvraft_etcd_client::{Client, Error, Permission, PermissionType, pb};
+use kvraft_kv::auth::AuthError;
 
 /// Time between two changes.
 const PAUSE: std::ops::Range<Duration> = Duration::from_millis(100)..Duration::from_millis(600);

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::{AREAS, Ledger};
-use crate::credentials::ClientCredentials;
-use crate::load_generator::{connect, new_etcd_client};
+use crate::credentials::{ClientCredentials, connect};
+use crate::load_generator::new_etcd_client;
 use crate::node_endpoints::NodeEndpoints;
-use kvraft_api::client::{self, Consistency, Operation, Range};
-use kvraft_api::etcd_client::pb::request_op::Request;
-use kvraft_api::etcd_client::{self, WatchError, WatchOptions, WatchResponse, pb};
 use kvraft_checker::access::{Decision, Observation, Right};
+use kvraft_client::{self as client, Consistency, Operation, Range};
 use kvraft_consensus::types::Random;
-use kvraft_engine::kv::auth::AuthError;
-use kvraft_engine::kv::{PutRequest, RequestOp, Transaction};
+use kvraft_etcd_client::pb::request_op::Request;
+use kvraft_etcd_client::{self as etcd_client, WatchError, WatchOptions, WatchResponse, pb};
+use kvraft_kv::auth::AuthError;
+use kvraft_kv::{PutRequest, RequestOp, Transaction};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two requests.

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use crate::history_handle::HistoryHandle;
 use crate::history_writer::text;
-use kvraft_api::etcd_client::{self, event_revision, is_delete};
 use kvraft_checker::history::{Event, Type};
 use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_etcd_client::{self as etcd_client, event_revision, is_delete};
 
 /// Maximum age of a line. A line ends earlier if it gets long.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -145,9 +145,10 @@ mod tests {
     use crate::history_writer::{Invocation, OperationEnd};
     use crate::planned_operation::PlannedOperation;
     use crate::workload::WorkloadKind;
-    use kvraft_api::etcd_client::KeyValue;
     use kvraft_checker::history::{Call, Found, Outcome};
-    use kvraft_checker::judge::{Limits, Property, SubjectVerdict, check_history};
+    use kvraft_checker::judge::Property;
+    use kvraft_checker::judge::{Limits, SubjectVerdict, check_history};
+    use kvraft_etcd_client::KeyValue;
 
     /// Records ten writes and a watch that received all but one of them. Returns the checker's
     /// verdicts.

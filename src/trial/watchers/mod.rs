@@ -33,11 +33,11 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use self::watch_client::WatchClient;
+use super::check::{TrialCheck, Unmet};
 use super::credentials::ClientCredentials;
 use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
-use super::verdict::{TrialCheck, Unmet};
 use kvraft_consensus::types::{NodeId, Random, Revision};
 
 /// Number of watch clients per node.

@@ -21,23 +21,23 @@ use crate::verify;
 use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
-use kvraft_api::control::{ClusterStatus, SupervisorClient};
-use kvraft_api::evidence::evidence_file;
 use kvraft_checker::judge::SubjectVerdict;
+use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::{ClusterConfig, ClusterDirectory, Home};
+use kvraft_control::{ClusterStatus, SupervisorClient};
+use kvraft_evidence::evidence_file;
 use kvraft_scenario::lint::{check_cluster, check_leaderless};
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
-use kvraft_trial::final_checks::FinalChecks;
+use kvraft_trial::final_checks::{self, FinalChecks};
 use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage};
-use kvraft_trial::verdict::{ClusterDescription, Unmet};
+use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::{
     HistoryHandle, LeaderMonitor, LiveScenarioRunner, LoadGenerator, NodeEndpoints, Statistics,
-    TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, final_checks,
-    report,
+    TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, report,
 };
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
@@ -101,7 +101,9 @@ const CLOCK_ERROR_MILLIS: u64 = 5;
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
     let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| match algorithms {
-        _ if algorithms.iter().any(|it| it.is_byzantine()) => check_leaderless(scenario),
+        _ if algorithms.iter().any(|it| !it.capabilities().stable_leader) => {
+            check_leaderless(scenario)
+        }
         _ => Vec::new(),
     };
     let scenario = load(&command.file, |it| fits_core(it, &command.consensus))?;

@@ -16,12 +16,11 @@ use tracing::Level;
 use self::line::LogLine;
 use self::merge::LogMerger;
 use self::tail::Tail;
-use crate::Global;
-use crate::connection;
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
+use crate::{Global, connection};
+use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
-use kvraft_engine::config::ClusterDirectory;
 
 /// Interval between reads of the files with `-f`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

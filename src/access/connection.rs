@@ -1,0 +1,94 @@
+//! A connection's way to the replica.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::{AccessControl, AccessError, LocalReplica};
+use kvraft_consensus::types::LogIndex;
+use kvraft_kv::StateMachine;
+use kvraft_kv::auth::{Caller, Receipt};
+use kvraft_net::tls::Remote;
+use kvraft_protocol::{RefusalReason, Response};
+
+/// Access control of one connection.
+pub struct ConnectionAccess {
+    pub(super) control: Rc<AccessControl>,
+    pub(super) replica: Box<dyn LocalReplica>,
+    /// Protocol and address, for the audit log.
+    pub(super) api: &'static str,
+    pub(super) address: String,
+    /// Caller of requests without a token.
+    pub(crate) default_caller: Rc<Caller>,
+}
+
+impl ConnectionAccess {
+    pub fn new(
+        control: Rc<AccessControl>,
+        replica: impl LocalReplica + 'static,
+        api: &'static str,
+        remote: Remote,
+    ) -> Rc<ConnectionAccess> {
+        let user = remote.certificate.and_then(|certificate| certificate.user.clone());
+        let default_caller =
+            Rc::new(user.map_or(Caller::Anonymous, |user| Caller::Certificate { user }));
+        let (replica, address) = (Box::new(replica), remote.address);
+        Rc::new(ConnectionAccess { control, replica, api, address, default_caller })
+    }
+
+    /// Waits until the local state contains every acknowledged write.
+    pub async fn catch_up(&self, timeout: Duration) -> Result<(), AccessError> {
+        self.replica.catch_up(timeout).await.map_err(AccessError::Replica)
+    }
+
+    /// True once the replica has caught up after its start.
+    pub fn may_serve(&self) -> bool {
+        (self.control.may_serve)()
+    }
+
+    /// Waits until the node [may serve](Self::may_serve).
+    pub async fn wait_to_serve(&self, timeout: Duration) -> Result<(), AccessError> {
+        if self.may_serve() {
+            return Ok(());
+        }
+        let mut result = self.replica.catch_up(timeout).await;
+        if let Err(Response::Refused { message, .. }) = &mut result {
+            message.push_str("; this node has not caught up since its start");
+        }
+        result.map_err(AccessError::Replica)
+    }
+
+    /// Calls `look` with the current state. Fails while the node repairs its log.
+    pub fn inspect<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Result<T, AccessError> {
+        let (mut look, mut seen) = (Some(look), None);
+        self.replica.inspect(&mut |machine| seen = look.take().map(|look| look(machine)));
+        seen.ok_or_else(|| {
+            let message = "this node is repairing its log; try another".to_owned();
+            AccessError::Replica(Response::Refused { why: RefusalReason::Repairing, message })
+        })
+    }
+
+    /// True if authentication is enabled in the local state.
+    pub fn is_enabled(&self) -> bool {
+        let mut is_enabled = false;
+        self.replica.inspect(&mut |machine| is_enabled = machine.auth().is_enabled());
+        is_enabled
+    }
+}
+
+/// Returns the index of a write's entry, if known, and its encoded outcome.
+pub(super) fn open_receipt(response: Response) -> (Option<LogIndex>, Result<Bytes, AccessError>) {
+    let Response::Written(bytes) = response else {
+        return (None, Err(AccessError::Replica(response)));
+    };
+    match Receipt::decode(bytes) {
+        Ok(Receipt { index, outcome }) => (index, outcome.map_err(AccessError::Denied)),
+        Err(error) => (None, Err(AccessError::Replica(Response::Unknown(error.to_string())))),
+    }
+}
+
+pub(super) fn invalid(message: &str) -> AccessError {
+    let (why, message) = (RefusalReason::Invalid, message.to_owned());
+    AccessError::Replica(Response::Refused { why, message })
+}

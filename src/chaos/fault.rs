@@ -1,0 +1,426 @@
+//! Requested faults and active faults.
+
+mod display;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::node_selector::NodeSelector;
+use super::{DirectedLink, NodeFault, partition};
+use crate::link::{MAX_DELAY, Policy};
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_text::units::parse_positive_duration;
+
+/// Id of a fault. A cluster never uses an id twice.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+#[serde(transparent)]
+pub struct FaultId(pub u64);
+
+/// Link between two selected nodes, or all links between two groups of nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LinkSelector {
+    pub from: NodeSelector,
+    pub to: NodeSelector,
+    /// Includes the opposite direction.
+    pub both: bool,
+}
+
+/// Links that a fault affects.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Links {
+    All,
+    These(Vec<LinkSelector>),
+}
+
+/// Requested fault.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum FaultSpec {
+    /// Groups that do not reach each other. Nodes outside of all groups form another one.
+    Partition { groups: Vec<Vec<NodeSelector>> },
+    /// Nodes that reach no other node, and that no other node reaches.
+    Isolate { nodes: Vec<NodeSelector> },
+    /// Messages from `from` do not reach `to`. The opposite direction works.
+    OneWay { from: Vec<NodeSelector>, to: Vec<NodeSelector> },
+    /// Every node reaches a majority, and no two nodes reach the same one.
+    Rings,
+    /// Two halves, and one node that reaches both.
+    Bridge { node: NodeSelector },
+    /// Any disturbance of links, from a delay to a cut of individual links.
+    Link { links: Links, policy: Policy },
+    /// Fault of the nodes themselves, not of their links.
+    Node { nodes: Vec<NodeSelector>, fault: NodeFault },
+    /// Hidden fault of a drill. It can only be shown, not requested.
+    Hidden,
+}
+
+/// Effect of a requested fault.
+#[derive(Default)]
+struct Resolved {
+    links: BTreeSet<DirectedLink>,
+    policy: Policy,
+    nodes: BTreeSet<NodeId>,
+}
+
+/// Progress of a cluster. The difference between two values shows what the cluster did in between.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterProgress {
+    pub term: Term,
+    pub leader: Option<NodeId>,
+    /// Highest commit index that any node knows.
+    pub commit_index: LogIndex,
+    /// Number of node starts since the cluster was created.
+    pub starts: u64,
+}
+
+/// Phases of a fault that comes and goes, beginning with the active one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Flap {
+    pub on_millis: u64,
+    pub off_millis: u64,
+}
+
+impl std::str::FromStr for Flap {
+    type Err = String;
+
+    /// Parses `ON/OFF`.
+    fn from_str(text: &str) -> Result<Flap, String> {
+        let (on, off) = text.split_once('/').ok_or("write two durations, as in `2s/500ms`")?;
+        let millis = |text| parse_positive_duration(text).map(|time| time.as_millis() as u64);
+        Ok(Flap { on_millis: millis(on)?, off_millis: millis(off)? })
+    }
+}
+
+/// Request to inject a fault.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Injection {
+    pub wish: FaultSpec,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flap: Option<Flap>,
+    /// Duration of the fault. Without one, it lasts until `heal`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_millis: Option<u64>,
+    /// Owner of the fault: a person or a scenario.
+    pub by: String,
+    /// Hides the fault from others while it is active.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blind: bool,
+}
+
+/// Active fault.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Fault {
+    pub id: FaultId,
+    /// Fault as it was requested.
+    pub wish: FaultSpec,
+    /// Affected links, each in one direction.
+    pub links: BTreeSet<DirectedLink>,
+    pub policy: Policy,
+    /// Affected nodes.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub nodes: BTreeSet<NodeId>,
+    /// Affected nodes for which the fault is over: their disk has already failed its one sync, or
+    /// an operator has stopped them meanwhile and wants them to stay down.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub spent: BTreeSet<NodeId>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flap: Option<Flap>,
+    /// Unix time in milliseconds.
+    pub since_millis: u64,
+    /// Unix time in milliseconds. `None` if the fault lasts until `heal`.
+    pub until_millis: Option<u64>,
+    pub by: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blind: bool,
+    /// Progress of the cluster at the start of the fault.
+    #[serde(default)]
+    pub at_begin: ClusterProgress,
+}
+
+/// Fault that has ended, for the output of `heal`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Healed {
+    pub id: FaultId,
+    pub what: String,
+    /// Time for which the fault was active.
+    pub lasted_millis: u64,
+    /// Progress of the cluster at the start and at the end of the fault.
+    pub at_begin: ClusterProgress,
+    pub at_end: ClusterProgress,
+}
+
+/// Nodes and leader of a cluster at the start of a fault.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterView {
+    pub all: BTreeSet<NodeId>,
+    pub voters: BTreeSet<NodeId>,
+    pub leader: Option<NodeId>,
+    pub standing: ClusterProgress,
+}
+
+/// Maximum duration of a fault: a year.
+const MAX_DURATION: Duration = Duration::from_secs(366 * 24 * 3600);
+const MAX_OWNER: usize = 200;
+
+impl ClusterView {
+    /// Returns the selected nodes.
+    fn resolve(&self, who: NodeSelector, model: FaultModel) -> Result<BTreeSet<NodeId>, String> {
+        let leader = || self.leader.ok_or_else(|| format!("`{who}`: no leader is known"));
+        let majority = || -> Result<BTreeSet<NodeId>, String> {
+            let leader = leader()?;
+            let others = self.voters.iter().copied().filter(|id| *id != leader);
+            Ok(std::iter::once(leader)
+                .chain(others)
+                .take(model.quorum(self.voters.len()))
+                .collect())
+        };
+        Ok(match who {
+            NodeSelector::Node(id) if self.all.contains(&id) => BTreeSet::from([id]),
+            NodeSelector::Node(id) => {
+                let known: Vec<_> = self.all.iter().map(NodeId::to_string).collect();
+                return Err(format!("there is no node {id}; there are {}", known.join(", ")));
+            }
+            NodeSelector::Leader => BTreeSet::from([leader()?]),
+            NodeSelector::Followers => self.without(&[leader()?].into()),
+            NodeSelector::Majority => majority()?,
+            NodeSelector::Minority => self.without(&majority()?),
+            NodeSelector::All => self.all.clone(),
+        })
+    }
+
+    fn without(&self, some: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        self.all.difference(some).copied().collect()
+    }
+
+    /// Returns the nodes selected by any of `whos`, in the current state of the cluster. The
+    /// `majority` is a quorum of `model`.
+    pub fn select(
+        &self,
+        whos: &[NodeSelector],
+        model: FaultModel,
+    ) -> Result<BTreeSet<NodeId>, String> {
+        let mut nodes = BTreeSet::new();
+        for who in whos {
+            nodes.extend(self.resolve(*who, model)?);
+        }
+        match nodes.is_empty() {
+            true => Err("no nodes are selected".to_owned()),
+            false => Ok(nodes),
+        }
+    }
+
+    fn resolve_links(
+        &self,
+        links: &Links,
+        model: FaultModel,
+    ) -> Result<BTreeSet<DirectedLink>, String> {
+        let Links::These(specs) = links else {
+            return Ok(partition::one_way(&self.all, &self.all));
+        };
+        let mut found = BTreeSet::new();
+        for LinkSelector { from, to, both } in specs {
+            let (from, to) = (self.resolve(*from, model)?, self.resolve(*to, model)?);
+            found.extend(partition::one_way(&from, &to));
+            if *both {
+                found.extend(partition::one_way(&to, &from));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns true if some running voter is connected in both directions to a quorum of the
+    /// voters, itself included, with `cut` active. Otherwise, no write can be acknowledged.
+    pub fn reaches_quorum(
+        &self,
+        runs: &BTreeSet<NodeId>,
+        cut: &BTreeSet<DirectedLink>,
+        model: FaultModel,
+    ) -> bool {
+        let up: Vec<NodeId> = self.voters.intersection(runs).copied().collect();
+        let sees = |a: &NodeId, b: &NodeId| !cut.contains(&(*a, *b)) && !cut.contains(&(*b, *a));
+        up.iter().any(|center| {
+            let reached = up.iter().filter(|other| sees(center, other)).count();
+            model.is_quorum(reached, self.voters.len())
+        })
+    }
+}
+
+impl FaultSpec {
+    /// Returns true if the fault happens in one moment and ends by itself.
+    pub fn is_momentary(&self) -> bool {
+        self.natural_millis().is_some()
+    }
+
+    /// Returns the duration of such a fault.
+    pub fn natural_millis(&self) -> Option<u64> {
+        match self {
+            FaultSpec::Node { fault: NodeFault::Clock(clock), .. } => clock.natural_millis(),
+            _ => None,
+        }
+    }
+
+    /// Determines the affected links and nodes, in the current state of the cluster.
+    fn resolve(&self, view: &ClusterView, model: FaultModel) -> Result<Resolved, String> {
+        let cut = |links| Ok(Resolved { links, policy: Policy::cut(), ..Resolved::default() });
+        match self {
+            FaultSpec::Partition { groups } => {
+                let sets: Vec<_> = groups
+                    .iter()
+                    .map(|group| view.select(group, model))
+                    .collect::<Result<_, _>>()?;
+                let mut seen = BTreeSet::new();
+                let twice = sets.iter().flatten().find(|id| !seen.insert(**id));
+                if let Some(id) = twice {
+                    return Err(format!("node {id} would be in two groups"));
+                }
+                cut(partition::partition(&sets, &view.all))
+            }
+            FaultSpec::Isolate { nodes } => {
+                cut(partition::isolate(&view.select(nodes, model)?, &view.all))
+            }
+            FaultSpec::OneWay { from, to } => {
+                cut(partition::one_way(&view.select(from, model)?, &view.select(to, model)?))
+            }
+            FaultSpec::Rings => cut(partition::rings(&view.all, model)?),
+            FaultSpec::Bridge { node } => {
+                let nodes = view.resolve(*node, model)?;
+                let mut nodes = nodes.into_iter();
+                match (nodes.next(), nodes.next()) {
+                    (Some(node), None) => cut(partition::bridge(node, &view.all)?),
+                    _ => Err(format!("a bridge must be one node, but `{node}` is not")),
+                }
+            }
+            FaultSpec::Link { links, policy } => {
+                policy.validate().map_err(|error| error.to_string())?;
+                match policy.is_empty() {
+                    true => Err("this link policy contains no fault".to_owned()),
+                    false => {
+                        let (links, policy) = (view.resolve_links(links, model)?, policy.clone());
+                        Ok(Resolved { links, policy, ..Resolved::default() })
+                    }
+                }
+            }
+            FaultSpec::Hidden => Err("a hidden fault cannot be requested".to_owned()),
+            FaultSpec::Node { nodes, fault } => {
+                fault.validate()?;
+                let nodes = view.select(nodes, model)?;
+                match (fault, nodes.len()) {
+                    (NodeFault::Corrupt { .. }, 2..) => {
+                        Err("corrupt one node at a time: data damaged on several may be lost"
+                            .to_owned())
+                    }
+                    _ => Ok(Resolved { nodes, ..Resolved::default() }),
+                }
+            }
+        }
+    }
+}
+
+impl Injection {
+    /// Returns the fault, which starts now. The error explains why it cannot.
+    pub fn start(
+        self,
+        id: FaultId,
+        view: &ClusterView,
+        model: FaultModel,
+        now_millis: u64,
+    ) -> Result<Fault, String> {
+        let Injection { wish, flap, duration_millis, by, blind } = self;
+        if by.len() > MAX_OWNER {
+            return Err(format!("the owner's name can have at most {MAX_OWNER} bytes"));
+        }
+        if let Some(Flap { on_millis, off_millis }) = flap {
+            let longest = MAX_DELAY.as_millis() as u64;
+            if ![on_millis, off_millis].iter().all(|millis| (1..=longest).contains(millis)) {
+                return Err("each phase of a flapping fault must last 1 ms to 1 h".to_owned());
+            }
+        }
+        match duration_millis {
+            Some(0) => return Err("a fault must last longer than 0 ms".to_owned()),
+            Some(millis) if Duration::from_millis(millis) > MAX_DURATION => {
+                return Err("a fault lasts a year at most; omit the duration for no limit".into());
+            }
+            _ => {}
+        }
+        let Resolved { links, policy, nodes } = wish.resolve(view, model)?;
+        if links.is_empty() && nodes.is_empty() {
+            return Err("the fault would affect no link or node".to_owned());
+        }
+        if let FaultSpec::Node { fault, .. } = &wish
+            && flap.is_some()
+            && !matches!(fault, NodeFault::Disk(_) | NodeFault::Liar { .. })
+        {
+            return Err(format!("a {fault} fault cannot flap"));
+        }
+        let duration_millis = duration_millis.or(wish.natural_millis());
+        let until_millis = duration_millis.map(|millis| now_millis.saturating_add(millis));
+        Ok(Fault {
+            id,
+            wish,
+            links,
+            policy,
+            nodes,
+            spent: BTreeSet::new(),
+            flap,
+            since_millis: now_millis,
+            until_millis,
+            by,
+            blind,
+            at_begin: view.standing,
+        })
+    }
+}
+
+impl Fault {
+    /// Returns true if the fault has ended.
+    pub fn is_over(&self, now_millis: u64) -> bool {
+        self.until_millis.is_some_and(|until| until <= now_millis)
+    }
+
+    /// Returns the fault as others may see it.
+    pub fn shown(&self) -> Fault {
+        match self.blind {
+            false => self.clone(),
+            true => Fault {
+                wish: FaultSpec::Hidden,
+                links: BTreeSet::new(),
+                policy: Policy::default(),
+                nodes: BTreeSet::new(),
+                ..self.clone()
+            },
+        }
+    }
+
+    /// Returns the fault of `node` itself, if it has one.
+    pub fn on(&self, node: NodeId) -> Option<&NodeFault> {
+        match &self.wish {
+            FaultSpec::Node { fault, .. } if self.nodes.contains(&node) => Some(fault),
+            _ => None,
+        }
+    }
+
+    /// Returns the nodes that cannot take part in the cluster while the fault is active.
+    pub fn taken_away(&self) -> BTreeSet<NodeId> {
+        match &self.wish {
+            FaultSpec::Node { fault, .. } if fault.takes_away() => self.nodes.clone(),
+            _ => BTreeSet::new(),
+        }
+    }
+
+    /// Returns the summary of a fault that ends now. `at_end` is the progress of the cluster.
+    pub fn healed(&self, now_millis: u64, at_end: ClusterProgress) -> Healed {
+        let end = self.until_millis.map_or(now_millis, |until| until.min(now_millis));
+        let lasted_millis = end.saturating_sub(self.since_millis);
+        let (what, at_begin) = (self.to_string(), self.at_begin);
+        Healed { id: self.id, what, lasted_millis, at_begin, at_end }
+    }
+}

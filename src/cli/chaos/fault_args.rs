@@ -1,0 +1,132 @@
+//! The [fault commands](fault_commands) as subcommands of `kvctl chaos`.
+
+use std::time::Duration;
+
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
+
+use crate::units::parse_positive_duration;
+use kvraft_chaos::{FaultSpec, Flap, NodeSelector, ParseError, SpannedSelector};
+use kvraft_scenario::fault_commands::{self, Argument, Body, FaultCommand, SpannedText, Values};
+
+/// Duration and origin of a fault.
+#[derive(Clone, Debug, clap::Args)]
+pub struct FaultOptions {
+    /// Duration of the fault [default: until `chaos heal`]
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_positive_duration)]
+    pub lasts: Option<Duration>,
+    /// Times for which the fault is alternately on and off, such as `2s/1s`
+    #[arg(long, value_name = "ON/OFF", value_parser = str::parse::<Flap>)]
+    pub flap: Option<Flap>,
+    /// Name to show in `chaos status` and in the history [default: your user name]
+    #[arg(long, value_name = "NAME")]
+    pub by: Option<String>,
+    /// Proceed even if a protected cluster loses its quorum
+    #[arg(long)]
+    pub yes: bool,
+}
+
+#[derive(Debug)]
+pub struct FaultArgs {
+    pub spec: FaultSpec,
+    pub options: FaultOptions,
+    /// Nodes that must be members, each with the argument that names it.
+    pub mentions: Vec<(SpannedSelector, String)>,
+}
+
+fn command(fault: &FaultCommand) -> Command {
+    let command = Command::new(fault.name).args(fault.arguments.iter().copied().map(arg));
+    let command = match fault.body {
+        Body::Fault(_) => FaultOptions::augment_args(command),
+        Body::Group(faults) => command
+            .subcommands(faults.iter().map(self::command))
+            .subcommand_required(true)
+            .arg_required_else_help(true),
+    };
+    let command = match fault.about.split_once('\n') {
+        Some((summary, _)) => command.about(summary).long_about(fault.about),
+        None => command.about(fault.about),
+    };
+    command.after_help(format!("Examples:\n  {}", fault.examples))
+}
+
+fn arg(argument: Argument) -> Arg {
+    let (name, Argument(usage, help)) = (argument.name(), argument);
+    let arg = Arg::new(name).long(name.strip_prefix("--")).help(help);
+    let arg = arg.required(argument.is_required()).default_value(argument.default());
+    match argument.value_name() {
+        None => arg
+            .action(ArgAction::Set)
+            .num_args(0)
+            .default_missing_value("")
+            .help_heading("Lies (any number; default: --equivocate)"),
+        Some(value) if usage.ends_with("...") => arg.value_name(value).action(ArgAction::Append),
+        // A negative time is a jump back, or gets a better error than an unknown option does.
+        Some(value) => arg.value_name(value).allow_hyphen_values(name == "TIME"),
+    }
+}
+
+fn parse(
+    path: &str,
+    faults: &mut dyn Iterator<Item = &FaultCommand>,
+    matches: &ArgMatches,
+) -> Result<FaultArgs, clap::Error> {
+    let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
+    let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
+    let path = format!("{path} {}", fault.name);
+    let build = match fault.body {
+        Body::Fault(build) => build,
+        Body::Group(faults) => return parse(&path, &mut faults.iter(), matches),
+    };
+    // Positions count as if the values were on one line.
+    let (mut values, mut end) = (Vec::new(), 0);
+    for name in fault.arguments.iter().map(|it| it.name()) {
+        let Some(words) = matches.get_many::<String>(name) else { continue };
+        let (text, at) = (words.cloned().collect::<Vec<_>>().join(" "), end);
+        end += text.len() + 1;
+        values.push((name, text, at));
+    }
+    let locate = |position: usize| {
+        let (name, text, at) = &values[values.partition_point(|it| it.2 <= position) - 1];
+        (*name, text.clone(), text[..position - at].chars().count())
+    };
+    let texts = values.iter().map(|(name, text, at)| (*name, SpannedText { text, at: *at }));
+    let mut values = Values { texts: texts.collect(), selectors: &mut Default::default() };
+    let spec = build(&mut values).map_err(|error| {
+        let (name, text, at) = locate(error.at.start);
+        let why = format!("invalid value for '{name}': {}", error.what);
+        let error = ParseError { text, at, why };
+        command(fault).bin_name(path).error(ErrorKind::ValueValidation, error)
+    })?;
+    let mentions = values.selectors.mentions.iter().filter_map(|(id, span)| {
+        let (name, text, at) = locate(span.start);
+        // The supervisor refuses an unknown bridge, which has another exit code.
+        (name != "NODE").then_some((SpannedSelector { who: NodeSelector::Node(*id), at }, text))
+    });
+    let options = FaultOptions::from_arg_matches(matches)?;
+    Ok(FaultArgs { spec, options, mentions: mentions.collect() })
+}
+
+impl FromArgMatches for FaultArgs {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        parse("kvctl chaos", &mut fault_commands::all(), matches)
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl Subcommand for FaultArgs {
+    fn augment_subcommands(chaos: Command) -> Command {
+        chaos.subcommands(fault_commands::all().map(command))
+    }
+
+    fn augment_subcommands_for_update(chaos: Command) -> Command {
+        Self::augment_subcommands(chaos)
+    }
+
+    fn has_subcommand(name: &str) -> bool {
+        fault_commands::all().any(|it| it.name == name)
+    }
+}

@@ -1,0 +1,108 @@
+//! Creation of a client.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use super::call::Attempts;
+use super::pool::Pool;
+use super::{Client, ClientError, ClientState, Jitter, Options};
+use kvraft_config::{Address, PeerEndpoint};
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_net::tls::Credentials;
+
+impl Client {
+    /// Connects to the cluster at `endpoints`. Returns when the leader has answered, or when every
+    /// endpoint has answered or failed. Fails if none has answered within
+    /// [`Options::connect_timeout`].
+    pub async fn connect(endpoints: &[Address], options: Options) -> Result<Client, ClientError> {
+        Client::connect_with_tls(endpoints, options, None).await
+    }
+
+    /// Same as [`Client::connect`], but uses TLS for TCP endpoints if there are credentials.
+    pub async fn connect_with_tls(
+        endpoints: &[Address],
+        options: Options,
+        tls: Option<Credentials>,
+    ) -> Result<Client, ClientError> {
+        let places: Vec<_> = endpoints.iter().cloned().map(PeerEndpoint::Address).collect();
+        Client::connect_to(&places, options, tls).await
+    }
+
+    /// Same as [`Client::connect_with_tls`], for endpoints that may have host names. A name is
+    /// resolved again for each connection, and the server's certificate must be valid for it.
+    pub async fn connect_to(
+        endpoints: &[PeerEndpoint],
+        options: Options,
+        tls: Option<Credentials>,
+    ) -> Result<Client, ClientError> {
+        Client::connect_to_cluster(None, endpoints, options, tls).await
+    }
+
+    /// Same as [`Client::connect_to`], but uses only nodes of `cluster`, if it is given. Another
+    /// cluster may have taken the port of a node that is down.
+    pub async fn connect_to_cluster(
+        cluster: Option<ClusterId>,
+        endpoints: &[PeerEndpoint],
+        options: Options,
+        tls: Option<Credentials>,
+    ) -> Result<Client, ClientError> {
+        if endpoints.is_empty() {
+            return Err(ClientError::Invalid("no endpoints were specified".to_owned()));
+        }
+        let mut pool = Pool::new(endpoints, tls);
+        pool.expected_cluster = cluster;
+        let pool = Rc::new(pool);
+        let maintain = |e: &Rc<_>| tokio::task::spawn_local(pool.clone().maintain(Rc::clone(e)));
+        let tasks = pool.endpoints.iter().map(maintain).collect();
+        let inner = ClientState {
+            in_flight: Semaphore::new(options.max_in_flight.max(1)),
+            pool: pool.clone(),
+            session: RefCell::new(None),
+            last_signed: Cell::new(Instant::now()),
+            window_available: Notify::new(),
+            login: RefCell::new(None),
+            random: Jitter::default(),
+            tasks,
+            options,
+        };
+        let client = Client { inner: Rc::new(inner) };
+        let attempts = Attempts::new(false);
+        let end = Instant::now() + client.inner.options.connect_timeout;
+        let mut changes = pool.watch();
+        loop {
+            changes.mark_unchanged();
+            if pool.any_ready() && pool.is_settled() {
+                return Ok(client);
+            }
+            if timeout_at(end, changes.changed()).await.is_err() {
+                return if pool.any_ready() { Ok(client) } else { Err(attempts.give_up(&pool)) };
+            }
+        }
+    }
+
+    /// Returns the cluster that was given to [`Client::connect_to_cluster`].
+    pub fn expected_cluster(&self) -> Option<ClusterId> {
+        self.inner.pool.expected_cluster
+    }
+
+    /// Returns the endpoints as they were given, in the order of [`Client::endpoints`].
+    pub fn places(&self) -> Vec<PeerEndpoint> {
+        self.inner.pool.endpoints.iter().map(|endpoint| endpoint.place.clone()).collect()
+    }
+
+    /// Returns the endpoint of `node`, or `None` once every endpoint has been tried. Connecting
+    /// waits only for the leader, so the other nodes may not have answered yet.
+    pub async fn place_of(&self, node: NodeId) -> Option<PeerEndpoint> {
+        let (endpoints, mut changes) = (&self.inner.pool.endpoints, self.inner.pool.watch());
+        loop {
+            let found = endpoints.iter().find(|endpoint| endpoint.node() == Some(node));
+            if found.is_some() || endpoints.iter().all(|endpoint| endpoint.is_settled()) {
+                return found.map(|endpoint| endpoint.place.clone());
+            }
+            changes.changed().await.ok()?;
+        }
+    }
+}

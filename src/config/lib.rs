@@ -1,0 +1,40 @@
+//! Configuration files, written for people to read and edit.
+//!
+//! A misspelt key is an error that names its line. It is never silently ignored.
+
+mod access;
+mod address;
+pub mod clients;
+mod cluster;
+mod endpoint;
+mod file;
+pub mod json_file;
+mod layout;
+mod log_format;
+mod members;
+mod node;
+mod node_settings;
+mod peer_urls;
+pub mod quota;
+pub mod retention;
+mod slow_motion;
+mod storage;
+mod tls;
+mod transport;
+
+pub use access::{AuditLevel, AuditSettings, LimitSettings, ROOT_USER, TokenSettings, UserLimits};
+pub use address::{Address, AddressError};
+pub use cluster::{ClusterConfig, MAX_NODES, Override, Supervision, Timings, new_cluster_id};
+pub use endpoint::{CLIENT_PORT, Endpoint, HostPort, PEER_PORT};
+pub use file::{ConfigError, create_file, ignore_not_found, parse_toml, read_toml, replace_file};
+pub use layout::{ClusterDirectory, ClusterName, Home, LayoutError, NodeDirectory};
+pub use log_format::LogFormat;
+pub use members::{Member, Members};
+pub use node::NodeConfig;
+pub use node_settings::NodeSettings;
+pub use peer_urls::{PeerEndpoint, PeerUrl, PeerUrls};
+pub use slow_motion::SlowMotion;
+pub use storage::Durability;
+pub use storage::Storage;
+pub use tls::{NodeTls, TlsMode, TlsSettings};
+pub use transport::Transport;

@@ -1,0 +1,57 @@
+//! `[storage]` of `cluster.toml`: limits of every node's disk and memory use.
+
+use serde::{Deserialize, Serialize};
+
+use crate::quota::Quota;
+use crate::retention::Retention;
+use kvraft_text::impl_words;
+
+/// Default of [`Storage::keep_bytes`].
+pub(super) const KEEP_BYTES: u64 = 64 << 20;
+
+/// The section `[storage]`. It applies to every node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Storage {
+    pub segment_bytes: u64,
+    /// Approximate number of log bytes between two snapshots.
+    pub snapshot_log_bytes: u64,
+    /// Number of entries kept from before a snapshot, for followers that are only slightly behind.
+    pub keep_entries: u64,
+    /// Maximum size of these entries on disk, or the size of the snapshot if that is larger. The
+    /// log shrinks by whole segments.
+    pub keep_bytes: u64,
+    /// Amount of key history to keep: a number of revisions, a time, both, or all.
+    pub history: Retention,
+    /// Maximum amount of stored data: a size, or `off`.
+    pub quota: Quota,
+}
+
+impl Default for Storage {
+    fn default() -> Storage {
+        Storage {
+            segment_bytes: 64 << 20,
+            snapshot_log_bytes: 64 << 20,
+            keep_entries: 10_000,
+            keep_bytes: KEEP_BYTES,
+            history: Retention::default(),
+            quota: Quota::default(),
+        }
+    }
+}
+
+/// Point at which a write counts as durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Durability {
+    /// After fdatasync returns. Only this mode keeps kvraft's guarantees.
+    #[default]
+    Fsync,
+    /// Like `fsync`, but unsynced bytes are held back from the kernel. Killing the process loses
+    /// them as a power cut would. For durability tests.
+    FsyncDropUnsynced,
+    /// Never synced: acknowledged writes are lost if the machine loses power. For comparison only.
+    None,
+}
+
+impl_words!(Durability: Fsync = "fsync", FsyncDropUnsynced = "fsync-drop-unsynced", None = "none");

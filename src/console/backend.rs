@@ -1,0 +1,28 @@
+//! What the console needs from a supervisor.
+
+use futures::future::LocalBoxFuture;
+use tokio::sync::watch;
+
+use kvraft_chaos::{Fault, FaultId, Injection};
+use kvraft_config::ClusterConfig;
+use kvraft_consensus::types::NodeId;
+use kvraft_control::{
+    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput,
+};
+
+pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
+
+pub trait Backend {
+    fn config(&self) -> &ClusterConfig;
+    fn status(&self) -> ClusterStatus;
+    /// Returns the active faults, and those that ended recently.
+    fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
+    fn throughput(&self) -> Vec<Throughput>;
+    fn events_before(&self, sequence: u64, limit: usize) -> Vec<Event>;
+    fn events_after(&self, sequence: u64, limit: usize) -> Vec<Event>;
+    /// Returns a receiver that is notified of every visible change.
+    fn updates(&self) -> watch::Receiver<()>;
+    fn act(&self, node: NodeId, action: Action, yes: bool) -> Reply<'_, NodeId>;
+    fn inject(&self, injection: Injection, yes: bool) -> Reply<'_, InjectionResult>;
+    fn heal(&self, faults: Vec<FaultId>) -> Reply<'_, HealResult>;
+}

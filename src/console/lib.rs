@@ -1,0 +1,135 @@
+//! Web console on the supervisor's port, to watch the cluster and to inject faults.
+//!
+//! # Access control
+//!
+//! The console can kill nodes. It listens on loopback only, but a page of any other site in a local
+//! browser can still send requests to it. There are three threats:
+//!
+//! - A script of another site sends requests to `127.0.0.1`. The browser then sends the site's
+//!   origin.
+//! - Another site's name resolves to `127.0.0.1` (DNS rebinding). The page then has the same
+//!   origin, but its `Host` is that name.
+//! - Another user of this machine connects to the port. That user does not have the token.
+//!
+//! So every request needs a `Host` that refers to this machine. The page and its scripts contain no
+//! data and are served without further checks. All other requests need the token and must not come
+//! from another origin (`auth`). The token is in the cluster's directory. `kvctl console` puts it
+//! after the `#` of the URL, where it appears in no log and no `Referer`.
+//!
+//! While the supervisor is down, another user can take its port. So the page sends the token only
+//! after the server has proved that it knows it (`/proof`).
+//!
+//! # Requests and updates
+//!
+//! Actions use the same code and safety checks as the command line (`actions`). Updates are pushed
+//! as they happen (`stream`). A page that does not read them is disconnected after a while, and
+//! until then it costs only a few buffered frames.
+
+mod actions;
+mod auth;
+mod backend;
+mod page;
+mod response;
+mod stream;
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode};
+
+use kvraft_observe::{ExtraRoutes, RequestScheme, RouteBody};
+use response::{error_response, json, not_allowed, reply};
+
+pub use auth::{Token, TokenError};
+pub use backend::{Backend, Reply};
+
+const LOG_TARGET: &str = "kvraft::supervisor::console";
+
+/// Interval between checks of the token's age.
+const RENEWAL_INTERVAL: Duration = Duration::from_mins(10);
+
+/// Path prefix of the console.
+const PREFIX: &str = "/console";
+
+/// Console. See the [module](self).
+pub struct Console {
+    supervisor: Rc<dyn Backend>,
+    states: Rc<stream::StatePublisher>,
+    token: RefCell<Token>,
+}
+
+impl Console {
+    pub fn new(supervisor: Rc<dyn Backend>, token: Token) -> Console {
+        let token = RefCell::new(token);
+        Console { states: stream::StatePublisher::new(supervisor.clone()), supervisor, token }
+    }
+
+    /// Replaces the token whenever it has expired.
+    pub async fn renew_token(self: Rc<Self>, path: PathBuf) {
+        loop {
+            if let Err(error) = self.token.borrow_mut().renew(&path) {
+                tracing::warn!(target: LOG_TARGET, "{error}; the old token remains valid");
+            }
+            tokio::time::sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+
+    async fn handle(
+        supervisor: Rc<dyn Backend>,
+        states: Rc<stream::StatePublisher>,
+        token: Token,
+        request: Request<Incoming>,
+    ) -> Response<RouteBody> {
+        if let Err(refusal) = auth::check_host(request.headers()) {
+            return error_response(StatusCode::FORBIDDEN, refusal);
+        }
+        let path = request.uri().path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
+        let method = request.method().clone();
+        if let Some((kind, text)) = page::file(&path) {
+            return match method {
+                Method::GET | Method::HEAD => reply(StatusCode::OK, kind, text),
+                _ => not_allowed("GET, HEAD"),
+            };
+        }
+        let scheme = request.extensions().get().map_or("http", |RequestScheme(it)| it);
+        if let Err(refusal) = auth::check_origin(request.headers(), scheme) {
+            return error_response(StatusCode::FORBIDDEN, refusal);
+        }
+        if path == "/proof" && method == Method::GET {
+            let port = supervisor.status().http_address.port();
+            let proof = token.proof(port, request.uri().query().unwrap_or_default());
+            return json(StatusCode::OK, &serde_json::json!({ "port": port, "proof": proof }));
+        }
+        if !token.is_presented_in(request.headers()) {
+            let how = "the console's token is required: open the page with `kvctl console`";
+            return error_response(StatusCode::UNAUTHORIZED, how);
+        }
+        match (path.as_str(), method) {
+            ("/stream", Method::GET) => stream::begin(states),
+            ("/history", Method::GET) => stream::history(&*supervisor, request.uri().query()),
+            ("/throughput", Method::GET) => json(StatusCode::OK, &supervisor.throughput()),
+            ("/act", Method::POST) => actions::act(supervisor, request).await,
+            ("/fault", Method::POST) => actions::inject(supervisor, request).await,
+            ("/heal", Method::POST) => actions::heal(supervisor, request).await,
+            ("/stream" | "/history" | "/throughput", _) => not_allowed("GET"),
+            ("/act" | "/fault" | "/heal", _) => not_allowed("POST"),
+            _ => error_response(StatusCode::NOT_FOUND, "the console has no such path"),
+        }
+    }
+}
+
+impl ExtraRoutes for Console {
+    fn has(&self, path: &str) -> bool {
+        path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        let (supervisor, states) = (self.supervisor.clone(), self.states.clone());
+        Console::handle(supervisor, states, self.token.borrow().clone(), request).boxed_local()
+    }
+}

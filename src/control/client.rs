@@ -1,0 +1,431 @@
+//! Clients of the control interface: [`NodeClient`] and [`SupervisorClient`].
+//!
+//! Every call has a deadline: a paused process keeps its sockets open and never responds. After
+//! [`ControlError::Timeout`] or [`ControlError::Broken`], it is unknown whether the call was
+//! carried out.
+
+use std::future::Future;
+use std::time::Duration;
+
+use super::error::{ControlError, ControlRefusal};
+use super::monitoring::{MonitoringRequest, MonitoringStatus, Throughput, VerdictReport};
+use super::payload;
+use super::types::{
+    Action, ClusterStatus, Event, LeaderTransfer, NodeStatus, SnapshotResult, Stopped,
+};
+use kvraft_config::Address;
+use kvraft_consensus::types::{NodeId, Term};
+use kvraft_rpc::{Connection, Limits, connect};
+use kvraft_schema::control_capnp as schema;
+
+/// Name of the supervisor in errors. Its address follows.
+const SUPERVISOR: &str = "the supervisor";
+
+impl ControlError {
+    /// True if the error is a timeout of a supervisor that accepted the connection.
+    pub fn is_silent_supervisor(&self) -> bool {
+        matches!(self, ControlError::Timeout { who, .. } if who.starts_with(SUPERVISOR))
+    }
+}
+
+/// Timeout of calls that are answered at once.
+pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout of actions. A stop takes up to its grace period (at most [`MAX_GRACE`]), and a start
+/// some time more.
+pub(super) const ACTION_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// Interval between checks that a supervisor still responds during a long call.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum time between SIGTERM and SIGKILL that a client can request.
+pub const MAX_GRACE: Duration = Duration::from_secs(60);
+
+/// Connection to one node. Must be used on a `LocalSet`; dropping it closes the connection.
+#[derive(Debug)]
+pub struct NodeClient {
+    channel: ControlChannel<schema::node::Client>,
+}
+
+/// Connection to a supervisor. Must be used on a `LocalSet`; dropping it closes the connection.
+#[derive(Debug)]
+pub struct SupervisorClient {
+    channel: ControlChannel<schema::supervisor::Client>,
+}
+
+struct ControlChannel<C> {
+    who: String,
+    client: C,
+    connection: Connection,
+}
+
+impl<C> std::fmt::Debug for ControlChannel<C> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "connection to {}", self.who)
+    }
+}
+
+impl<C: capnp::capability::FromClientHook> ControlChannel<C> {
+    async fn open(who: &str, address: &Address) -> Result<ControlChannel<C>, ControlError> {
+        let who = format!("{who} at {address}");
+        match tokio::time::timeout(SHORT_TIMEOUT, connect(address)).await {
+            Ok(Ok(stream)) => {
+                let (client, connection) = Connection::open(stream, Limits::default());
+                Ok(ControlChannel { who, client, connection })
+            }
+            Ok(Err(error)) => Err(ControlError::Unreachable { who, why: error.source.to_string() }),
+            Err(_) => Err(ControlError::Timeout { who, millis: SHORT_TIMEOUT.as_millis() }),
+        }
+    }
+
+    /// Waits for `call` until `deadline`.
+    async fn call<T>(
+        &self,
+        deadline: Duration,
+        call: impl Future<Output = Result<T, capnp::Error>>,
+    ) -> Result<T, ControlError> {
+        match tokio::time::timeout(deadline, call).await {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(error)) => Err(match error.extra.split_once(super::NOT_ALLOWED) {
+                Some((_, why)) => ControlError::Refused(why.to_owned().into()),
+                None => ControlError::Broken { who: self.who.clone(), why: error.extra },
+            }),
+            Err(_) => {
+                Err(ControlError::Timeout { who: self.who.clone(), millis: deadline.as_millis() })
+            }
+        }
+    }
+}
+
+/// Converts the field `refused` of a response to an error. An empty text means success.
+pub(super) fn refused(text: capnp::Result<capnp::text::Reader<'_>>) -> Result<(), ControlError> {
+    let malformed = ControlError::malformed("refused");
+    let text = text.map_err(&malformed)?.to_str().map_err(|error| malformed(error.into()))?;
+    match text.is_empty() {
+        true => Ok(()),
+        false => Err(ControlError::Refused(text.to_owned().into())),
+    }
+}
+
+/// Like `refused`, for calls that the parameter `yes` can force.
+pub(super) fn guarded(
+    text: capnp::Result<capnp::text::Reader<'_>>,
+    guarded: bool,
+) -> Result<(), ControlError> {
+    refused(text).map_err(|error| match error {
+        ControlError::Refused(refusal) => {
+            ControlError::Refused(ControlRefusal { guarded, ..refusal })
+        }
+        other => other,
+    })
+}
+
+/// Converts the fields `refused` and `unfinished` of a response to an error. Two empty texts mean
+/// success.
+fn unfinished(
+    refusal: capnp::Result<capnp::text::Reader<'_>>,
+    missing: capnp::Result<capnp::text::Reader<'_>>,
+) -> Result<(), ControlError> {
+    refused(refusal)?;
+    match refused(missing) {
+        Err(ControlError::Refused(missing)) => Err(ControlError::Unfinished(missing.why)),
+        other => other,
+    }
+}
+
+/// Extra time for the supervisor's response after the timeout of the request itself.
+const RESPONSE_GRACE: Duration = Duration::from_secs(10);
+
+impl NodeClient {
+    pub(super) fn client(&self) -> &schema::node::Client {
+        &self.channel.client
+    }
+
+    pub(super) async fn call<T>(
+        &self,
+        deadline: Duration,
+        call: impl Future<Output = Result<T, capnp::Error>>,
+    ) -> Result<T, ControlError> {
+        self.channel.call(deadline, call).await
+    }
+
+    /// Connects to the control socket of `node`.
+    pub async fn connect(node: NodeId, address: &Address) -> Result<NodeClient, ControlError> {
+        let channel = ControlChannel::open(&format!("node {node}"), address).await?;
+        Ok(NodeClient { channel })
+    }
+
+    /// Creates a client from the capability of an open connection. `who` names the node in errors.
+    pub(super) fn over(
+        who: String,
+        (client, connection): (schema::node::Client, Connection),
+    ) -> NodeClient {
+        NodeClient { channel: ControlChannel { who, client, connection } }
+    }
+
+    /// Returns the node's status.
+    pub async fn status(&self, deadline: Duration) -> Result<NodeStatus, ControlError> {
+        let request = self.channel.client.status_request();
+        let response = self.channel.call(deadline, request.send().promise).await?;
+        let malformed = ControlError::malformed("status");
+        NodeStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
+    }
+
+    /// Asks the node to stop gracefully. Returns when the node accepts no new requests.
+    pub async fn shutdown(&self, deadline: Duration) -> Result<(), ControlError> {
+        let request = self.channel.client.shutdown_request();
+        self.channel.call(deadline, request.send().promise).await?;
+        Ok(())
+    }
+
+    /// Replaces the node's faults by `table`, the text of `faults.json`.
+    pub async fn set_faults(&self, table: &str, deadline: Duration) -> Result<(), ControlError> {
+        let mut request = self.channel.client.set_faults_request();
+        payload::write_fault_table_text(table, request.get());
+        let response = self.channel.call(deadline, request.send().promise).await?;
+        refused(response.get().map_err(ControlError::malformed("setFaults"))?.get_refused())
+    }
+
+    /// True if the connection is closed.
+    pub fn is_closed(&self) -> bool {
+        self.channel.connection.is_closed()
+    }
+}
+
+impl SupervisorClient {
+    pub(super) fn supervisor(&self) -> &schema::supervisor::Client {
+        &self.channel.client
+    }
+
+    /// Waits for `call` until `deadline`, or until the supervisor stops responding.
+    ///
+    /// A supervisor that is suspended (SIGSTOP) keeps its socket open and never responds. Some
+    /// calls may take minutes, and the client would notice only at their deadline. So during a long
+    /// call, the client regularly sends a request that the supervisor can answer at once.
+    pub(super) async fn call<T>(
+        &self,
+        deadline: Duration,
+        call: impl Future<Output = Result<T, capnp::Error>>,
+    ) -> Result<T, ControlError> {
+        let call = self.channel.call(deadline, call);
+        if deadline <= SHORT_TIMEOUT {
+            return call.await;
+        }
+        tokio::select! {
+            biased;
+            answer = call => answer,
+            error = self.wait_until_unresponsive() => Err(error),
+        }
+    }
+
+    /// Returns when the supervisor does not even answer a trivial request.
+    async fn wait_until_unresponsive(&self) -> ControlError {
+        loop {
+            tokio::time::sleep(PING_INTERVAL).await;
+            // A request for no events. The supervisor answers it at once with an empty list.
+            let request = self.channel.client.events_request();
+            if let Err(error) = self.channel.call(SHORT_TIMEOUT, request.send().promise).await {
+                return error;
+            }
+        }
+    }
+
+    /// Connects to the supervisor's socket at `address`.
+    pub async fn connect(address: &Address) -> Result<SupervisorClient, ControlError> {
+        let channel = ControlChannel::open(SUPERVISOR, address).await?;
+        Ok(SupervisorClient { channel })
+    }
+
+    /// Returns the status of the cluster.
+    pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
+        let request = self.channel.client.status_request();
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
+        let malformed = ControlError::malformed("status");
+        ClusterStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
+    }
+
+    /// Performs `action` on `node` (`None`: the leader). Returns the affected node when the action
+    /// is done. `yes` allows it even if a protected cluster loses its quorum.
+    pub async fn act(
+        &self,
+        node: Option<NodeId>,
+        action: Action,
+        yes: bool,
+    ) -> Result<NodeId, ControlError> {
+        let mut request = self.channel.client.act_request();
+        request.get().set_node(node.map_or(0, |node| node.0));
+        request.get().set_action(action.into());
+        request.get().set_yes(yes);
+        let response = self.call(ACTION_TIMEOUT, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("act"))?;
+        guarded(answer.get_refused(), answer.get_guarded())?;
+        Ok(NodeId(answer.get_node()))
+    }
+
+    /// Stops every node and then the supervisor. `grace` is the time between SIGTERM and SIGKILL;
+    /// `None` uses the cluster's configuration.
+    pub async fn down(&self, grace: Option<Duration>) -> Result<Vec<Stopped>, ControlError> {
+        let grace = grace.map(|grace| grace.clamp(Duration::from_millis(1), MAX_GRACE));
+        let mut request = self.channel.client.down_request();
+        request.get().set_grace_millis(grace.map_or(0, |grace| grace.as_millis() as u32));
+        // The followers and then the leader each get the full grace period.
+        let deadline = 2 * grace.unwrap_or(MAX_GRACE) + Duration::from_secs(15);
+        let response = self.call(deadline, request.send().promise).await?;
+        let malformed = ControlError::malformed("down");
+        let answer = response.get().map_err(&malformed)?;
+        refused(answer.get_refused())?;
+        answer.get_stopped().map_err(&malformed)?.iter().map(Stopped::read).collect()
+    }
+
+    /// Returns the first `limit` events after sequence number `after`, or the newest ones if
+    /// `after` is 0. If there are none, waits up to `wait` for one.
+    pub async fn events(
+        &self,
+        after: u64,
+        limit: u32,
+        wait: Duration,
+    ) -> Result<Vec<Event>, ControlError> {
+        let mut request = self.channel.client.events_request();
+        request.get().set_after(after);
+        request.get().set_limit(limit);
+        request.get().set_wait_millis(u32::try_from(wait.as_millis()).unwrap_or(u32::MAX));
+        let deadline = SHORT_TIMEOUT.saturating_add(wait);
+        let response = self.call(deadline, request.send().promise).await?;
+        let malformed = ControlError::malformed("events");
+        let answer = response.get().map_err(&malformed)?;
+        answer.get_events().map_err(&malformed)?.iter().map(Event::read).collect()
+    }
+
+    /// True if the connection is closed.
+    pub fn is_closed(&self) -> bool {
+        self.channel.connection.is_closed()
+    }
+
+    /// Adds a node to the cluster: a new one, or `node` if it was added before but has not finished
+    /// joining. It becomes a voter once it has caught up, unless `learner` is set. Returns its id.
+    pub async fn member_add(
+        &self,
+        node: Option<NodeId>,
+        learner: bool,
+        timeout: Duration,
+    ) -> Result<NodeId, ControlError> {
+        let mut request = self.channel.client.member_add_request();
+        request.get().set_node(node.map_or(0, |node| node.0));
+        request.get().set_learner(learner);
+        request.get().set_timeout_millis(wire_millis(timeout));
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("memberAdd"))?;
+        unfinished(answer.get_refused(), answer.get_unfinished())?;
+        Ok(NodeId(answer.get_node()))
+    }
+
+    /// Promotes a learner to a voter once it has caught up.
+    pub async fn member_promote(
+        &self,
+        node: NodeId,
+        timeout: Duration,
+    ) -> Result<(), ControlError> {
+        let mut request = self.channel.client.member_promote_request();
+        request.get().set_node(node.0);
+        request.get().set_timeout_millis(wire_millis(timeout));
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("memberPromote"))?;
+        unfinished(answer.get_refused(), answer.get_unfinished())
+    }
+
+    /// Removes a node from the cluster and stops its process. `purge` deletes its data too.
+    pub async fn member_remove(
+        &self,
+        node: NodeId,
+        purge: bool,
+        timeout: Duration,
+    ) -> Result<(), ControlError> {
+        let mut request = self.channel.client.member_remove_request();
+        request.get().set_node(node.0);
+        request.get().set_purge(purge);
+        request.get().set_timeout_millis(wire_millis(timeout));
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("memberRemove"))?;
+        unfinished(answer.get_refused(), answer.get_unfinished())
+    }
+
+    /// Transfers leadership to `to`, or to the most up-to-date follower.
+    pub async fn transfer(
+        &self,
+        to: Option<NodeId>,
+        timeout: Duration,
+    ) -> Result<LeaderTransfer, ControlError> {
+        let mut request = self.channel.client.transfer_request();
+        request.get().set_to(to.map_or(0, |node| node.0));
+        request.get().set_timeout_millis(wire_millis(timeout));
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let malformed = ControlError::malformed("transfer");
+        let answer = response.get().map_err(&malformed)?;
+        unfinished(answer.get_refused(), answer.get_unfinished())?;
+        let handover = answer.get_handover().map_err(&malformed)?;
+        Ok(LeaderTransfer {
+            from: NodeId(handover.get_from()),
+            to: NodeId(handover.get_to()),
+            term: Term(handover.get_term()),
+            took_millis: handover.get_took_millis(),
+        })
+    }
+
+    /// Takes a snapshot on `node`, or on every running node.
+    pub async fn take_snapshot(
+        &self,
+        node: Option<NodeId>,
+        timeout: Duration,
+    ) -> Result<Vec<SnapshotResult>, ControlError> {
+        let mut request = self.channel.client.take_snapshot_request();
+        request.get().set_node(node.map_or(0, |node| node.0));
+        request.get().set_timeout_millis(wire_millis(timeout));
+        let response = self.call(timeout + RESPONSE_GRACE, request.send().promise).await?;
+        let malformed = ControlError::malformed("takeSnapshot");
+        let answer = response.get().map_err(&malformed)?;
+        unfinished(answer.get_refused(), answer.get_unfinished())?;
+        answer.get_taken().map_err(&malformed)?.iter().map(SnapshotResult::read).collect()
+    }
+}
+
+impl SupervisorClient {
+    /// Carries out `order` and returns the resulting status. Programs that should run respond by
+    /// then, or the status names a problem.
+    pub async fn ops(&self, order: &MonitoringRequest) -> Result<MonitoringStatus, ControlError> {
+        let mut request = self.supervisor().ops_request();
+        payload::monitoring_request::write(order, request.get());
+        let response = self.call(MONITORING_TIMEOUT, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("ops"))?;
+        refused(answer.get_refused())?;
+        Ok(payload::monitoring_status::read(answer)?)
+    }
+}
+
+/// Timeout for stopping a program, starting another one and loading its configuration.
+const MONITORING_TIMEOUT: Duration = Duration::from_secs(90);
+
+impl SupervisorClient {
+    /// Returns the samples after `after_millis` (Unix time). The supervisor keeps two minutes of
+    /// them.
+    pub async fn throughput(&self, after_millis: u64) -> Result<Vec<Throughput>, ControlError> {
+        let mut request = self.supervisor().throughput_request();
+        request.get().set_after_millis(after_millis);
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
+        let answer = response.get().map_err(ControlError::malformed("throughput"))?;
+        Ok(payload::throughput::read(answer)?)
+    }
+}
+
+impl SupervisorClient {
+    /// Reports the result of a trial of the supervisor's cluster.
+    pub async fn judged(&self, report: &VerdictReport) -> Result<(), ControlError> {
+        let mut request = self.supervisor().judged_request();
+        payload::verdict::write(report, request.get());
+        let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
+        refused(response.get().map_err(ControlError::malformed("judged"))?.get_refused())
+    }
+}
+
+pub(super) fn wire_millis(timeout: Duration) -> u32 {
+    u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1)
+}

@@ -1,0 +1,98 @@
+//! Errors of the control interface, and checked reads of single fields.
+
+use std::str::FromStr;
+
+use kvraft_consensus::types::NodeId;
+
+/// Error of a call to a node or a supervisor.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ControlError {
+    /// No process listens at the address.
+    #[error("cannot reach {who}: {why}")]
+    Unreachable { who: String, why: String },
+    /// The process accepted the connection but did not respond in time.
+    #[error("{who} did not answer within {millis} ms")]
+    Timeout { who: String, millis: u128 },
+    /// The request was refused and had no effect.
+    #[error("{0}")]
+    Refused(ControlRefusal),
+    /// The request was begun but did not finish in time. The text names what is missing.
+    #[error("{0}")]
+    Unfinished(String),
+    /// The connection broke or the other side failed. The outcome is unknown.
+    #[error("lost the connection to {who}: {why}")]
+    Broken { who: String, why: String },
+    /// The response contains something that this program does not understand.
+    #[error("malformed control message: {field}: {why}")]
+    Malformed { field: &'static str, why: String },
+}
+
+impl ControlError {
+    pub(super) fn malformed(field: &'static str) -> impl Fn(capnp::Error) -> ControlError {
+        move |error| ControlError::Malformed { field, why: error.to_string() }
+    }
+}
+
+/// Reason why a request was refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ControlRefusal {
+    pub why: String,
+    /// True if only a safety check refused the request. A client can force it with `yes`.
+    pub guarded: bool,
+}
+
+impl From<String> for ControlRefusal {
+    fn from(why: String) -> ControlRefusal {
+        ControlRefusal { why, guarded: false }
+    }
+}
+
+impl std::fmt::Display for ControlRefusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.why)
+    }
+}
+
+pub(super) type TextField<'a> = capnp::Result<capnp::text::Reader<'a>>;
+
+pub(super) fn text(field: &'static str, reader: TextField<'_>) -> Result<String, ControlError> {
+    let to_error = ControlError::malformed(field);
+    reader.map_err(&to_error)?.to_string().map_err(|error| to_error(error.into()))
+}
+
+/// Reads a text that is empty if the value is absent.
+pub(crate) fn optional(
+    field: &'static str,
+    reader: TextField<'_>,
+) -> Result<Option<String>, ControlError> {
+    Ok(Some(text(field, reader)?).filter(|text| !text.is_empty()))
+}
+
+pub(crate) fn parse<T: FromStr>(
+    field: &'static str,
+    reader: TextField<'_>,
+) -> Result<T, ControlError>
+where
+    T::Err: std::fmt::Display,
+{
+    text(field, reader)?
+        .parse()
+        .map_err(|error: T::Err| ControlError::Malformed { field, why: error.to_string() })
+}
+
+/// Returns the error for a variant that only a newer schema has.
+pub(super) fn not_in_schema(field: &'static str) -> impl Fn(capnp::NotInSchema) -> ControlError {
+    move |error| ControlError::Malformed { field, why: capnp::Error::from(error).to_string() }
+}
+
+/// Converts a node id. Zero means that there is none.
+pub(super) fn optional_node(id: u64) -> Option<NodeId> {
+    Some(NodeId(id)).filter(|id| id.0 != 0)
+}
+
+pub(super) fn nonzero<T: Default + PartialEq>(value: T) -> Option<T> {
+    Some(value).filter(|value| *value != T::default())
+}
+
+/// Beginning of the error with which a node refuses a caller. Such a request had no effect.
+pub const NOT_ALLOWED: &str = "not allowed: ";

@@ -1,0 +1,56 @@
+//! Operators' interface to nodes and supervisors: `schema/control.capnp` as plain Rust types.
+//!
+//! The node and the supervisor serve this interface; `kvctl` and the supervisor are its clients.
+//! Cap'n Proto's readers and builders borrow from their message, cannot be compared or printed, and
+//! have no domain types: a term and an index are both a `u64`. So every struct of the schema has a
+//! counterpart here ([`NodeStatus`], [`ClusterStatus`], [`Event`] …) that owns its data and uses
+//! the project's types. These types are also serialisable: `kvctl -o json` prints them as they are.
+//!
+//! Each type has `write` (into a builder, cannot fail) and `read` (from a reader). Input comes from
+//! another process and may be invalid. An unknown word or an invalid address causes a
+//! [`ControlError`] that names the field, never a panic.
+//!
+//! # Access control
+//!
+//! The control sockets are Unix sockets in directories with mode 0700. Any process that can connect
+//! belongs to the owner and may do everything. There is no further authentication. A node's port
+//! for clients offers a part of the calls, and checks the rights of users.
+
+mod admin;
+mod client;
+mod convert;
+mod error;
+mod faults;
+mod hold;
+mod monitoring;
+#[doc(hidden)]
+pub mod payload;
+mod refusal;
+mod remote;
+mod traffic;
+mod types;
+
+pub use admin::{
+    MAX_CHANGES, MAX_CHUNK, SnapshotClient, SnapshotDescription, admin_timeout, read_changes,
+    write_outcome,
+};
+pub use client::{MAX_GRACE, NodeClient, SupervisorClient};
+pub use error::NOT_ALLOWED;
+pub use error::{ControlError, ControlRefusal};
+pub use faults::{EndedFault, HealResult, InjectionResult};
+pub use hold::{HeldNode, IN_FLIGHT_FILE, saved_messages_file};
+pub use monitoring::Throughput;
+pub use monitoring::VerdictReport;
+pub use monitoring::{
+    AlertWindows, FiringAlert, MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus,
+};
+pub use refusal::Refused;
+pub use remote::MemberAddress;
+pub use traffic::{LinkTraffic, ServedRequests};
+pub use types::{
+    Action, ClusterStatus, Event, Health, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
+    PeerStatus, Retired, Role, SnapshotResult, State, Stopped,
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,275 @@
+//! Typed encoding of a fault's targets and effects.
+
+use std::time::Duration;
+
+use super::wire::{Decoded, Wire, finite, optional, read_list, required, write_list};
+use kvraft_chaos::link::{Distribution, Policy};
+use kvraft_chaos::{ClockFault, FaultSpec, LinkSelector, Links, NodeFault, NodeSelector};
+use kvraft_consensus::types::NodeId;
+use kvraft_schema::control_capnp as schema;
+use kvraft_storage::DiskFaultPolicy;
+
+/// Exclusive limit of the durations that a policy's JSON can hold.
+const MICROS_LIMIT: u64 = 10u64.pow(18);
+
+fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+fn duration(field: &str, micros: u64) -> Decoded<Duration> {
+    match micros < MICROS_LIMIT {
+        true => Ok(Duration::from_micros(micros)),
+        false => Err(format!("{field} of {micros} is too long").into()),
+    }
+}
+
+impl Wire for FaultSpec {
+    type Schema = schema::fault_spec::Owned;
+
+    fn write(&self, mut to: schema::fault_spec::Builder<'_>) {
+        match self {
+            FaultSpec::Partition { groups } => {
+                let mut list = to.init_partition(groups.len() as u32);
+                for (at, group) in (0..).zip(groups) {
+                    write_list(group, list.reborrow().init(at, group.len() as u32));
+                }
+            }
+            FaultSpec::Isolate { nodes } => write_list(nodes, to.init_isolate(nodes.len() as u32)),
+            FaultSpec::OneWay { from: senders, to: receivers } => {
+                let mut to = to.init_one_way();
+                write_list(senders, to.reborrow().init_from(senders.len() as u32));
+                write_list(receivers, to.init_to(receivers.len() as u32));
+            }
+            FaultSpec::Bridge { node } => node.write(to.init_bridge()),
+            FaultSpec::Link { links: Links::All, policy } => policy.write(to.init_all_links()),
+            FaultSpec::Link { links: Links::These(links), policy } => {
+                let mut to = to.init_some_links();
+                write_list(links, to.reborrow().init_links(links.len() as u32));
+                policy.write(to.init_policy());
+            }
+            FaultSpec::Node { nodes, fault } => {
+                let mut to = to.init_node();
+                write_list(nodes, to.reborrow().init_nodes(nodes.len() as u32));
+                fault.write(to.init_fault());
+            }
+            FaultSpec::Rings => to.set_rings(()),
+            FaultSpec::Hidden => to.set_hidden(()),
+        }
+    }
+
+    fn read(from: schema::fault_spec::Reader<'_>) -> Decoded<Self> {
+        use schema::fault_spec::Which;
+        Ok(match from.which()? {
+            Which::Unset(()) => return Err("the kind of fault is missing".into()),
+            Which::Partition(groups) => {
+                let groups = required("partition", from.has_partition(), groups)?;
+                let groups = groups.iter().map(|group| read_list(group?));
+                FaultSpec::Partition { groups: groups.collect::<Decoded<_>>()? }
+            }
+            Which::Isolate(nodes) => FaultSpec::Isolate {
+                nodes: read_list(required("isolate", from.has_isolate(), nodes)?)?,
+            },
+            Which::OneWay(from) => FaultSpec::OneWay {
+                from: read_list(required("from", from.has_from(), from.get_from())?)?,
+                to: read_list(required("to", from.has_to(), from.get_to())?)?,
+            },
+            Which::Bridge(node) => FaultSpec::Bridge { node: Wire::read(node?)? },
+            Which::AllLinks(policy) => FaultSpec::Link {
+                links: Links::All,
+                policy: Wire::read(required("allLinks", from.has_all_links(), policy)?)?,
+            },
+            Which::SomeLinks(from) => {
+                let links = read_list(required("links", from.has_links(), from.get_links())?)?;
+                let policy = Wire::read(required("policy", from.has_policy(), from.get_policy())?)?;
+                FaultSpec::Link { links: Links::These(links), policy }
+            }
+            Which::Node(from) => FaultSpec::Node {
+                nodes: read_list(required("nodes", from.has_nodes(), from.get_nodes())?)?,
+                fault: Wire::read(required("fault", from.has_fault(), from.get_fault())?)?,
+            },
+            Which::Rings(()) => FaultSpec::Rings,
+            Which::Hidden(()) => FaultSpec::Hidden,
+        })
+    }
+}
+
+impl Wire for NodeSelector {
+    type Schema = schema::node_selector::Owned;
+
+    fn write(&self, mut to: schema::node_selector::Builder<'_>) {
+        match self {
+            NodeSelector::Node(id) => to.set_node(id.0),
+            NodeSelector::Leader => to.set_leader(()),
+            NodeSelector::Followers => to.set_followers(()),
+            NodeSelector::Majority => to.set_majority(()),
+            NodeSelector::Minority => to.set_minority(()),
+            NodeSelector::All => to.set_all(()),
+        }
+    }
+
+    fn read(from: schema::node_selector::Reader<'_>) -> Decoded<Self> {
+        use schema::node_selector::Which;
+        Ok(match from.which()? {
+            Which::Node(0) => return Err("nodes are numbered from 1".into()),
+            Which::Node(id) => NodeSelector::Node(NodeId(id)),
+            Which::Leader(()) => NodeSelector::Leader,
+            Which::Followers(()) => NodeSelector::Followers,
+            Which::Majority(()) => NodeSelector::Majority,
+            Which::Minority(()) => NodeSelector::Minority,
+            Which::All(()) => NodeSelector::All,
+        })
+    }
+}
+
+impl Wire for LinkSelector {
+    type Schema = schema::link_selector::Owned;
+
+    fn write(&self, mut to: schema::link_selector::Builder<'_>) {
+        self.from.write(to.reborrow().init_from());
+        self.to.write(to.reborrow().init_to());
+        to.set_both(self.both);
+    }
+
+    fn read(from: schema::link_selector::Reader<'_>) -> Decoded<Self> {
+        Ok(LinkSelector {
+            from: Wire::read(required("from", from.has_from(), from.get_from())?)?,
+            to: Wire::read(required("to", from.has_to(), from.get_to())?)?,
+            both: from.get_both(),
+        })
+    }
+}
+
+impl Wire for Policy {
+    type Schema = schema::link_policy::Owned;
+
+    fn write(&self, mut to: schema::link_policy::Builder<'_>) {
+        to.set_cut(self.cut);
+        to.set_stall(self.stall);
+        to.set_loss(self.loss);
+        to.set_loss_burst(self.loss_burst);
+        to.set_duplicate(self.duplicate);
+        if let Some(rate) = &self.rate {
+            rate.write(to.reborrow().init_bytes_per_second());
+        }
+        to.set_delay_micros(micros(self.delay));
+        to.set_jitter_micros(micros(self.jitter));
+        to.set_distribution(match self.distribution {
+            Distribution::Uniform => schema::link_policy::Distribution::Uniform,
+            Distribution::Normal => schema::link_policy::Distribution::Normal,
+            Distribution::LongTail => schema::link_policy::Distribution::LongTail,
+        });
+        to.set_reorder(self.reorder);
+        to.set_reorder_hold_micros(micros(self.reorder_hold));
+    }
+
+    fn read(from: schema::link_policy::Reader<'_>) -> Decoded<Self> {
+        Ok(Policy {
+            cut: from.get_cut(),
+            stall: from.get_stall(),
+            loss: finite("loss", from.get_loss())?,
+            loss_burst: finite("lossBurst", from.get_loss_burst())?,
+            duplicate: finite("duplicate", from.get_duplicate())?,
+            rate: optional(from.has_bytes_per_second(), from.get_bytes_per_second())?,
+            delay: duration("delayMicros", from.get_delay_micros())?,
+            jitter: duration("jitterMicros", from.get_jitter_micros())?,
+            distribution: match from.get_distribution()? {
+                schema::link_policy::Distribution::Uniform => Distribution::Uniform,
+                schema::link_policy::Distribution::Normal => Distribution::Normal,
+                schema::link_policy::Distribution::LongTail => Distribution::LongTail,
+            },
+            reorder: finite("reorder", from.get_reorder())?,
+            reorder_hold: duration("reorderHoldMicros", from.get_reorder_hold_micros())?,
+        })
+    }
+}
+
+impl Wire for NodeFault {
+    type Schema = schema::node_fault::Owned;
+
+    fn write(&self, mut to: schema::node_fault::Builder<'_>) {
+        match self {
+            NodeFault::CrashLoop { every_millis } => to.set_crash_loop_millis(*every_millis),
+            NodeFault::SlowCpu { share } => to.set_cpu_share(*share),
+            NodeFault::Memory { bytes } => to.set_memory_bytes(*bytes),
+            NodeFault::Clock(ClockFault::Jump { millis }) => to.set_clock_jump_millis(*millis),
+            NodeFault::Clock(ClockFault::Drift { rate }) => to.set_clock_rate(*rate),
+            NodeFault::Clock(ClockFault::Stop) => to.set_clock_stop(()),
+            NodeFault::Clock(ClockFault::Strobe { millis, every_millis }) => {
+                let mut to = to.init_clock_strobe();
+                to.set_millis(*millis);
+                to.set_every_millis(*every_millis);
+            }
+            NodeFault::Disk(policy) => policy.write(to.init_disk()),
+            NodeFault::Corrupt { segment: None } => to.set_corrupt_any(()),
+            NodeFault::Corrupt { segment: Some(segment) } => to.set_corrupt_segment(*segment),
+            NodeFault::Liar { lies } => {
+                let mut to = to.init_lies(lies.len() as u32);
+                (0..).zip(lies).for_each(|(at, lie)| to.set(at, lie.slug()));
+            }
+            NodeFault::Pause => to.set_pause(()),
+            NodeFault::Kill => to.set_kill(()),
+            NodeFault::Terminate => to.set_terminate(()),
+        }
+    }
+
+    fn read(from: schema::node_fault::Reader<'_>) -> Decoded<Self> {
+        use schema::node_fault::Which;
+        Ok(match from.which()? {
+            Which::Unset(()) => return Err("the kind of node fault is missing".into()),
+            Which::CrashLoopMillis(every_millis) => NodeFault::CrashLoop { every_millis },
+            Which::CpuShare(share) => NodeFault::SlowCpu { share: finite("cpuShare", share)? },
+            Which::MemoryBytes(bytes) => NodeFault::Memory { bytes },
+            Which::ClockJumpMillis(millis) => NodeFault::Clock(ClockFault::Jump { millis }),
+            Which::ClockRate(rate) => {
+                NodeFault::Clock(ClockFault::Drift { rate: finite("clockRate", rate)? })
+            }
+            Which::ClockStop(()) => NodeFault::Clock(ClockFault::Stop),
+            Which::ClockStrobe(from) => NodeFault::Clock(ClockFault::Strobe {
+                millis: from.get_millis(),
+                every_millis: from.get_every_millis(),
+            }),
+            Which::Disk(policy) => {
+                NodeFault::Disk(Wire::read(required("disk", from.has_disk(), policy)?)?)
+            }
+            Which::CorruptAny(()) => NodeFault::Corrupt { segment: None },
+            Which::CorruptSegment(segment) => NodeFault::Corrupt { segment: Some(segment) },
+            Which::Lies(names) => {
+                let lie = |name: capnp::Result<capnp::text::Reader<'_>>| -> Decoded<_> {
+                    Ok(name?.to_str().map_err(capnp::Error::from)?.parse()?)
+                };
+                NodeFault::Liar { lies: names?.iter().map(lie).collect::<Decoded<_>>()? }
+            }
+            Which::Pause(()) => NodeFault::Pause,
+            Which::Kill(()) => NodeFault::Kill,
+            Which::Terminate(()) => NodeFault::Terminate,
+        })
+    }
+}
+
+impl Wire for DiskFaultPolicy {
+    type Schema = schema::disk_fault_policy::Owned;
+
+    fn write(&self, mut to: schema::disk_fault_policy::Builder<'_>) {
+        to.set_delay_millis(self.delay_millis);
+        to.set_jitter_millis(self.jitter_millis);
+        to.set_full(self.full);
+        to.set_read_errors(self.read_errors);
+        to.set_write_errors(self.write_errors);
+        to.set_sync_error(self.sync_error);
+        to.set_lose_unsynced(self.lose_unsynced);
+        to.set_torn(self.torn);
+    }
+
+    fn read(from: schema::disk_fault_policy::Reader<'_>) -> Decoded<Self> {
+        Ok(DiskFaultPolicy {
+            delay_millis: from.get_delay_millis(),
+            jitter_millis: from.get_jitter_millis(),
+            full: from.get_full(),
+            read_errors: finite("readErrors", from.get_read_errors())?,
+            write_errors: finite("writeErrors", from.get_write_errors())?,
+            sync_error: from.get_sync_error(),
+            lose_unsynced: from.get_lose_unsynced(),
+            torn: from.get_torn(),
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! Leases: grants, revocations and requests about them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::call::Method;
+use super::{Client, Error, pb};
+use kvraft_consensus::types::LeaseId;
+
+const GRANT: Method = Method::write("/etcdserverpb.Lease/LeaseGrant");
+const REVOKE: Method = Method::write("/etcdserverpb.Lease/LeaseRevoke");
+const TIME_TO_LIVE: Method = Method::read("/etcdserverpb.Lease/LeaseTimeToLive").with_leader(true);
+const LEASES: Method = Method::read("/etcdserverpb.Lease/LeaseLeases");
+
+/// Lease that was granted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GrantedLease {
+    pub id: LeaseId,
+    /// Duration in whole seconds. The server may grant more than was requested.
+    pub ttl: Duration,
+    /// Time of the request. The lease lasts for at least `ttl` from then on.
+    pub asked_at: tokio::time::Instant,
+}
+
+/// Remaining time of a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    /// Whole seconds, rounded down.
+    pub ttl: Duration,
+    pub granted: Duration,
+    /// Keys of the lease, if they were requested.
+    pub keys: Vec<Bytes>,
+}
+
+impl Client {
+    /// Grants a lease of `ttl`, in whole seconds. If `id` is zero, the server chooses one.
+    pub async fn lease_grant(&self, ttl: Duration, id: LeaseId) -> Result<GrantedLease, Error> {
+        let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
+        let asked_at = tokio::time::Instant::now();
+        let request = pb::LeaseGrantRequest { ttl: seconds, id: id.0 as i64 };
+        let answer: pb::LeaseGrantResponse = self.call(GRANT, request).await?;
+        Ok(GrantedLease { id: LeaseId(answer.id as u64), ttl: seconds_of(answer.ttl), asked_at })
+    }
+
+    /// Revokes a lease, which deletes its keys.
+    pub async fn lease_revoke(&self, id: LeaseId) -> Result<(), Error> {
+        let request = pb::LeaseRevokeRequest { id: id.0 as i64 };
+        self.call::<_, pb::LeaseRevokeResponse>(REVOKE, request).await.map(drop)
+    }
+
+    /// Returns the remaining time of a lease, or `None` if it does not exist.
+    pub async fn lease_ttl(&self, id: LeaseId, keys: bool) -> Result<Option<TimeToLive>, Error> {
+        let request = pb::LeaseTimeToLiveRequest { id: id.0 as i64, keys };
+        let answer: pb::LeaseTimeToLiveResponse = self.call(TIME_TO_LIVE, request).await?;
+        let left = || TimeToLive {
+            ttl: seconds_of(answer.ttl),
+            granted: seconds_of(answer.granted_ttl),
+            keys: answer.keys,
+        };
+        Ok((answer.ttl >= 0).then(left))
+    }
+
+    /// Returns all leases that the server knows. A leader sorts them by expiry, soonest first.
+    pub async fn leases(&self) -> Result<Vec<LeaseId>, Error> {
+        let answer: pb::LeaseLeasesResponse = self.call(LEASES, pb::LeaseLeasesRequest {}).await?;
+        Ok(answer.leases.into_iter().map(|lease| LeaseId(lease.id as u64)).collect())
+    }
+}
+
+pub(super) fn seconds_of(number: i64) -> Duration {
+    Duration::from_secs(u64::try_from(number).unwrap_or(0))
+}

@@ -1,0 +1,124 @@
+//! Interface between the services and their node.
+
+use std::fs::File;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::LocalBoxFuture;
+use futures::{FutureExt, TryFutureExt};
+
+use super::watch::Hub;
+use kvraft_access::LocalReplica;
+use kvraft_config::quota::Quota;
+use kvraft_consensus::types::{ClusterId, LeaseId, NodeId, Revision, Term};
+use kvraft_kv::{Answer, Query, StateMachine};
+use kvraft_protocol::{AdminRequest, AdminResult, Consistency, Request, Response};
+use kvraft_replica::ReplicaStatus;
+
+/// Node, as seen by the services.
+pub trait Backend {
+    /// Sends a request to the replica. Returns its response, or a timeout error after `timeout`.
+    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response>;
+
+    /// Answers a valid query from the local state. A linearizable query first waits until the state
+    /// is known to be recent enough, but no longer than `timeout`. Returns `None` if the state is
+    /// recent enough, but the query is too expensive for the node's thread. The caller can then
+    /// query a [copy](Backend::state) on another thread.
+    fn look(
+        &self,
+        query: Query,
+        consistency: Consistency,
+        timeout: Duration,
+    ) -> LocalBoxFuture<'static, Result<Option<Answer>, Response>>;
+
+    /// Returns the full status. Expensive: not for every call.
+    fn status(&self) -> ReplicaStatus;
+
+    /// Executes an admin request on this replica. It is not forwarded to other nodes.
+    fn order(&self, order: AdminRequest, timeout: Duration)
+    -> LocalBoxFuture<'static, AdminResult>;
+
+    /// Returns a copy of the local state, which costs next to nothing, or `None` while the log is
+    /// being repaired.
+    fn state(&self) -> Option<StateMachine>;
+
+    /// Calls `look` with the local state, unless the log is being repaired.
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.state().iter().for_each(look);
+    }
+
+    /// True if this member has no vote and is not about to get one.
+    fn is_learner(&self) -> bool;
+
+    /// Opens the file of the newest snapshot, or returns why there is none.
+    fn open_snapshot(&self) -> Result<SnapshotBytes, String>;
+
+    /// Returns the leader, if this node knows one.
+    fn leader(&self) -> Option<NodeId>;
+
+    fn term(&self) -> Term;
+
+    /// Returns the limit on the data that the cluster stores.
+    fn quota(&self) -> Quota {
+        Quota::default()
+    }
+
+    /// Returns all leases that this node knows, and the revision of its state. The leader sorts
+    /// them by expiry, soonest first; other nodes sort them by ID.
+    fn leases(&self) -> (Revision, Vec<LeaseId>);
+
+    fn identity(&self) -> &Identity;
+
+    /// Returns the hub, which delivers changes to watching clients and to services that wait for
+    /// one.
+    fn hub(&self) -> &Rc<Hub>;
+
+    /// Returns the approximate interval between progress notifications on an idle watch that
+    /// requested them.
+    fn progress_interval(&self) -> Duration {
+        self.hub().options().progress
+    }
+
+    /// Returns the node's limit on connections of etcd clients, or `None` to use the server's own
+    /// limit.
+    fn max_connections(&self) -> Option<usize> {
+        None
+    }
+}
+
+/// Backend as access control uses it.
+pub struct BackendReplica(pub Rc<dyn Backend>);
+
+impl LocalReplica for BackendReplica {
+    fn ask(&self, request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
+        self.0.ask(request, timeout)
+    }
+
+    fn catch_up(&self, timeout: Duration) -> LocalBoxFuture<'static, Result<(), Response>> {
+        self.0.look(Query::Revision, Consistency::Linearizable, timeout).map_ok(drop).boxed_local()
+    }
+
+    fn inspect(&self, look: &mut dyn FnMut(&StateMachine)) {
+        self.0.inspect(look);
+    }
+}
+
+/// Identity of the node that answers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    pub cluster: ClusterId,
+    pub node: NodeId,
+    /// URL at which this node serves etcd's API, such as `http://127.0.0.1:…`.
+    pub url: String,
+}
+
+/// Factory that creates a backend for each connection, which gives each its own share of the node.
+pub type Backends = Rc<dyn Fn() -> Rc<dyn Backend>>;
+
+/// Open snapshot file. It remains complete even when a newer snapshot replaces it.
+#[derive(Clone, Debug)]
+pub struct SnapshotBytes {
+    pub(crate) file: Arc<File>,
+    pub(crate) bytes: u64,
+}

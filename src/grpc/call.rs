@@ -1,0 +1,311 @@
+//! Calls on their way to a service: one message for one message, or streams.
+//!
+//! # The rule
+//! A call counts against the server's limits ([`CallPermit`]) until the client has taken its
+//! answer, or the last message of its stream. The server accepts at most 20,000 calls and refuses
+//! more. Their answers take this much memory:
+//!
+//! - up to 16 KiB for each small answer;
+//! - for larger answers, 256 MiB in all that are handed out and unread, and as much again that
+//!   waits to be handed out. In each of the two, a single answer may be larger (`admission.rs`);
+//! - for each stream, [`REPLY_QUEUE_CAPACITY`] messages, one that is being handed on, and two more
+//!   plus 128 KiB in the libraries. The service determines the size of these messages. Over all
+//!   streams, only their number limits the sum.
+//!
+//! If the client takes nothing of an answer for a minute, its connection ends within the next
+//! minute. Streams have no such limit, except `RangeStream`.
+//!
+//! A service sends the answers of a stream to a [`Replies`], which buffers a few and then makes the
+//! service wait. A client that does not read thus blocks only its own stream. When the client goes
+//! away, the service stops at once.
+
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::Stream;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, Request};
+use tokio::sync::{mpsc, oneshot};
+use tonic::body::Body;
+use tonic::codec::CompressionEncoding;
+use tonic::server::{Grpc, StreamingService};
+use tonic::{Code, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
+
+use super::admission::CallPermit;
+use super::backend::Backend;
+use super::call_metrics::CallTracker;
+use super::status;
+use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
+use kvraft_access::Meter;
+use kvraft_protocol::etcd::CLUSTER_METADATA;
+
+/// Timeout for calls that set none. Same as etcd's limit.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Number of messages of a stream that wait for the client.
+const REPLY_QUEUE_CAPACITY: usize = 4;
+
+/// Interval at which a stream that requires a leader checks for one.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time without a leader after which such a stream ends.
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Call with the resources that it holds.
+pub struct Call {
+    pub request: Request<Body>,
+    pub backend: Rc<dyn Backend>,
+    pub tracker: CallTracker,
+    /// Time limit from the first byte to the answer. Also ends calls whose message remains
+    /// incomplete.
+    pub limit: Duration,
+    pub permit: Arc<CallPermit>,
+    /// Usage of the caller, if it has limits.
+    pub meter: Option<Rc<Meter>>,
+}
+
+/// Sender of a stream's answers.
+pub type Replies<A> = mpsc::Sender<Result<A, Status>>;
+
+/// Error: the client has gone away and needs no answer.
+pub struct ClientGone;
+
+/// Sends one answer of a stream as soon as there is room for it.
+pub async fn reply<A>(replies: &Replies<A>, answer: A) -> Result<(), ClientGone> {
+    replies.send(Ok(answer)).await.map_err(|_| ClientGone)
+}
+
+impl Call {
+    /// Returns the time that the caller waits: its `grpc-timeout`, limited to etcd's timeout.
+    pub fn timeout(&self) -> Duration {
+        timeout(self.request.headers()).map_or(TIMEOUT, |time| time.min(TIMEOUT))
+    }
+
+    /// True if the caller prefers an error to waiting for a leader.
+    pub fn wants_leader(&self) -> bool {
+        self.request.headers().get("hasleader").is_some_and(|it| it == "true")
+    }
+
+    /// True if the caller names a cluster, and this node is not part of it.
+    pub fn is_for_another_cluster(&self) -> bool {
+        let named = self.request.headers().get(CLUSTER_METADATA);
+        let id = named.map(|id| id.to_str().ok().and_then(|id| id.parse().ok()));
+        id.is_some_and(|id| id != Some(self.backend.identity().cluster.0))
+    }
+
+    /// Returns the caller's token, which is empty if there is none.
+    pub fn token(&self) -> &[u8] {
+        let headers = self.request.headers();
+        let token = headers.get("token").or_else(|| headers.get(AUTHORIZATION));
+        let token = token.map_or(&[][..], |token| token.as_bytes());
+        token.strip_prefix(b"Bearer ").unwrap_or(token)
+    }
+
+    /// Answers the call with an error, without reading it.
+    pub fn refuse(self, status: Status) -> http::Response<Body> {
+        self.tracker.finish(status.code());
+        status.into_http()
+    }
+
+    /// Answers one message with one message, within the call's time limit.
+    pub async fn unary<M, A>(
+        self,
+        answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
+    ) -> http::Response<Body>
+    where
+        M: prost::Message + Default + 'static,
+        A: Reply + 'static,
+    {
+        let limit = self.limit;
+        let mut answered = pin!(self.unary_without_deadline(answer));
+        // Many calls complete at once and need no timer.
+        if let Poll::Ready(response) = futures::poll!(&mut answered) {
+            return response;
+        }
+        let answered = tokio::time::timeout(limit, answered).await;
+        answered.unwrap_or_else(|_| status::timed_out().into_http())
+    }
+
+    /// Answers one message with one message. The time limit applies only to the request; the answer
+    /// may take any time.
+    pub async fn unary_without_deadline<M, A>(
+        self,
+        answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
+    ) -> http::Response<Body>
+    where
+        M: prost::Message + Default + 'static,
+        A: Reply + 'static,
+    {
+        let timeout = self.timeout();
+        let (head, body) = self.request.into_parts();
+        let received = tokio::time::timeout(self.limit, unary::receive(&head.headers, body)).await;
+        let answered = async {
+            let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
+            self.meter.iter().for_each(|meter| meter.count_bytes(message.encoded_len()));
+            let answer = answer(message, timeout).await?.framed()?;
+            self.meter.iter().for_each(|meter| meter.count_bytes(answer.length()));
+            self.permit.reserve_response(answer.length(), timeout).await?;
+            Ok(unary::send(answer))
+        };
+        let answered = answered.await;
+        self.tracker.finish(answered.as_ref().map_or_else(Status::code, |_| Code::Ok));
+        answered.unwrap_or_else(Status::into_http)
+    }
+
+    /// Exchanges messages in both directions until `serve` returns or the client goes away.
+    pub async fn stream<M, A>(
+        self,
+        serve: impl AsyncFnOnce(Streaming<M>, Replies<A>) -> Result<(), Status> + 'static,
+    ) -> http::Response<Body>
+    where
+        M: prost::Message + Default + 'static,
+        A: prost::Message + 'static,
+    {
+        let wants_leader = self.wants_leader();
+        let Call { request, backend, tracker, permit, .. } = self;
+        let (incoming, accepted) = oneshot::channel();
+        let (replies, outgoing) = mpsc::channel(REPLY_QUEUE_CAPACITY);
+        let bridge = StreamBridge { incoming: Some(incoming), outgoing: Some(Outgoing(outgoing)) };
+        let response = grpc::<M, A>().streaming(bridge, request).await;
+        let Ok(incoming) = accepted.await else {
+            tracker.finish(Code::Internal);
+            return response;
+        };
+        tokio::task::spawn_local(async move {
+            let served = tokio::select! {
+                served = serve(incoming, replies.clone()) => served,
+                () = leaderless(&*backend), if wants_leader => Err(status::no_leader()),
+                () = replies.closed() => Err(Status::cancelled("the client has gone away")),
+            };
+            tracker.finish(served.as_ref().map_or_else(Status::code, |()| Code::Ok));
+            if let Err(status) = served {
+                let _ = replies.send(Err(status)).await;
+            }
+            drop(permit);
+        });
+        response
+    }
+
+    /// Answers one message with a stream.
+    pub async fn server_stream<M, A>(
+        self,
+        serve: impl AsyncFnOnce(M, Replies<A>) -> Result<(), Status> + 'static,
+    ) -> http::Response<Body>
+    where
+        M: prost::Message + Default + 'static,
+        A: prost::Message + 'static,
+    {
+        let limit = self.limit;
+        self.stream(async move |mut incoming: Streaming<M>, replies| {
+            let message = tokio::time::timeout(limit, incoming.message()).await;
+            let message = message.map_err(|_| status::timed_out())??;
+            let message = message.ok_or_else(|| Status::internal("Missing request message."))?;
+            serve(message, replies).await
+        })
+        .await
+    }
+}
+
+fn grpc<M, A>() -> Grpc<ProstCodec<A, M>>
+where
+    M: prost::Message + Default + 'static,
+    A: prost::Message + 'static,
+{
+    Grpc::new(ProstCodec::default())
+        .apply_max_message_size_config(Some(MAX_MESSAGE_BYTES), Some(usize::MAX))
+        .accept_compressed(CompressionEncoding::Gzip)
+}
+
+/// Completes when there has been no leader for too long.
+async fn leaderless(backend: &dyn Backend) {
+    let mut since = None;
+    loop {
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+        match backend.leader() {
+            Some(_) => since = None,
+            None => {
+                let since = *since.get_or_insert_with(tokio::time::Instant::now);
+                if since.elapsed() >= NO_LEADER_TIMEOUT {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// Both ends of a stream. The library requires a service that can move between threads, and this
+/// one can. It passes the ends on to the actual service, which cannot.
+struct StreamBridge<M, A> {
+    incoming: Option<oneshot::Sender<Streaming<M>>>,
+    outgoing: Option<Outgoing<A>>,
+}
+
+impl<M, A> StreamingService<M> for StreamBridge<M, A> {
+    type Response = A;
+    type ResponseStream = Outgoing<A>;
+    type Future = std::future::Ready<Result<Response<Outgoing<A>>, Status>>;
+
+    fn call(&mut self, request: tonic::Request<Streaming<M>>) -> Self::Future {
+        let parted = (self.incoming.take(), self.outgoing.take());
+        let (Some(incoming), Some(outgoing)) = parted else {
+            return std::future::ready(Err(Status::internal("the call was already answered")));
+        };
+        let _ = incoming.send(request.into_inner());
+        std::future::ready(Ok(Response::new(outgoing)))
+    }
+}
+
+struct Outgoing<A>(mpsc::Receiver<Result<A, Status>>);
+
+impl<A> Stream for Outgoing<A> {
+    type Item = Result<A, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_recv(context)
+    }
+}
+
+/// Parses `grpc-timeout`, the caller's timeout: a number and a unit.
+fn timeout(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let number: u64 = number.parse().ok()?;
+    match unit {
+        "H" => Some(Duration::from_secs(number.saturating_mul(3600))),
+        "M" => Some(Duration::from_secs(number.saturating_mul(60))),
+        "S" => Some(Duration::from_secs(number)),
+        "m" => Some(Duration::from_millis(number)),
+        "u" => Some(Duration::from_micros(number)),
+        "n" => Some(Duration::from_nanos(number)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn the_grpc_timeout_header_is_parsed() {
+        for (text, time) in [
+            ("500m", Some(Duration::from_millis(500))),
+            ("3S", Some(Duration::from_secs(3))),
+            ("250000u", Some(Duration::from_millis(250))),
+            ("1H", Some(Duration::from_secs(3600))),
+            ("99999999999999999999S", None),
+            ("S", None),
+            ("", None),
+            ("5", None),
+            ("5ü", None),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("grpc-timeout", HeaderValue::from_bytes(text.as_bytes()).unwrap());
+            assert_eq!(timeout(&headers), time, "{text}");
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! `etcdserverpb.Cluster`: lists and changes the members.
+//!
+//! Any member accepts a change and forwards it to the leader, which checks it by etcd's rules
+//! ([`replica::member_requests`](kvraft_replica::member_requests)).
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tonic::Status;
+use tonic::body::Body;
+
+use super::backend::Backend;
+use super::call::Call;
+use super::header::header;
+use super::kv::{Kv, unexpected_response};
+use super::member;
+use super::status::{self, denied};
+use kvraft_consensus::types::{NodeId, Revision};
+use kvraft_kv::version::CLUSTER_INFO_VERSION;
+use kvraft_protocol::{MemberRequest, MemberResult, Response};
+use kvraft_schema::pb::etcdserverpb as pb;
+
+/// Cluster service of one call.
+pub struct Cluster {
+    pub backend: Rc<dyn Backend>,
+    pub kv: Rc<Kv>,
+}
+
+impl Cluster {
+    pub async fn route(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+        let it = self;
+        Some(match method {
+            "MemberList" => call.unary(async move |m, time| it.list(m, time).await).await,
+            "MemberAdd" => call.unary(async move |m, time| it.add(m, time).await).await,
+            "MemberPromote" => call.unary(async move |m, time| it.promote(m, time).await).await,
+            "MemberRemove" => call.unary(async move |m, time| it.remove(m, time).await).await,
+            "MemberUpdate" => call.unary(async move |m, time| it.update(m, time).await).await,
+            _ => return None,
+        })
+    }
+
+    async fn list(
+        &self,
+        request: pb::MemberListRequest,
+        timeout: Duration,
+    ) -> Result<pb::MemberListResponse, Status> {
+        if request.linearizable {
+            self.kv.catch_up(timeout).await?;
+        }
+        Ok(pb::MemberListResponse { header: self.header(), members: self.members() })
+    }
+
+    async fn add(
+        &self,
+        request: pb::MemberAddRequest,
+        timeout: Duration,
+    ) -> Result<pb::MemberAddResponse, Status> {
+        let address = self.address_of(&request.peer_ur_ls)?;
+        let change = MemberRequest::Add { address, learner: request.is_learner };
+        let (node, members) = self.change(change, timeout).await?;
+        let member = members.iter().find(|member| member.id == node.0).cloned();
+        Ok(pb::MemberAddResponse { header: self.header(), member, members })
+    }
+
+    async fn promote(
+        &self,
+        request: pb::MemberPromoteRequest,
+        timeout: Duration,
+    ) -> Result<pb::MemberPromoteResponse, Status> {
+        let change = MemberRequest::Promote { node: member_id(request.id)? };
+        let (_, members) = self.change(change, timeout).await?;
+        Ok(pb::MemberPromoteResponse { header: self.header(), members })
+    }
+
+    async fn remove(
+        &self,
+        request: pb::MemberRemoveRequest,
+        timeout: Duration,
+    ) -> Result<pb::MemberRemoveResponse, Status> {
+        let change = MemberRequest::Remove { node: member_id(request.id)? };
+        let (_, members) = self.change(change, timeout).await?;
+        Ok(pb::MemberRemoveResponse { header: self.header(), members })
+    }
+
+    async fn update(
+        &self,
+        request: pb::MemberUpdateRequest,
+        timeout: Duration,
+    ) -> Result<pb::MemberUpdateResponse, Status> {
+        let node = member_id(request.id)?;
+        // As in etcd, a missing member is reported before invalid URLs.
+        if !self.members().iter().any(|member| member.id == node.0) {
+            self.kv.catch_up(timeout).await?;
+            if !self.members().iter().any(|member| member.id == node.0) {
+                return Err(no_such_member());
+            }
+        }
+        let address = self.address_of(&request.peer_ur_ls)?;
+        let (_, members) = self.change(MemberRequest::Update { node, address }, timeout).await?;
+        Ok(pb::MemberUpdateResponse { header: self.header(), members })
+    }
+
+    fn address_of(&self, urls: &[String]) -> Result<String, Status> {
+        let state = self.backend.state().ok_or_else(status::no_leader)?;
+        member::address_of(urls, state.version())
+    }
+
+    /// Sends the change to the leader. Returns the changed member, and all members after the
+    /// change.
+    async fn change(
+        &self,
+        change: MemberRequest,
+        timeout: Duration,
+    ) -> Result<(NodeId, Vec<pb::Member>), Status> {
+        let state = self.backend.state().ok_or_else(status::no_leader)?;
+        if state.version() < CLUSTER_INFO_VERSION {
+            return Err(status::not_capable());
+        }
+        let removes_own = change == MemberRequest::Remove { node: self.backend.identity().node };
+        match self.kv.access.change_members(change, timeout).await.map_err(denied)? {
+            Response::Member(MemberResult::Done { node }) => {
+                // The leader has applied the change, but this member may be behind. A member that
+                // removed itself receives no further entries, so it does not wait.
+                if !removes_own {
+                    self.kv.catch_up(timeout).await?;
+                }
+                Ok((node, self.members()))
+            }
+            Response::Member(MemberResult::Refused(why)) => Err(status::from_member_refusal(why)),
+            Response::Written(_) | Response::Answer(_) => Err(unexpected_response()),
+            other => Err(status::from_response(&other)),
+        }
+    }
+
+    fn members(&self) -> Vec<pb::Member> {
+        let (status, state) = (self.backend.status(), self.backend.state());
+        member::list(&status.consensus.configuration, state.as_ref(), self.backend.identity())
+    }
+
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        Some(header(&*self.backend, Revision(0)))
+    }
+}
+
+/// Converts a member ID. Zero denotes no member.
+fn member_id(id: u64) -> Result<NodeId, Status> {
+    if id == 0 { Err(no_such_member()) } else { Ok(NodeId(id)) }
+}
+
+fn no_such_member() -> Status {
+    status::from_member_refusal(kvraft_protocol::MemberRefusal::NotFound)
+}

@@ -1,0 +1,71 @@
+//! etcd's API, version 3, over gRPC.
+//!
+//! # The problem
+//! Many programs use etcd. A kvraft cluster must be able to replace etcd without a change to these
+//! programs, so it returns the same messages, error texts and numbers.
+//!
+//! # The rule
+//! `schema/etcd` specifies everything that a client sees: the messages in `.proto` files, and the
+//! server's answers in its `README.md`. This module only translates. A request becomes a
+//! [`Command`](kvraft_kv::Command) or a [`Query`](kvraft_kv::Query) and takes the
+//! same path as any other client's request, so a follower forwards requests that only the leader
+//! can serve.
+//!
+//! ```text
+//!   client ── HTTP/2 ──► server ───────────► routes ──► kv, watch, lease, … ──► backend (the node)
+//!          ── HTTP/1.1 ──► │ ──► gateway ──► │           ▲  convert, status, header
+//!                                            └── lock, election (waiter_queue, key_watcher)
+//! ```
+//!
+//! Messages are the generated types of `pb`; the gateway converts them from and to JSON. Expensive
+//! queries of `kv` run on a thread of their own (`query_offload`).
+//!
+//! # Why not generated servers
+//! A node is single-threaded. Generated services require futures that can move between threads, so
+//! every request would have to be passed to the node's thread and back. The lower layers of tonic
+//! have no such requirement; only the table of methods (`routes.rs`) is written by hand.
+
+mod admission;
+mod auth;
+pub mod backend;
+mod bolt;
+mod byte_counter;
+pub(crate) mod call;
+mod call_metrics;
+mod cluster;
+pub(crate) mod convert;
+mod election;
+pub mod etcd_database;
+mod frames;
+mod gateway;
+mod header;
+mod health;
+mod key_watcher;
+mod kv;
+mod lease;
+mod lock;
+mod maintenance;
+mod member;
+mod query_offload;
+mod reflection;
+mod routes;
+mod server;
+pub mod snapshot;
+mod stall_detector;
+mod startup_grace;
+pub(crate) mod status;
+#[cfg(test)]
+mod stub_backend;
+mod txn_size;
+mod unary;
+mod unvectored;
+mod waiter_queue;
+pub mod watch;
+
+pub use backend::SnapshotBytes;
+pub use backend::{Backend, Backends, Identity};
+pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
+pub use gateway::MetricsPage;
+pub use maintenance::ETCD_VERSION;
+pub use server::{GrpcLimits, NativeServer, Server};
+pub use unvectored::Unvectored;

@@ -1,0 +1,120 @@
+//! Expensive queries, answered on a separate thread.
+//!
+//! # The problem
+//! A node is single-threaded. Counting, sorting and encoding a million keys takes seconds. The
+//! thread would neither send nor receive heartbeats in that time, and the other nodes would elect a
+//! new leader.
+//!
+//! # The rule
+//! The node's thread tries each query first. It answers queries that visit few keys and return
+//! little data ([`StateMachine::query_small`](kvraft_kv::StateMachine::query_small)), which
+//! most do. It abandons any other query, which then waits for one of [`MAX_CONCURRENT`] permits.
+//! With a permit, the query gets a copy of the state, at a cost of O(1), and a thread of its own.
+//! That thread counts once, sorts once, and encodes the answer down to the bytes on the wire. The
+//! node's thread only passes them on.
+//!
+//! The copy is taken after the read was confirmed, so it is recent enough. Later writes and
+//! compactions do not change it, so items and count belong to the same revision.
+//!
+//! # Memory
+//! Only the maximum size of a message limits an answer, as in etcd. While it is made, an answer
+//! takes a few hundred bytes per item, its message, and the replaced data that the copy keeps
+//! alive. Queries that wait for a permit take none of this. A finished answer releases its permit
+//! and counts as unread: see [`admission`](super::admission).
+//!
+//! # Caveats
+//! A query that waits too long for a permit times out. When the client goes away, the scan stops at
+//! the next key, but a sort that has begun is not interrupted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tonic::Status;
+
+use super::backend::Backend;
+use super::status;
+use kvraft_kv::{Answer, CancelCheck, Query, StateMachine};
+
+/// Number of answers made at the same time. More would only compete for the CPUs.
+pub const MAX_CONCURRENT: usize = 2;
+
+/// Expensive queries of one node, over all connections. See the [module](self).
+#[derive(Debug)]
+pub struct QueryOffloader {
+    permits: Arc<Semaphore>,
+}
+
+impl Default for QueryOffloader {
+    fn default() -> QueryOffloader {
+        QueryOffloader { permits: Arc::new(Semaphore::new(MAX_CONCURRENT)) }
+    }
+}
+
+/// Permit for a thread, and the state of the moment when the permit was free.
+pub struct Job {
+    pub state: StateMachine,
+    permit: OwnedSemaphorePermit,
+}
+
+impl QueryOffloader {
+    /// Waits for a permit for at most `timeout`, and copies the state.
+    ///
+    /// # Errors
+    /// No permit in time, or no local state.
+    pub async fn begin(&self, backend: &dyn Backend, timeout: Duration) -> Result<Job, Status> {
+        let permit = tokio::time::timeout(timeout, Arc::clone(&self.permits).acquire_owned()).await;
+        let permit = permit.map_err(|_| status::timed_out())?.map_err(|_| status::stopped())?;
+        Ok(Job { state: backend.state().ok_or_else(status::no_leader)?, permit })
+    }
+}
+
+impl Job {
+    /// Answers a valid query on another thread and passes the answer to `make` there.
+    ///
+    /// # Errors
+    /// A refusal by the state machine, or an error from `make`.
+    pub async fn answer<T: Send + 'static>(
+        self,
+        query: Query,
+        make: impl FnOnce(Answer) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        self.compute(move |copy, should_continue| {
+            let answer = copy.query_whole(&query, should_continue);
+            // Dropped on this thread, because the copy may be the last owner of much replaced data.
+            drop(copy);
+            if should_continue() {
+                into_result(answer).and_then(make)
+            } else {
+                Err(status::timed_out())
+            }
+        })
+        .await
+    }
+
+    /// Runs `work` on the copy of the state, on another thread.
+    pub async fn compute<T: Send + 'static>(
+        self,
+        work: impl FnOnce(StateMachine, CancelCheck<'_>) -> Result<T, Status> + Send + 'static,
+    ) -> Result<T, Status> {
+        let (Job { state, permit }, (sender, result)) = (self, oneshot::channel());
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let result = work(state, &|| !sender.is_closed());
+            let _ = sender.send(result);
+        });
+        let lost = |_| Err(Status::internal("etcdserver: the query thread exited unexpectedly"));
+        result.await.unwrap_or_else(lost)
+    }
+}
+
+/// Turns an answer that is a refusal into an error.
+pub fn into_result(answer: Answer) -> Result<Answer, Status> {
+    match answer.refused {
+        Some(refusal) => Err(status::from_refusal(refusal)),
+        None => Ok(answer),
+    }
+}
+
+#[cfg(test)]
+mod tests;

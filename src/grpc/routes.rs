@@ -1,0 +1,152 @@
+//! Dispatch of calls to their services. Together with the list of methods in each service, it
+//! replaces the table of generated code.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Request;
+use tonic::body::Body;
+
+use super::admission::CallPermit;
+use super::auth::Auth;
+use super::backend::Backend;
+use super::call::Call;
+use super::call_metrics::CallMetrics;
+use super::cluster::Cluster;
+use super::election::Election;
+use super::gateway::InternalCall;
+use super::health::Health;
+use super::kv::Kv;
+use super::lease::LeaseService;
+use super::lock::Lock;
+use super::maintenance::Maintenance;
+use super::query_offload::QueryOffloader;
+use super::reflection::Reflection;
+use super::startup_grace::StartupGrace;
+use super::status::{self, denied};
+use super::watch::WatchService;
+use kvraft_access::{Access, AccessError, Action, ConnectionAccess};
+use kvraft_kv::auth::Requirement;
+
+/// Services of one connection.
+pub struct Routes {
+    pub backend: Rc<dyn Backend>,
+    pub access: Rc<ConnectionAccess>,
+    pub offloader: Rc<QueryOffloader>,
+    pub call_metrics: Rc<CallMetrics>,
+    pub startup_grace: Rc<StartupGrace>,
+}
+
+impl Routes {
+    /// Answers one call. Its message must arrive within `limit`.
+    pub async fn answer(
+        &self,
+        request: Request<Body>,
+        limit: Duration,
+        permit: Arc<CallPermit>,
+    ) -> http::Response<Body> {
+        // Cheap: both share the same bytes.
+        let uri = request.uri().clone();
+        let path = uri.path();
+        let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
+        let (backend, tracker) = (Rc::clone(&self.backend), self.call_metrics.begins(path));
+        let mut call = Call { request, backend, tracker, limit, permit, meter: None };
+        if call.is_for_another_cluster() {
+            return call.refuse(status::another_cluster());
+        }
+        if call.wants_leader() && self.backend.leader().is_none() {
+            return call.refuse(status::no_leader());
+        }
+        if self.backend.is_learner() && !is_allowed_on_learner(service, method) {
+            return call.refuse(status::not_supported_for_learner());
+        }
+        if !matches!(service, "etcdserverpb.Maintenance" | "grpc.health.v1.Health") {
+            self.startup_grace.wait_for_version(&*self.backend).await;
+        }
+        if path == "/etcdserverpb.Cluster/MemberList" {
+            self.startup_grace.wait_for_member_names(&*self.backend).await;
+        }
+        let access = match self.admit(service, method, &call).await {
+            Ok(access) => access,
+            Err(error) => return call.refuse(denied(error)),
+        };
+        call.meter.clone_from(&access.meter);
+        let (backend, offloader) = (Rc::clone(&self.backend), Rc::clone(&self.offloader));
+        let kv = Rc::new(Kv { backend, offloader, access });
+        let backend = || Rc::clone(&self.backend);
+        let leases = || Rc::new(LeaseService { kv: Rc::clone(&kv) });
+        let answered = match service {
+            "etcdserverpb.KV" => kv.route(method, call).await,
+            "etcdserverpb.Lease" => leases().route(method, call).await,
+            "v3lockpb.Lock" => Rc::new(Lock { leases: leases(), kv }).route(method, call).await,
+            "v3electionpb.Election" => {
+                Rc::new(Election { leases: leases(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Cluster" => {
+                Rc::new(Cluster { backend: backend(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Maintenance" => {
+                Rc::new(Maintenance { backend: backend(), kv }).route(method, call).await
+            }
+            "etcdserverpb.Watch" => {
+                WatchService { backend: backend(), access: kv.access.clone() }
+                    .route(method, call)
+                    .await
+            }
+            "etcdserverpb.Auth" => {
+                Auth { backend: backend(), access: kv.access.clone() }.route(method, call).await
+            }
+            "grpc.health.v1.Health" => Health.route(method, call).await,
+            "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {
+                Reflection.route(method, call).await
+            }
+            _ => return status::unknown_service(service).into_http(),
+        };
+        answered.unwrap_or_else(|| status::unknown_method(service, method).into_http())
+    }
+
+    /// Identifies the caller and checks its limits, and the rights that do not depend on the
+    /// message. The services check all others.
+    async fn admit(&self, service: &str, method: &str, call: &Call) -> Result<Access, AccessError> {
+        if call.request.extensions().get::<InternalCall>().is_some() {
+            return Ok(self.access.as_system());
+        }
+        // A client that logs in again may still send its old token.
+        if method == "Authenticate" || service.starts_with("grpc.") {
+            return Ok(self.access.without_token());
+        }
+        // An operator needs these two most when there is no leader.
+        if !matches!(method, "Status" | "MemberList") {
+            self.access.wait_to_serve(call.timeout()).await?;
+        }
+        let access = match call.token() {
+            [] => self.access.without_token(),
+            token => self.access.identify(token, call.timeout()).await?,
+        };
+        let action = Action::Call(method);
+        access.admit(action)?;
+        match (service, method) {
+            ("etcdserverpb.Maintenance", "Status" | "Alarm") | ("etcdserverpb.Cluster", _) => {
+                // Not `require`: a node that has no state still reports its status and members.
+                access.precheck(Requirement::Login, action, call.timeout()).await?;
+            }
+            ("etcdserverpb.Maintenance", _) => {
+                let action = Action::Admin(method, None);
+                access.require(Requirement::Root, action, call.timeout()).await?;
+            }
+            _ => {}
+        }
+        Ok(access)
+    }
+}
+
+/// True if a learner answers the method. The KV service itself checks that a range is serializable.
+/// Snapshots are allowed because backups from a learner cost the voters nothing.
+fn is_allowed_on_learner(service: &str, method: &str) -> bool {
+    match service {
+        "etcdserverpb.Maintenance" => matches!(method, "Status" | "Snapshot"),
+        "etcdserverpb.KV" => method == "Range",
+        service => !service.starts_with("etcdserverpb.") && !service.starts_with("v3"),
+    }
+}

@@ -1,0 +1,482 @@
+//! Server socket: HTTP/2 for gRPC, and HTTP/1.1 for the gateway, on the node's own thread.
+//!
+//! The server limits everything that clients can make it hold: connections, calls per connection
+//! and in total, bytes of each message and of all unread answers (`admission.rs`), the duration of
+//! a call, the time an answer may stall, and the time a connection may stay silent. HTTP/2
+//! connections are checked with pings; HTTP/1.1 connections must send the next request in time.
+
+use std::convert::Infallible;
+use std::io::{self, Cursor};
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio_io_timeout::TimeoutWriter;
+use tonic::body::Body;
+
+use super::admission::AdmissionControl;
+use super::backend::{BackendReplica, Backends};
+use super::byte_counter::CountedStream;
+use super::call_metrics::CallMetrics;
+use super::frames::FrameFilter;
+use super::gateway::{Gateway, MetricsPage, UpgradeTask};
+use super::query_offload::QueryOffloader;
+use super::routes::Routes;
+use super::stall_detector::{StallDetector, TrackedBody};
+use super::startup_grace::StartupGrace;
+use super::unvectored::Unvectored;
+use kvraft_access::{AccessControl, ConnectionAccess};
+use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_net::tls::{
+    AcceptError, Acceptor, MaybeTlsStream, Protocol, Remote, is_native, until_rejected,
+};
+use kvraft_net::trace;
+use kvraft_observe::origin_policy::OriginPolicy;
+use kvraft_observe::{ExtraRoutes, MetricsToken, RouteBody};
+
+const LOG_TARGET: &str = "kvraft::grpc::server";
+
+/// Preface of every HTTP/2 connection. No HTTP/1.1 connection begins with it.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// Bytes of a stream queued for the client before the library stops requesting more.
+const SEND_BUFFER: usize = 64 << 10;
+
+/// Bytes of requests that a stream and a connection may send before a call reads them.
+///
+/// The window of the connection is that large for another reason: the library closes a connection
+/// when its unread small frames, counted at 256 bytes each, exceed half of the window. The smallest
+/// messages that fill a stream, such as lease keep-alives, stay below that.
+const STREAM_WINDOW: u32 = 512 << 10;
+const CONNECTION_WINDOW: u32 = 64 << 20;
+
+/// Maximum number of streams reset before their call began: more than [`FrameFilter`] passes in one
+/// turn.
+const MAX_PENDING_RESETS: usize = 4096;
+
+/// Maximum number of refused streams on which the client continued to send, over the lifetime of a
+/// connection. Each costs an answer, which waits if the client does not read.
+const MAX_LOCAL_RESETS: usize = 65_536;
+
+/// Time for a connection to close in an orderly way when it has to make room.
+const GRACEFUL_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Limits on clients of etcd's API.
+#[derive(Clone, Copy, Debug)]
+pub struct GrpcLimits {
+    /// Maximum number of open connections. When it is reached, a new connection replaces an idle
+    /// one. If none is idle, the new connection is closed.
+    pub connections: usize,
+    /// Time without a call after which a connection may have to make room.
+    pub idle: Duration,
+    /// Maximum number of calls in flight on one connection. A call counts until its answer is
+    /// taken.
+    pub streams: u32,
+    /// Maximum number of calls in flight on all connections together.
+    pub all_streams: usize,
+    /// Maximum bytes of finished, unread answers, over all connections. Answers of up to 16 KiB are
+    /// not counted, because their number is limited. Nor are streams other than `RangeStream`, each
+    /// of which has its own limit.
+    pub unread: u32,
+    /// Time limit for a call, from its first byte to its answer. Also ends calls whose message
+    /// remains incomplete.
+    pub call: Duration,
+    /// Interval between pings on a silent connection.
+    pub ping: Duration,
+    /// Time limit for the answer to a ping.
+    pub pong: Duration,
+    /// Time limit for the first bytes of a connection and, over HTTP/1.1, for the head of each
+    /// request, counted from the previous answer.
+    pub head: Duration,
+    /// Time limit for a client to take more of an answer. Over HTTP/2 it does not apply to streams,
+    /// and may take effect as late as after twice that time.
+    pub stall: Duration,
+}
+
+impl Default for GrpcLimits {
+    fn default() -> GrpcLimits {
+        GrpcLimits {
+            connections: 1024,
+            idle: Duration::from_secs(10),
+            streams: 4096,
+            all_streams: 20_000,
+            unread: 256 << 20,
+            call: Duration::from_secs(30),
+            ping: Duration::from_secs(60),
+            pong: Duration::from_secs(20),
+            head: Duration::from_secs(60),
+            stall: Duration::from_secs(60),
+        }
+    }
+}
+
+/// Serves a connection that uses the native protocol. It also gets the bytes read so far.
+pub type NativeServer = Rc<dyn Fn(Vec<u8>, MaybeTlsStream) -> LocalBoxFuture<'static, ()>>;
+
+/// Server of etcd's API, on any number of sockets. Its limits apply to all of them together.
+pub struct Server {
+    limits: GrpcLimits,
+    backends: Backends,
+    admission: Arc<AdmissionControl>,
+    metrics: MetricsPage,
+    call_metrics: Rc<CallMetrics>,
+    startup_grace: Rc<StartupGrace>,
+    offloader: Rc<QueryOffloader>,
+    policy: OriginPolicy,
+    metrics_token: MetricsToken,
+    acceptor: Rc<Acceptor>,
+    access: Rc<AccessControl>,
+    native: Option<NativeServer>,
+}
+
+impl Server {
+    pub fn new(
+        limits: GrpcLimits,
+        backends: Backends,
+        metrics: MetricsPage,
+        call_metrics: Rc<CallMetrics>,
+    ) -> Server {
+        let admission = Arc::new(AdmissionControl::new(limits.all_streams, limits.unread));
+        let (startup_grace, offloader) = (Rc::new(StartupGrace::start()), Rc::default());
+        Server {
+            limits,
+            backends,
+            admission,
+            metrics,
+            call_metrics,
+            startup_grace,
+            offloader,
+            policy: OriginPolicy::default(),
+            metrics_token: MetricsToken::default(),
+            acceptor: Rc::new(Acceptor::new(Protocol::Grpc, None)),
+            access: Rc::default(),
+            native: None,
+        }
+    }
+
+    /// Makes [`Server::serve`] also accept the origins and host names in `policy`.
+    pub fn with_policy(self, policy: OriginPolicy) -> Server {
+        Server { policy, ..self }
+    }
+
+    /// Makes [`Server::serve`] pass its connections through `acceptor`.
+    pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
+        Server { acceptor, ..self }
+    }
+
+    /// Requires a token for `/metrics`.
+    pub fn with_metrics_token(self, metrics_token: MetricsToken) -> Server {
+        Server { metrics_token, ..self }
+    }
+
+    /// Uses the node's tokens, limits and audit log. The rights of users apply in any case.
+    pub fn with_access(self, access: Rc<AccessControl>) -> Server {
+        Server { access, ..self }
+    }
+
+    /// Passes connections of the native protocol to `native`, so that clients need only one port.
+    pub fn with_native(self, native: NativeServer) -> Server {
+        Server { native: Some(native), ..self }
+    }
+
+    /// Serves all incoming connections until it is dropped. Must run on a `LocalSet`.
+    pub async fn serve(self: Rc<Self>, listener: TcpListener) {
+        let mut open = JoinSet::new();
+        let max = (self.backends)().max_connections().unwrap_or(self.limits.connections);
+        let connections = Connections::new(max, self.limits.idle);
+        loop {
+            let accepted = tokio::select! {
+                _ = open.join_next(), if !open.is_empty() => continue,
+                accepted = listener.accept() => accepted,
+            };
+            match accepted {
+                Ok((stream, _)) => match connections.admit() {
+                    Some(connection) => {
+                        let _ = stream.set_nodelay(true);
+                        open.spawn_local(
+                            Rc::clone(&self).handle_connection(stream, Rc::new(connection)),
+                        );
+                    }
+                    // The client takes this for an error and waits before it retries.
+                    None => {
+                        drop(stream);
+                        tracing::warn!(target: LOG_TARGET,
+                            "closed a client's connection: all {} allowed connections are in use; \
+                             raise `max_connections` in cluster.toml to allow more",
+                            connections.limit()
+                        );
+                    }
+                },
+                Err(error) => {
+                    // Usually the process has run out of file descriptors, so an idle connection
+                    // must end.
+                    tracing::warn!(target: LOG_TARGET, %error, "cannot accept a gRPC connection");
+                    connections.make_room();
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            }
+        }
+    }
+
+    /// Serves one connection. An error (the client left, or broke the protocol) affects no other
+    /// one.
+    async fn handle_connection(self: Rc<Self>, stream: TcpStream, connection: Rc<Connection>) {
+        let stream = tokio::select! {
+            accepted = self.acceptor.accept(stream) => match accepted {
+                Ok(stream) => stream,
+                Err(AcceptError::Refused(why)) => {
+                    return tracing::warn!(target: LOG_TARGET, "{why}");
+                }
+                Err(AcceptError::Silent) => return,
+            },
+            () = connection.evicted() => return,
+        };
+        tokio::select! {
+            biased;
+            why = until_rejected(stream.remote()) => {
+                tracing::warn!(target: LOG_TARGET, "closed a connection: {why}");
+            }
+            () = self.serve_stream(stream, connection) => {}
+        }
+    }
+
+    async fn serve_stream(&self, mut stream: MaybeTlsStream, connection: Rc<Connection>) {
+        let mut preface = Vec::with_capacity(HTTP2_PREFACE.len());
+        let first = tokio::time::timeout(self.limits.head, speaks_http2(&mut stream, &mut preface));
+        let is_http2 = tokio::select! {
+            first = first => match first {
+                Ok(Ok(is_http2)) => is_http2,
+                Ok(Err(_)) | Err(_) => return,
+            },
+            () = connection.evicted() => return,
+        };
+        if let Some(native) = self.native.as_ref().filter(|_| is_native(&preface)) {
+            // Its calls are not counted here, so it never counts as idle.
+            let _busy = connection.request();
+            return native(preface, stream).await;
+        }
+        let scheme = stream.scheme();
+        let remote = Remote { address: stream.remote_address(), certificate: stream.remote() };
+        let (reader, writer) = tokio::io::split(stream);
+        let reader = Cursor::new(preface).chain(reader);
+        match is_http2 {
+            true => self.http2(tokio::io::join(reader, writer), remote, &connection).await,
+            false => {
+                let mut writer = TimeoutWriter::new(writer);
+                writer.set_timeout(Some(self.limits.stall));
+                self.http1(tokio::io::join(reader, Box::pin(writer)), scheme, remote, &connection)
+                    .await;
+            }
+        }
+    }
+
+    /// Creates the routes of one connection.
+    fn routes(&self, api: &'static str, remote: Remote) -> Rc<Routes> {
+        let backend = (self.backends)();
+        Rc::new(Routes {
+            access: ConnectionAccess::new(
+                Rc::clone(&self.access),
+                BackendReplica(Rc::clone(&backend)),
+                api,
+                remote,
+            ),
+            backend,
+            offloader: Rc::clone(&self.offloader),
+            call_metrics: Rc::clone(&self.call_metrics),
+            startup_grace: Rc::clone(&self.startup_grace),
+        })
+    }
+
+    async fn http2(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + 'static,
+        remote: Remote,
+        connection: &Rc<Connection>,
+    ) {
+        let stream = CountedStream { socket: stream, metrics: Rc::clone(&self.call_metrics) };
+        let stream = Unvectored(FrameFilter::new(stream));
+        let (routes, stall_detector) =
+            (self.routes("grpc", remote), Rc::new(StallDetector::default()));
+        let service = hyper::service::service_fn(|request: Request<Incoming>| {
+            let (routes, stall_detector) = (Rc::clone(&routes), Rc::clone(&stall_detector));
+            let (admitted, limit) = (self.admission.admit(), self.limits.call);
+            let guard = connection.request();
+            async move {
+                let (answer, permit) = match admitted {
+                    Ok(permit) => {
+                        let trace = kvraft_observe::from_headers(request.headers());
+                        let request = request.map(Body::new);
+                        let answer = routes.answer(request, limit, Arc::clone(&permit));
+                        (trace::within(trace, answer).await, Some(permit))
+                    }
+                    Err(refusal) => (refusal.into_http(), None),
+                };
+                Ok::<_, Infallible>(
+                    answer.map(|body| TrackedBody::new(body, permit, &stall_detector, guard)),
+                )
+            }
+            // The future is large, and the library moves it.
+            .boxed_local()
+        });
+        let served = hyper::server::conn::http2::Builder::new(LocalExecutor)
+            .timer(TokioTimer::new())
+            .max_concurrent_streams(self.limits.streams)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
+            .max_local_error_reset_streams(MAX_LOCAL_RESETS)
+            .keep_alive_interval(self.limits.ping)
+            .keep_alive_timeout(self.limits.pong)
+            .max_header_list_size(16 << 10)
+            .max_send_buf_size(SEND_BUFFER)
+            // gRPC clients ignore this header.
+            .auto_date_header(false)
+            .serve_connection(TokioIo::new(stream), service);
+        let mut served = pin!(served);
+        tokio::select! {
+            biased;
+            ended = &mut served => tracing::trace!(
+                target: LOG_TARGET, ?ended,
+                "a gRPC connection ended"
+            ),
+            () = stall_detector.stalled(self.limits.stall) => {
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "closing a gRPC connection: the client stopped reading responses"
+                );
+            }
+            () = connection.evicted() => {
+                served.as_mut().graceful_shutdown();
+                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
+            }
+        }
+    }
+
+    async fn http1(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        scheme: &str,
+        remote: Remote,
+        connection: &Rc<Connection>,
+    ) {
+        let (gateway, stall_detector) = (self.gateway(remote), Rc::new(StallDetector::default()));
+        let upgrade_task = UpgradeTask::default();
+        let service = hyper::service::service_fn(|request: Request<Incoming>| {
+            let (guard, request) = (connection.request(), request.map(Body::new));
+            let (gateway, stall_detector, upgrade_task) =
+                (&gateway, &stall_detector, &upgrade_task);
+            async move {
+                let refusal = self.policy.refusal(request.headers(), scheme);
+                let answer = match refusal.or_else(|| self.metrics_token.refusal(&request)) {
+                    Some(refusal) => refusal.map(Body::new),
+                    None => gateway.answer_or_upgrade(request, upgrade_task).await,
+                };
+                Ok::<_, Infallible>(
+                    answer.map(|body| TrackedBody::new(body, None, stall_detector, guard)),
+                )
+            }
+        });
+        let served = hyper::server::conn::http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.limits.head)
+            .max_buf_size(64 << 10)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        let mut served = pin!(served);
+        tokio::select! {
+            ended = &mut served => tracing::trace!(
+                target: LOG_TARGET, ?ended,
+                "a connection to the gateway ended"
+            ),
+            () = connection.evicted() => {
+                served.as_mut().graceful_shutdown();
+                let _ = tokio::time::timeout(GRACEFUL_CLOSE_TIMEOUT, served).await;
+            }
+        }
+        if let Some(socket) = upgrade_task.take() {
+            let _guard = connection.request();
+            socket.await;
+        }
+    }
+
+    /// Creates the gateway of one connection.
+    fn gateway(&self, remote: Remote) -> Gateway {
+        let routes = self.routes("json", remote);
+        Gateway {
+            calls: Rc::new(move |request, limit, permit| {
+                let routes = Rc::clone(&routes);
+                let trace = kvraft_observe::from_headers(request.headers());
+                async move {
+                    let answer = routes.answer(request, limit, permit);
+                    trace::within(trace, answer).await
+                }
+                .boxed_local()
+            }),
+            admission: Arc::clone(&self.admission),
+            limit: self.limits.call,
+            metrics: Rc::clone(&self.metrics),
+            is_internal: false,
+        }
+    }
+}
+
+impl ExtraRoutes for Server {
+    fn has(&self, path: &str) -> bool {
+        Gateway::is_api(path)
+    }
+
+    fn is_public(&self, path: &str) -> bool {
+        Gateway::is_probe(path)
+    }
+
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        let gateway = self.gateway(request.extensions().get().cloned().unwrap_or_default());
+        async move {
+            let answer = gateway.answer(request.map(Body::new)).await;
+            answer.map(|body| body.map_err(Into::into).boxed_unsync())
+        }
+        .boxed_local()
+    }
+}
+
+/// Reads into `preface` until the protocol is clear. Returns true if it is HTTP/2.
+async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io::Result<bool> {
+    // Such a client may wait for the server's settings before it sends anything.
+    if stream.is_http2() {
+        return Ok(true);
+    }
+    while preface.len() < HTTP2_PREFACE.len() && HTTP2_PREFACE.starts_with(preface) {
+        let room = (HTTP2_PREFACE.len() - preface.len()) as u64;
+        if (&mut *stream).take(room).read_buf(preface).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(preface == HTTP2_PREFACE)
+}
+
+/// Runs the tasks that a connection spawns on the connection's thread.
+#[derive(Clone, Copy)]
+struct LocalExecutor;
+
+impl<F> hyper::rt::Executor<F> for LocalExecutor
+where
+    F: Future + 'static,
+    F::Output: 'static,
+{
+    fn execute(&self, task: F) {
+        tokio::task::spawn_local(task);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,335 @@
+//! Unary calls: decodes the body of the request and creates the body of the response.
+//!
+//! The library treats every call as a stream: it copies incoming data into a buffer of 8 KiB and
+//! boxes each layer of body and codec. But most calls are one small message in a single frame. This
+//! module decodes such a message in place and allocates its response once.
+//!
+//! Requests may be compressed with gzip; responses are not compressed. Invalid messages are
+//! rejected as by the library, with its error texts. Only a message that is too large gets etcd's
+//! text.
+
+use std::any::TypeId;
+use std::convert::Infallible;
+use std::io::Read;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flate2::read::GzDecoder;
+use http::{HeaderMap, HeaderValue, header};
+use http_body_util::BodyExt;
+use hyper::body::Frame;
+use tonic::Status;
+use tonic::body::Body;
+
+use super::{status, txn_size};
+use kvraft_schema::pb::etcdserverpb::TxnRequest;
+
+/// Maximum size of a request message. Same as etcd's: its limit on a request plus 512 KiB.
+pub const MAX_MESSAGE_BYTES: usize = 2 << 20;
+
+/// Length of the prefix of a message: a compression flag and the message's length.
+pub const PREFIX_BYTES: usize = 5;
+
+/// Receives the single message of a call.
+pub async fn receive<M>(headers: &HeaderMap, mut body: Body) -> Result<M, Status>
+where
+    M: prost::Message + Default + 'static,
+{
+    let encoding = headers.get("grpc-encoding").filter(|it| *it != "identity");
+    if let Some(encoding) = encoding.filter(|it| *it != "gzip") {
+        let name = String::from_utf8_lossy(encoding.as_bytes());
+        return Err(Status::unimplemented(format!(
+            "Content is compressed with `{name}` which isn't supported"
+        )));
+    }
+    let may_be_compressed = encoding.is_some();
+    let mut arrived = ReceiveBuffer::Empty;
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else { continue };
+        arrived = match data.is_empty() {
+            true => arrived,
+            false => arrived.append(data),
+        };
+        // Checked before more of the body is read.
+        if let Some(prefix) = Prefix::of(arrived.bytes(), may_be_compressed)?
+            && arrived.bytes().len() - PREFIX_BYTES > prefix.length
+        {
+            return Err(Status::internal("received more than one message in a unary call"));
+        }
+    }
+    let mut bytes = match arrived {
+        ReceiveBuffer::Empty => return Err(Status::internal("Missing request message.")),
+        ReceiveBuffer::Frame(bytes) => bytes,
+        ReceiveBuffer::Frames(bytes) => bytes.into(),
+    };
+    let whole = match Prefix::of(&bytes, may_be_compressed)? {
+        Some(Prefix { is_compressed, length }) if bytes.len() - PREFIX_BYTES == length => {
+            let message = bytes.split_off(PREFIX_BYTES);
+            if is_compressed { decompress(&message)? } else { message }
+        }
+        _ => return Err(Status::internal("Unexpected EOF decoding stream.")),
+    };
+    if TypeId::of::<M>() == TypeId::of::<TxnRequest>() {
+        txn_size::check(&whole)?;
+    }
+    let decoded = M::decode(whole);
+    decoded.map_err(|error| Status::internal(format!("grpc: error unmarshalling request: {error}")))
+}
+
+/// Part of a body that has arrived.
+enum ReceiveBuffer {
+    Empty,
+    /// Single frame, which is not copied.
+    Frame(Bytes),
+    Frames(Vec<u8>),
+}
+
+impl ReceiveBuffer {
+    fn append(self, data: Bytes) -> ReceiveBuffer {
+        match self {
+            ReceiveBuffer::Empty => ReceiveBuffer::Frame(data),
+            ReceiveBuffer::Frame(first) => ReceiveBuffer::Frames(first.to_vec()).append(data),
+            ReceiveBuffer::Frames(mut all) => {
+                // Doubling stops at the announced length, or a message could take twice its size.
+                if all.len() + data.len() > all.capacity()
+                    && let Ok(Some(prefix)) = Prefix::of(&all, true)
+                {
+                    let left = (PREFIX_BYTES + prefix.length).saturating_sub(all.len());
+                    all.reserve_exact(left.min(all.len()).max(data.len()));
+                }
+                all.extend_from_slice(&data);
+                ReceiveBuffer::Frames(all)
+            }
+        }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        match self {
+            ReceiveBuffer::Empty => &[],
+            ReceiveBuffer::Frame(bytes) => bytes,
+            ReceiveBuffer::Frames(bytes) => bytes,
+        }
+    }
+}
+
+struct Prefix {
+    is_compressed: bool,
+    /// Length of the message as sent, before decompression.
+    length: usize,
+}
+
+impl Prefix {
+    /// Parses the prefix. Returns `None` until it has arrived completely.
+    fn of(bytes: &[u8], may_be_compressed: bool) -> Result<Option<Prefix>, Status> {
+        let Some(mut prefix) = bytes.get(..PREFIX_BYTES) else { return Ok(None) };
+        let is_compressed = match prefix.get_u8() {
+            0 => false,
+            1 if may_be_compressed => true,
+            1 => {
+                return Err(Status::internal(
+                    "protocol error: received message with compressed-flag but no grpc-encoding \
+                     was specified",
+                ));
+            }
+            flag => {
+                return Err(Status::internal(format!(
+                    "protocol error: received message with invalid compression flag: {flag} \
+                     (valid flags are 0 and 1), while sending request"
+                )));
+            }
+        };
+        let length = prefix.get_u32() as usize;
+        match length > MAX_MESSAGE_BYTES {
+            true => Err(status::message_too_large(length, MAX_MESSAGE_BYTES)),
+            false => Ok(Some(Prefix { is_compressed, length })),
+        }
+    }
+}
+
+/// Decompresses a gzip message. Stops if the result exceeds the size limit.
+fn decompress(bytes: &[u8]) -> Result<Bytes, Status> {
+    let mut message = Vec::new();
+    let read = GzDecoder::new(bytes).take(MAX_MESSAGE_BYTES as u64 + 1).read_to_end(&mut message);
+    read.map_err(|error| {
+        Status::internal(format!("grpc: failed to decompress the received message: {error}"))
+    })?;
+    match message.len() > MAX_MESSAGE_BYTES {
+        true => Err(status::message_too_large(message.len(), MAX_MESSAGE_BYTES)),
+        false => Ok(message.into()),
+    }
+}
+
+/// Response to a call.
+pub trait Reply {
+    /// Encodes the response.
+    fn framed(self) -> Result<Framed, Status>;
+}
+
+impl<A: prost::Message> Reply for A {
+    fn framed(self) -> Result<Framed, Status> {
+        framed(&self).map(Framed)
+    }
+}
+
+/// Encoded message with its prefix. Another thread may have encoded it.
+#[derive(Debug)]
+pub struct Framed(Bytes);
+
+impl Reply for Framed {
+    fn framed(self) -> Result<Framed, Status> {
+        Ok(self)
+    }
+}
+
+impl Framed {
+    /// Returns the length in bytes, including the prefix.
+    pub fn length(&self) -> usize {
+        self.0.len()
+    }
+}
+
+/// Creates the response to a successful call.
+pub fn send(Framed(bytes): Framed) -> http::Response<Body> {
+    let whole = UnaryBody { message: Some(bytes), has_ended: false };
+    let mut response = http::Response::new(Body::new(whole));
+    let kind = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+fn framed<A: prost::Message>(answer: &A) -> Result<Bytes, Status> {
+    let length = answer.encoded_len();
+    let wire_length = u32::try_from(length)
+        .map_err(|_| Status::resource_exhausted("grpc: message too large to be sent"))?;
+    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
+    bytes.put_u8(0);
+    bytes.put_u32(wire_length);
+    answer.encode(&mut bytes).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(bytes.freeze())
+}
+
+/// Body with one message and the status OK.
+struct UnaryBody {
+    message: Option<Bytes>,
+    has_ended: bool,
+}
+
+impl hyper::body::Body for UnaryBody {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        if let Some(message) = self.message.take() {
+            return Poll::Ready(Some(Ok(Frame::data(message))));
+        }
+        if std::mem::replace(&mut self.has_ended, true) {
+            return Poll::Ready(None);
+        }
+        let mut trailers = HeaderMap::with_capacity(1);
+        trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.has_ended
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use flate2::write::GzEncoder;
+    use futures::FutureExt;
+    use http_body_util::StreamBody;
+    use prost::Message;
+
+    use super::*;
+    use kvraft_schema::pb::etcdserverpb::PutRequest;
+
+    fn put() -> PutRequest {
+        PutRequest { key: "k".into(), value: vec![7; 1000].into(), ..PutRequest::default() }
+    }
+
+    fn received(frames: Vec<Bytes>) -> Result<PutRequest, Status> {
+        received_with(&HeaderMap::new(), frames)
+    }
+
+    fn received_with(headers: &HeaderMap, frames: Vec<Bytes>) -> Result<PutRequest, Status> {
+        let frames = frames.into_iter().map(|it| Ok::<_, Status>(Frame::data(it)));
+        let body = Body::new(StreamBody::new(futures::stream::iter(frames)));
+        receive(headers, body).now_or_never().unwrap()
+    }
+
+    fn compressed(message: &[u8]) -> Bytes {
+        let mut writer = GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        writer.write_all(message).unwrap();
+        let message = writer.finish().unwrap();
+        let length = (message.len() as u32).to_be_bytes();
+        [&[1][..], &length, &message].concat().into()
+    }
+
+    #[test]
+    fn a_message_may_be_compressed() {
+        let mut headers = HeaderMap::new();
+        headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
+        let message = compressed(&put().encode_to_vec());
+        let (first, rest) = (message.slice(..7), message.slice(7..));
+        assert_eq!(received_with(&headers, vec![first, rest]).unwrap(), put());
+        // A client that announces compression may still send uncompressed messages.
+        assert_eq!(received_with(&headers, vec![framed(&put()).unwrap()]).unwrap(), put());
+        let bomb = compressed(&vec![0; MAX_MESSAGE_BYTES + 1]);
+        let refused = received_with(&headers, vec![bomb]).unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::ResourceExhausted, "{refused}");
+        let torn = [&[1, 0, 0, 0, 9][..], &message[5..14]].concat();
+        let refused = received_with(&headers, vec![torn.into()]).unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::Internal, "{refused}");
+        headers.insert("grpc-encoding", HeaderValue::from_static("snappy"));
+        let refused = received_with(&headers, vec![message]).unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::Unimplemented, "{refused}");
+    }
+
+    #[test]
+    fn a_message_may_span_any_number_of_frames() {
+        let whole = framed(&put()).unwrap();
+        for size in [1, 3, 5, 6, 500, 2000] {
+            let frames = whole.chunks(size).map(Bytes::copy_from_slice).collect();
+            assert_eq!(received(frames).unwrap(), put(), "frames of {size} bytes");
+        }
+    }
+
+    #[test]
+    fn malformed_messages_are_refused() {
+        let whole = framed(&put()).unwrap();
+        let large = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
+        let twice = [&whole[..], &whole[..]].concat();
+        let compressed = [&[1][..], &whole[1..]].concat();
+        for (bytes, code, text) in [
+            (vec![], tonic::Code::Internal, "Missing request message."),
+            (whole[..700].to_vec(), tonic::Code::Internal, "Unexpected EOF"),
+            (whole[..3].to_vec(), tonic::Code::Internal, "Unexpected EOF"),
+            (twice, tonic::Code::Internal, "more than one message"),
+            (compressed, tonic::Code::Internal, "compressed-flag"),
+            (vec![9; 20], tonic::Code::Internal, "invalid compression flag: 9"),
+            (large, tonic::Code::ResourceExhausted, "larger than max (2097153 vs. 2097152)"),
+            (vec![0, 0, 0, 0, 1, 0xff], tonic::Code::Internal, "error unmarshalling request"),
+        ] {
+            let refused = received(vec![bytes.into()]).unwrap_err();
+            assert_eq!(refused.code(), code, "{refused}");
+            assert!(refused.message().contains(text), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_response_has_one_message_and_a_status() {
+        let (head, body) = send(put().framed().unwrap()).into_parts();
+        assert_eq!(head.headers["content-type"], "application/grpc");
+        let body = body.collect().now_or_never().unwrap().unwrap();
+        assert_eq!(body.trailers().unwrap()["grpc-status"], "0");
+        assert_eq!(received(vec![body.to_bytes()]).unwrap(), put());
+    }
+}

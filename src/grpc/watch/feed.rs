@@ -1,0 +1,260 @@
+//! Feeds: the watches of one client's stream, or of one service inside the node.
+//!
+//! A feed has any number of watches. Changes from the hub wait in one queue of limited size. If the
+//! queue has no room for a watch, the watch falls behind. A new watch that begins in the past is
+//! behind from the start. A watch that is behind reads the history in pieces, one whenever the
+//! owner of the feed asks for more, and only after everything that it has in the queue. It
+//! therefore loses, repeats and reorders nothing. When it has read the whole history, it is synced,
+//! and the hub delivers its next changes.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::hub::{Hub, WatchRefusal};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::{Changes, FeedQueue, SyncState, Watcher, bytes_of};
+use kvraft_consensus::types::Revision;
+use kvraft_kv::version::HISTORY_VERSION;
+use kvraft_kv::{Change, StateMachine};
+
+/// Number of changes that one step reads from the history.
+const CHANGES_PER_STEP: usize = 1000;
+
+/// Maximum number of revisions in a message to a watch that catches up. Same as in etcd.
+const MAX_BATCH_REVISIONS: usize = 1000;
+/// Size at which such a message is complete. Even with the replaced versions, and with a last
+/// revision of the maximum request size, it is smaller than many gRPC clients accept (4 MiB).
+const MAX_BATCH_BYTES: usize = 512 << 10;
+
+/// Watches of one owner. Dropping the feed ends them.
+pub struct Feed {
+    hub: Rc<Hub>,
+    queue: Rc<FeedQueue>,
+    watches: BTreeMap<u64, Rc<Watcher>>,
+    /// Next message to the first watch that is behind.
+    catch_up_batch: CatchUpBatch,
+    /// True if the watches that are behind come next.
+    prefer_catch_up: bool,
+}
+
+#[derive(Default)]
+struct CatchUpBatch {
+    changes: Vec<Rc<Change>>,
+    revisions: usize,
+    bytes: usize,
+}
+
+/// Next output of a feed.
+pub enum FeedOutput {
+    /// Whole revisions for one watch.
+    Events { watch: u64, changes: Changes },
+    /// End of the watch, because its next change is compacted.
+    Compacted { watch: u64, at: Revision },
+    /// Nothing yet, but the next call makes progress. Other tasks should run before it.
+    Later,
+    /// Nothing until the hub wakes the feed.
+    Nothing,
+}
+
+/// Result of reading a piece of the history.
+enum HistoryRead {
+    Compacted(Revision),
+    /// The message is full.
+    Full,
+    /// The history has more changes.
+    More,
+    /// End of the history, at this revision of the machine.
+    End(Revision),
+}
+
+impl Feed {
+    pub fn new(hub: &Rc<Hub>) -> Feed {
+        hub.feed_opened();
+        Feed {
+            hub: Rc::clone(hub),
+            queue: Rc::default(),
+            watches: BTreeMap::new(),
+            catch_up_batch: CatchUpBatch::default(),
+            prefer_catch_up: false,
+        }
+    }
+
+    /// Watches a range from a revision on, which may be in the future, or from now on if there is
+    /// none. Returns the number of the watch and the revision of the machine.
+    ///
+    /// # Errors
+    /// The node has too many watches, or no history to watch.
+    pub fn watch(
+        &mut self,
+        range: KeyRange,
+        event_filter: EventFilter,
+        from: Option<Revision>,
+    ) -> Result<(u64, Revision), WatchRefusal> {
+        let look = |machine: &StateMachine| {
+            (machine.version(), machine.revision(), machine.watchable_revision())
+        };
+        let (version, now, published) = self.hub.peek(look).ok_or(WatchRefusal::Repairing)?;
+        if version < HISTORY_VERSION {
+            return Err(WatchRefusal::NoHistory);
+        }
+        let from = from.unwrap_or(Revision(now.0 + 1));
+        let watch = self.hub.add(&self.queue, range, event_filter, from, published)?;
+        let number = watch.number;
+        self.watches.insert(number, watch);
+        Ok((number, now))
+    }
+
+    /// Ends a watch and discards its changes. Returns false if it does not exist.
+    pub fn cancel(&mut self, watch: u64) -> bool {
+        let Some(watch) = self.watches.remove(&watch) else { return false };
+        let is_first = self.queue.behind.borrow().front().map(|it| it.number);
+        if is_first == Some(watch.number) {
+            self.catch_up_batch = CatchUpBatch::default();
+        }
+        self.hub.remove(&watch);
+        true
+    }
+
+    /// Returns the number and range of each watch.
+    pub fn ranges(&self) -> impl Iterator<Item = (u64, &KeyRange)> {
+        self.watches.iter().map(|(number, watch)| (*number, &watch.range))
+    }
+
+    /// Waits until there is something to deliver.
+    pub async fn notified(&self) {
+        self.queue.wakeup.notified().await;
+    }
+
+    /// True if changes are queued or a watch is behind.
+    pub fn has_more(&self) -> bool {
+        !self.queue.is_empty() || !self.queue.behind.borrow().is_empty()
+    }
+
+    /// Returns the watch that reads the history next, or `None` if the queue comes first.
+    fn reader(&self) -> Option<Rc<Watcher>> {
+        // The first watch that is behind may still have changes in the queue.
+        let behind = self.queue.behind.borrow();
+        let ready = behind.front().filter(|watch| watch.queued.get() == 0);
+        ready.filter(|_| self.prefer_catch_up || self.queue.is_empty()).cloned()
+    }
+
+    /// Waits until [`Feed::next`] may be called. Reading the history requires a permit, which the
+    /// caller keeps until other tasks have run.
+    pub async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
+        match self.reader() {
+            Some(_) => self.hub.read_permit().await,
+            None => None,
+        }
+    }
+
+    /// Returns the next output. Takes a bounded time.
+    pub fn next(&mut self) -> FeedOutput {
+        let reader = self.reader();
+        self.prefer_catch_up = !self.prefer_catch_up;
+        match reader {
+            Some(watch) => self.catch_up(&watch),
+            None => self.take_queued(),
+        }
+    }
+
+    fn take_queued(&mut self) -> FeedOutput {
+        let Some(batch) = self.queue.pop() else { return FeedOutput::Nothing };
+        match batch.watch.sync_state.get() {
+            SyncState::Removed => FeedOutput::Later,
+            _ => FeedOutput::Events { watch: batch.watch.number, changes: batch.changes },
+        }
+    }
+
+    /// Reads a piece of the history for the first watch that is behind.
+    fn catch_up(&mut self, watch: &Rc<Watcher>) -> FeedOutput {
+        let (number, catch_up_batch) = (watch.number, &mut self.catch_up_batch);
+        let Some(piece) = self.hub.peek(|machine| catch_up_batch.read(machine, watch)) else {
+            return FeedOutput::Nothing;
+        };
+        match piece {
+            HistoryRead::Compacted(at) => {
+                self.cancel(number);
+                return FeedOutput::Compacted { watch: number, at };
+            }
+            // The watches take turns, but a watch with an incomplete message continues.
+            HistoryRead::More if !self.catch_up_batch.changes.is_empty() => {
+                return FeedOutput::Later;
+            }
+            HistoryRead::More | HistoryRead::Full => self.queue.behind.borrow_mut().rotate_left(1),
+            HistoryRead::End(now) => {
+                self.queue.behind.borrow_mut().pop_front();
+                self.hub.mark_synced(watch, now);
+            }
+        }
+        let CatchUpBatch { changes, .. } = std::mem::take(&mut self.catch_up_batch);
+        match changes.is_empty() {
+            true => FeedOutput::Later,
+            false => FeedOutput::Events { watch: number, changes: changes.into() },
+        }
+    }
+
+    /// Returns the revision up to which all watches have received everything, or `None` if a known
+    /// change is still to be delivered. A watch that begins at a future revision has not caught up:
+    /// its client would continue from the returned revision, and thus begin too early.
+    pub fn caught_up(&self) -> Option<Revision> {
+        let done = self.hub.done();
+        let is_here = |watch: &Rc<Watcher>| watch.next.get().0.0 <= done.0 + 1;
+        (!self.has_more() && self.watches.values().all(is_here)).then_some(done)
+    }
+
+    /// Returns the same revision for a single watch.
+    pub fn has_caught_up(&self, watch: u64) -> Option<Revision> {
+        let (watch, done) = (self.watches.get(&watch)?, self.hub.done());
+        let is_synced = watch.sync_state.get() == SyncState::Synced && watch.queued.get() == 0;
+        (is_synced && watch.next.get().0.0 <= done.0 + 1).then_some(done)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.watches.is_empty()
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        // Removes all watches that are behind at once, instead of searching the queue for each.
+        let behind = self.queue.behind.take();
+        self.watches.values().for_each(|watch| self.hub.remove(watch));
+        drop(behind);
+        self.queue.clear();
+        self.hub.feed_closed();
+    }
+}
+
+impl CatchUpBatch {
+    /// Reads a piece of the history, from the position of the watch on.
+    fn read(&mut self, machine: &StateMachine, watch: &Watcher) -> HistoryRead {
+        let (revision, sub) = watch.next.get();
+        let Ok(changes) = machine.changes_from(revision, sub) else {
+            return HistoryRead::Compacted(machine.compacted_revision());
+        };
+        let mut current = revision;
+        for (number, change) in changes.enumerate() {
+            let at = (change.item.mod_revision, change.sub);
+            let is_boundary = at.0 > current || at.1 == 0;
+            if is_boundary
+                && (self.revisions >= MAX_BATCH_REVISIONS || self.bytes >= MAX_BATCH_BYTES)
+            {
+                return HistoryRead::Full;
+            }
+            if number == CHANGES_PER_STEP {
+                return HistoryRead::More;
+            }
+            current = at.0;
+            watch.next.set((at.0, at.1 + 1));
+            if watch.event_filter.accepts(&change) && watch.range.contains(&change.item.key) {
+                let last = self.changes.last().map(|last| last.item.mod_revision);
+                self.revisions += usize::from(last != Some(at.0));
+                self.bytes += bytes_of(&change);
+                self.changes.push(Rc::new(change));
+            }
+        }
+        HistoryRead::End(machine.watchable_revision())
+    }
+}

@@ -1,0 +1,474 @@
+//! Hub, which delivers the changes of the state machine to all watches of a node.
+//!
+//! It works in small steps, each in its own turn of the event loop. However many watches there are,
+//! they block the event loop for no longer than one step: [`STEP_BUDGET`] changes examined, or
+//! batches delivered. (Finding the groups of one change is part of one step, however many distinct
+//! ranges contain its key.)
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use super::index::{Group, Index};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::{Changes, FeedQueue, Position, SyncState, Watcher, bytes_of};
+use kvraft_consensus::types::Revision;
+use kvraft_kv::{Change, StateMachine};
+
+/// Maximum number of changes examined, and of batches delivered, in one step.
+const STEP_BUDGET: usize = 256;
+
+/// Source of the changes.
+pub trait Source {
+    /// Calls `look` with the current state machine. Does nothing while the node repairs its log,
+    /// because there is no state machine then.
+    fn look(&self, look: &mut dyn FnMut(&StateMachine));
+}
+
+/// Options of a hub.
+#[derive(Clone, Copy, Debug)]
+pub struct HubOptions {
+    /// Maximum number of watches.
+    pub watches: usize,
+    /// Maximum bytes of all their ranges.
+    pub range_bytes: usize,
+    /// Interval between progress notifications to an idle watch that requested them. Up to a tenth
+    /// is added, so that streams opened together after a restart do not send at the same time.
+    pub progress: Duration,
+}
+
+impl Default for HubOptions {
+    fn default() -> HubOptions {
+        let progress = Duration::from_secs(600);
+        HubOptions { watches: 100_000, range_bytes: 64 << 20, progress }
+    }
+}
+
+/// Reason why a watch cannot be created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WatchRefusal {
+    #[error("this node has reached its watch limit")]
+    TooMany,
+    #[error("this node is repairing its log")]
+    Repairing,
+    #[error("the state machine keeps no history yet")]
+    NoHistory,
+}
+
+/// Metrics of a hub.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HubStats {
+    pub watches: u64,
+    /// Clients' streams, and watchers inside the node.
+    pub feeds: u64,
+    /// Watches that are catching up.
+    pub behind: u64,
+    /// Events sent to clients.
+    pub events: u64,
+}
+
+/// Delivers the changes of the state machine to all watches of a node.
+pub struct Hub {
+    source: Rc<dyn Source>,
+    options: HubOptions,
+    state: RefCell<HubState>,
+    /// Revision of the machine when its last change was reported.
+    last_revision: Cell<Revision>,
+    wakeup: Notify,
+    idle: Notify,
+    /// Generation of the users and roles when it was last reported.
+    last_rights: Cell<(u64, bool)>,
+    rights_changed: Notify,
+    /// Permit to read the history.
+    readers: Arc<Semaphore>,
+    feeds: Cell<u64>,
+    behind: Cell<u64>,
+    events: Cell<u64>,
+}
+
+#[derive(Default)]
+struct HubState {
+    /// Synced watches.
+    index: Index<Watcher>,
+    watches: usize,
+    range_bytes: usize,
+    last_number: u64,
+    /// Position of the next change to examine.
+    at: Position,
+    /// Revision up to which everything was delivered.
+    done: Revision,
+    /// Changes of the revision that is being examined, by group.
+    gathered: BTreeMap<u64, GroupChanges>,
+    gathered_bytes: usize,
+    delivery: Option<Delivery>,
+}
+
+struct GroupChanges {
+    group: Rc<Group<Watcher>>,
+    changes: Vec<Rc<Change>>,
+}
+
+/// Whole revision that is being delivered.
+struct Delivery {
+    revision: Revision,
+    bytes: usize,
+    groups: VecDeque<(Rc<Group<Watcher>>, Changes)>,
+    /// Number of the last watch in the first group that received it.
+    last_watch: Option<u64>,
+}
+
+/// Result of examining the state machine.
+enum ScanResult {
+    /// A revision that concerns some watch is complete.
+    Revision,
+    OutOfBudget,
+    /// There are no more changes.
+    End,
+}
+
+impl Hub {
+    pub fn new(source: Rc<dyn Source>, options: HubOptions) -> Hub {
+        Hub {
+            source,
+            options,
+            state: RefCell::default(),
+            last_revision: Cell::default(),
+            wakeup: Notify::new(),
+            idle: Notify::new(),
+            last_rights: Cell::default(),
+            rights_changed: Notify::new(),
+            readers: Arc::new(Semaphore::new(1)),
+            feeds: Cell::default(),
+            behind: Cell::default(),
+            events: Cell::default(),
+        }
+    }
+
+    pub fn options(&self) -> &HubOptions {
+        &self.options
+    }
+
+    /// Reports the revision of the state machine. Must be called after every turn of the event
+    /// loop. Costs next to nothing if there are no watches or no changes.
+    pub fn moved(&self, revision: Revision) {
+        if self.last_revision.replace(revision) != revision && !self.state.borrow().index.is_empty()
+        {
+            self.wakeup.notify_one();
+        }
+    }
+
+    /// Reports the [generation](kvraft_kv::auth::AuthStore::generation) of the users and
+    /// roles. Must be called after every turn of the event loop.
+    pub fn report_rights(&self, generation: (u64, bool)) {
+        if self.last_rights.replace(generation) != generation {
+            self.rights_changed.notify_waiters();
+        }
+    }
+
+    /// Waits until users or roles have changed.
+    pub async fn rights_changed(&self) {
+        self.rights_changed.notified().await;
+    }
+
+    /// Delivers changes whenever there are any. Never returns.
+    pub async fn run(self: Rc<Hub>) {
+        loop {
+            self.wakeup.notified().await;
+            while self.step() {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Does a bounded amount of work. Returns true if there is more.
+    pub fn step(&self) -> bool {
+        let mut budget = STEP_BUDGET;
+        let mut state = self.state.borrow_mut();
+        loop {
+            self.deliver(&mut state, &mut budget);
+            if budget == 0 {
+                return true;
+            }
+            match self.scan(&mut state, &mut budget) {
+                ScanResult::Revision => {}
+                ScanResult::OutOfBudget => return true,
+                ScanResult::End => {
+                    self.idle.notify_waiters();
+                    return false;
+                }
+            }
+        }
+    }
+
+    /// Examines changes until a revision that concerns some watch is complete.
+    fn scan(&self, state: &mut HubState, budget: &mut usize) -> ScanResult {
+        let mut result = ScanResult::End;
+        self.source.look(&mut |machine| result = self.scan_machine(machine, state, budget));
+        result
+    }
+
+    fn scan_machine(
+        &self,
+        machine: &StateMachine,
+        state: &mut HubState,
+        budget: &mut usize,
+    ) -> ScanResult {
+        let now = machine.watchable_revision();
+        let (revision, sub) = state.at;
+        if state.index.is_empty() && state.gathered.is_empty() {
+            state.advance_to(now);
+            return ScanResult::End;
+        }
+        let Ok(changes) = machine.changes_left(revision, sub) else {
+            self.handle_compacted(state, now);
+            return ScanResult::End;
+        };
+        for change in changes {
+            let at = (change.item.mod_revision, change.sub);
+            if at.0 > state.at.0 && !state.gathered.is_empty() {
+                state.complete();
+                return ScanResult::Revision;
+            }
+            if *budget == 0 {
+                return ScanResult::OutOfBudget;
+            }
+            *budget -= 1;
+            state.at = (at.0, at.1 + 1);
+            state.done = Revision(at.0.0.saturating_sub(1)).max(state.done);
+            *budget = budget.saturating_sub(state.gather(change));
+        }
+        // A revision is applied as a whole, so the last one is complete.
+        if state.gathered.is_empty() {
+            state.advance_to(now);
+            return ScanResult::End;
+        }
+        state.complete();
+        ScanResult::Revision
+    }
+
+    /// Handles a hub whose next change is gone. Either this node installed a snapshot without that
+    /// history, or the hub is slower than compaction by thousands of entries. Each watch then
+    /// checks by itself how much of its history is left. This is a single step for all watches, but
+    /// it happens very rarely.
+    fn handle_compacted(&self, state: &mut HubState, now: Revision) {
+        state.gathered.clear();
+        state.gathered_bytes = 0;
+        for watch in state.index.take() {
+            self.fall_behind(&watch, state.at.0);
+        }
+        state.advance_to(now);
+    }
+
+    fn deliver(&self, state: &mut HubState, budget: &mut usize) {
+        let HubState { delivery, index, done, .. } = state;
+        let Some(Delivery { revision, bytes, groups, last_watch }) = delivery else { return };
+        while let Some((group, changes)) = groups.front() {
+            if *budget == 0 {
+                return;
+            }
+            let members = group.members(*last_watch, *budget);
+            *budget -= members.len();
+            for (_, watch) in &members {
+                // A watch that was added meanwhile has received this revision or does not want it.
+                if watch.next.get() > (*revision, 0) {
+                    continue;
+                }
+                if watch.queue.push(watch, *revision, Rc::clone(changes), *bytes) {
+                    watch.next.set((Revision(revision.0 + 1), 0));
+                } else {
+                    index.remove(&watch.range, watch.event_filter, watch.number);
+                    self.fall_behind(watch, *revision);
+                }
+            }
+            match members.last() {
+                Some((number, _)) => *last_watch = Some(*number),
+                None => {
+                    groups.pop_front();
+                    *last_watch = None;
+                }
+            }
+        }
+        *done = *revision;
+        *delivery = None;
+    }
+
+    /// Makes the watch read its changes from the history, from this revision on. All earlier ones
+    /// were sent or are in its queue.
+    fn fall_behind(&self, watch: &Rc<Watcher>, from: Revision) {
+        watch.next.set(watch.next.get().max((from, 0)));
+        watch.sync_state.set(SyncState::Behind);
+        watch.queue.behind.borrow_mut().push_back(Rc::clone(watch));
+        watch.queue.wakeup.notify_one();
+        self.behind.set(self.behind.get() + 1);
+    }
+
+    /// Adds a watch that begins at a revision. `now` is the current revision of the machine.
+    pub(super) fn add(
+        &self,
+        queue: &Rc<FeedQueue>,
+        range: KeyRange,
+        event_filter: EventFilter,
+        from: Revision,
+        now: Revision,
+    ) -> Result<Rc<Watcher>, WatchRefusal> {
+        let mut state = self.state.borrow_mut();
+        let range_bytes = state.range_bytes + range.bytes();
+        if state.watches >= self.options.watches || range_bytes > self.options.range_bytes {
+            return Err(WatchRefusal::TooMany);
+        }
+        state.watches += 1;
+        state.range_bytes = range_bytes;
+        state.last_number += 1;
+        queue.watches.set(queue.watches.get() + 1);
+        let watch = Rc::new(Watcher {
+            number: state.last_number,
+            range,
+            event_filter,
+            queue: Rc::clone(queue),
+            sync_state: Cell::new(SyncState::Behind),
+            next: Cell::new((from, 0)),
+            queued: Cell::new(0),
+        });
+        match from > now {
+            true => state.sync(&watch, now),
+            false => self.fall_behind(&watch, from),
+        }
+        Ok(watch)
+    }
+
+    /// Makes a watch synced after it has read everything up to `now`, the current revision of the
+    /// machine.
+    pub(super) fn mark_synced(&self, watch: &Rc<Watcher>, now: Revision) {
+        self.behind.set(self.behind.get() - 1);
+        self.state.borrow_mut().sync(watch, now);
+    }
+
+    /// Ends a watch.
+    pub(super) fn remove(&self, watch: &Watcher) {
+        let mut state = self.state.borrow_mut();
+        match watch.sync_state.replace(SyncState::Removed) {
+            SyncState::Synced => state.index.remove(&watch.range, watch.event_filter, watch.number),
+            SyncState::Behind => {
+                watch.queue.behind.borrow_mut().retain(|it| it.number != watch.number);
+                self.behind.set(self.behind.get() - 1);
+            }
+            SyncState::Removed => return,
+        }
+        state.watches -= 1;
+        state.range_bytes -= watch.range.bytes();
+        watch.queue.watches.set(watch.queue.watches.get() - 1);
+    }
+
+    /// Returns the revision up to which every synced watch has received or queued everything.
+    pub fn done(&self) -> Revision {
+        self.state.borrow().done
+    }
+
+    /// Waits until the hub has delivered everything.
+    pub async fn idle(&self) {
+        self.idle.notified().await;
+    }
+
+    /// Waits for the permit to read a piece of the history. The caller keeps it until all other
+    /// tasks have had a turn. If thousands of watches catch up at once, each takes only a moment,
+    /// but all together would take as long as a leader may be silent.
+    pub(super) async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.readers).acquire_owned().await.ok()
+    }
+
+    /// Calls `look` with the state machine. Returns `None` if there is none.
+    pub fn peek<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Option<T> {
+        let (mut look, mut seen) = (Some(look), None);
+        self.source.look(&mut |machine| {
+            if let Some(look) = look.take() {
+                seen = Some(look(machine));
+            }
+        });
+        seen
+    }
+
+    pub(super) fn feed_opened(&self) {
+        self.feeds.set(self.feeds.get() + 1);
+    }
+
+    pub(super) fn feed_closed(&self) {
+        self.feeds.set(self.feeds.get() - 1);
+    }
+
+    /// Counts events that were sent to a client.
+    pub(super) fn count_events(&self, events: usize) {
+        self.events.set(self.events.get() + events as u64);
+    }
+
+    pub fn figures(&self) -> HubStats {
+        HubStats {
+            watches: self.state.borrow().watches as u64,
+            feeds: self.feeds.get(),
+            behind: self.behind.get(),
+            events: self.events.get(),
+        }
+    }
+}
+
+impl HubState {
+    /// Records that everything up to `now` is delivered or concerns no watch.
+    fn advance_to(&mut self, now: Revision) {
+        self.at = (Revision(now.0 + 1), 0);
+        self.done = now;
+    }
+
+    /// Makes the watch synced: the hub delivers its changes from here on.
+    fn sync(&mut self, watch: &Rc<Watcher>, now: Revision) {
+        if self.index.is_empty() && self.delivery.is_none() && self.gathered.is_empty() {
+            self.advance_to(now);
+        }
+        let next = (Revision(now.0 + 1), 0);
+        watch.next.set(watch.next.get().max(next));
+        watch.sync_state.set(SyncState::Synced);
+        self.index.insert(&watch.range, watch.event_filter, watch.number, Rc::clone(watch));
+    }
+
+    /// Adds a change to the groups that it concerns, and returns their number.
+    fn gather(&mut self, change: Change) -> usize {
+        let change = Rc::new(change);
+        let mut concerned = 0;
+        let HubState { index, gathered, .. } = self;
+        index.find(&change.item.key, |group| {
+            if group.event_filter.accepts(&change) {
+                let fresh = || GroupChanges { group: Rc::clone(group), changes: Vec::new() };
+                let its = gathered.entry(group.id).or_insert_with(fresh);
+                its.changes.push(Rc::clone(&change));
+                concerned += 1;
+            }
+        });
+        if concerned > 0 {
+            self.gathered_bytes += bytes_of(&change);
+        }
+        concerned
+    }
+
+    /// Begins to deliver the revision that is complete.
+    fn complete(&mut self) {
+        let revision = self.at.0;
+        let groups = std::mem::take(&mut self.gathered).into_values();
+        self.delivery = Some(Delivery {
+            revision,
+            bytes: std::mem::take(&mut self.gathered_bytes),
+            groups: groups.map(|GroupChanges { group, changes }| (group, changes.into())).collect(),
+            last_watch: None,
+        });
+        self.at = (Revision(revision.0 + 1), 0);
+    }
+}
+
+#[doc(hidden)]
+impl Hub {
+    #[deprecated(note = "renamed to `idle`")]
+    pub async fn rests(&self) {
+        self.idle().await
+    }
+}

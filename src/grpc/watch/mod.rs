@@ -1,0 +1,73 @@
+//! `etcdserverpb.Watch`: sends changes to clients as they happen.
+//!
+//! # The problem
+//!
+//! Ten thousand clients may watch, some a single key and others all keys. Each must receive every
+//! change that it asked for, once and in order, whether it reads at once, an hour late or never. A
+//! write must not wait for any client, and the memory that a client takes on the node must be
+//! bounded.
+//!
+//! # The rule
+//!
+//! Events come from the history of the state machine
+//! ([`StateMachine::changes`](kvraft_kv::StateMachine::changes)). Every node has this
+//! history, so it serves watches from its own state machine, a follower a moment later than the
+//! leader. One [`Hub`] per node examines each new change once, finds the watches that it concerns
+//! (`index.rs`), and puts a handle to the change into the queues of their streams. It works in
+//! small steps between the turns of the event loop.
+//!
+//! ```text
+//!   event loop ──wake──► hub ──index──► queue of each feed ──► its stream ──► the client
+//!                         │                    ▲ full: the watch falls behind
+//!                      machine ──── history, in pieces, when the client has room
+//! ```
+//!
+//! Every watch stores the position of its first unsent change. A *synced* watch gets new changes
+//! from the hub. A watch that is *behind* reads the history: its stream does so when the client has
+//! room, until the watch has caught up. This applies equally to a watch that begins in the past, a
+//! client that did not read for an hour, and a hub that was too slow (`feed.rs`). Only one watch at
+//! a time reads the history, one piece between two turns of everything else. If ten thousand
+//! watches catch up together, they take longer, but do not block the node.
+//!
+//! If compaction overtakes a watch that is behind, the watch is canceled and its client informed. A
+//! synced watch that is late by only a few thousand entries continues: compacted changes are
+//! deleted gradually, and the hub delivers them as long as its next change exists.
+//!
+//! A stream checks its watches whenever users or roles have changed, before it creates its next
+//! message. It cancels those whose keys its caller may no longer read.
+//!
+//! # Memory limits
+//!
+//! - The node accepts at most 100,000 watches, and 64 MiB of their ranges. It refuses more and
+//!   states the reason.
+//! - The queue of a stream holds 128 batches plus 4 for each of its watches. A batch is a handle of
+//!   some tens of bytes, for one watch and one revision. The queue holds 2 MiB of changes, or a
+//!   single revision that has more. A value counts once for all watches of a stream, and is shared
+//!   with the state machine until it is compacted there.
+//! - In addition, a stream holds the four messages of `Replies` and the answers to 16 requests. A
+//!   message has half a mebibyte of keys and values, plus one revision, plus the replaced values if
+//!   the client wants them. If it is sent in fragments, the stream holds the fragments of one such
+//!   message.
+//!
+//! # Caveats
+//!
+//! If one of the client's watches begins at a future revision, a progress request gets no answer
+//! before that revision. Later releases of etcd 3.5 do not answer at all.
+
+mod feed;
+mod hub;
+mod index;
+mod interval_tree;
+mod message;
+mod range;
+mod stream;
+mod subscription;
+#[cfg(test)]
+mod tests;
+mod watcher;
+
+pub use hub::{Hub, HubOptions, HubStats, Source, WatchRefusal};
+pub use range::KeyRange;
+pub use stream::WatchService;
+pub use subscription::{Compacted, Subscription};
+pub use watcher::Changes;

@@ -1,0 +1,407 @@
+//! Stream of one client: its requests, and the order of the messages that it gets.
+//!
+//! A message is created when the client is ready to take it. Until then the stream holds a few
+//! earlier messages, the answers to a few requests ([`MAX_PENDING_RESPONSES`]; it does not read
+//! more), and its [`Feed`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use prost::Message;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::mpsc::Permit;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tonic::body::Body;
+use tonic::{Code, Status, Streaming};
+
+use super::feed::{Feed, FeedOutput};
+use super::hub::{Hub, WatchRefusal};
+use super::message::{self, FRAGMENT_BYTES, NO_ID};
+use super::range::{EventFilter, KeyRange};
+use super::watcher::Changes;
+use crate::backend::Backend;
+use crate::call::{Call, ClientGone, Replies, TIMEOUT};
+use crate::status::{self, denied};
+use kvraft_access::{Access, AccessError, Action, WatchPermit};
+use kvraft_consensus::types::Revision;
+use kvraft_kv::auth::Requirement;
+use kvraft_kv::{Refusal, StateMachine};
+use kvraft_protocol::etcd::signed;
+use kvraft_schema::pb::etcdserverpb as pb;
+use kvraft_schema::pb::etcdserverpb::watch_create_request::FilterType;
+use kvraft_schema::pb::etcdserverpb::watch_request::RequestUnion;
+
+/// Number of waiting answers at which the stream stops reading requests.
+const MAX_PENDING_RESPONSES: usize = 16;
+
+/// Serves a stream until the client leaves.
+pub async fn serve(
+    backend: Rc<dyn Backend>,
+    access: Access,
+    mut incoming: Streaming<pb::WatchRequest>,
+    replies: Replies<pb::WatchResponse>,
+) -> Result<(), Status> {
+    let period = backend.progress_interval().mul_f64(rand::random_range(1.0..1.1));
+    let mut ticks = interval_at(Instant::now() + period, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stream = WatchStream::new(backend, access);
+    let mut is_open = true;
+    let began_without_login = !stream.access.connection.is_enabled();
+    loop {
+        let has_more = stream.has_more();
+        let waits_for_hub = stream.progress_target.is_some();
+        tokio::select! {
+            (permit, read_permit) = ready(&replies, &stream), if has_more => {
+                let Ok(permit) = permit else { return Ok(()) };
+                // A client with a password has no token yet. After this error it connects again,
+                // logs in, and resumes its watches.
+                if began_without_login && stream.access.is_denied(Requirement::Login) {
+                    return Err(Status::unavailable("authentication was enabled: log in"));
+                }
+                let message = stream.next();
+                let should_yield = message.is_none() || read_permit.is_some();
+                if let Some(message) = message {
+                    stream.access.count_bytes(|| message.encoded_len());
+                    permit.send(Ok(message));
+                }
+                if should_yield {
+                    tokio::task::yield_now().await;
+                }
+            }
+            request = incoming.message(), if is_open && stream.has_room() => {
+                match request.map_err(with_etcd_message)? {
+                    Some(request) => {
+                        stream.prepare(&request).await;
+                        stream.handle_request(request)?;
+                    }
+                    None => is_open = false,
+                }
+            }
+            () = stream.feed.notified(), if !has_more => {}
+            () = stream.hub.rights_changed(), if !has_more => {}
+            () = stream.hub.idle(), if !has_more && waits_for_hub => {}
+            _ = ticks.tick() => stream.tick(),
+        }
+    }
+}
+
+/// Waits for room for a message, and for the permit to create it.
+async fn ready<'a>(
+    replies: &'a Replies<pb::WatchResponse>,
+    stream: &WatchStream,
+) -> (Result<SendPermit<'a>, ClientGone>, Option<OwnedSemaphorePermit>) {
+    let Ok(room) = replies.reserve().await else { return (Err(ClientGone), None) };
+    if let Some(meter) = &stream.access.meter {
+        meter.wait_for_bytes().await;
+    }
+    (Ok(room), stream.read_permit().await)
+}
+
+type SendPermit<'a> = Permit<'a, Result<pb::WatchResponse, Status>>;
+
+/// Gives the error of a cancelled stream etcd's text, in case the client still reads it.
+fn with_etcd_message(status: Status) -> Status {
+    match status.code() {
+        Code::Cancelled => Status::cancelled("etcdserver: watch canceled"),
+        _ => status,
+    }
+}
+
+fn current_rights(hub: &Hub) -> Option<(u64, bool)> {
+    hub.peek(|machine| machine.auth().generation())
+}
+
+pub struct WatchStream {
+    backend: Rc<dyn Backend>,
+    access: Access,
+    /// Generation of the users and roles against which the watches were last checked.
+    checked_rights: Option<(u64, bool)>,
+    hub: Rc<Hub>,
+    feed: Feed,
+    /// Watches, by their number in the feed.
+    watches: BTreeMap<u64, Watch>,
+    /// Numbers of the watches, by the ID that the client knows.
+    numbers: BTreeMap<i64, u64>,
+    /// Next ID to try. All smaller ones from 0 on were used.
+    next_id: i64,
+    /// Finished messages: answers, and the rest of a message in fragments.
+    outbox: VecDeque<pb::WatchResponse>,
+    /// Revision that all watches must reach before a progress request is answered.
+    progress_target: Option<Revision>,
+    /// Watches whose progress notification is due.
+    due: VecDeque<u64>,
+}
+
+/// Options that the client chose for a watch.
+struct Watch {
+    id: i64,
+    prev_kv: bool,
+    fragment: bool,
+    /// `None` if the client does not want progress notifications. True if the watch has sent
+    /// nothing since the last one was due.
+    is_silent: Option<bool>,
+    _permit: Option<WatchPermit>,
+}
+
+impl WatchStream {
+    pub fn new(backend: Rc<dyn Backend>, access: Access) -> WatchStream {
+        let hub = Rc::clone(backend.hub());
+        WatchStream {
+            feed: Feed::new(&hub),
+            checked_rights: current_rights(&hub),
+            hub,
+            backend,
+            access,
+            watches: BTreeMap::new(),
+            numbers: BTreeMap::new(),
+            next_id: 0,
+            outbox: VecDeque::new(),
+            progress_target: None,
+            due: VecDeque::new(),
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        self.outbox.len() < MAX_PENDING_RESPONSES
+    }
+
+    pub fn has_more(&self) -> bool {
+        !self.outbox.is_empty()
+            || self.feed.has_more()
+            || !self.due.is_empty()
+            || self.progress().is_some()
+            || self.checked_rights != current_rights(&self.hub)
+    }
+
+    /// Waits until the caller's limits allow a request. If a new watch would be denied, also waits
+    /// until this node has caught up, because it may lack the grant.
+    async fn prepare(&self, request: &pb::WatchRequest) {
+        let Some(RequestUnion::CreateRequest(create)) = &request.request_union else { return };
+        if let Some(meter) = &self.access.meter {
+            meter.wait_for_admission().await;
+        }
+        let Some(range) = KeyRange::of(&create.key, &create.range_end) else { return };
+        let (start, end) = range.bounds();
+        if self.access.is_denied(Requirement::Read { start, end }) {
+            // Without a quorum, the local state decides.
+            let _ = self.access.connection.catch_up(TIMEOUT).await;
+        }
+    }
+
+    /// Cancels the watches that the caller has lost the right to.
+    fn cancel_forbidden_watches(&mut self) {
+        let rights = current_rights(&self.hub);
+        if std::mem::replace(&mut self.checked_rights, rights) == rights {
+            return;
+        }
+        let forbidden = self.hub.peek(|machine| {
+            let check = |(number, range): (u64, &KeyRange)| {
+                let (start, end) = range.bounds();
+                let (needed, action) =
+                    (Requirement::Read { start, end }, Action::Watch { start, end });
+                let error = self.access.recheck(machine, needed, action).err()?;
+                Some((self.watches.get(&number)?.id, status::cancel_reason(error)))
+            };
+            self.feed.ranges().filter_map(check).collect::<Vec<_>>()
+        });
+        forbidden.into_iter().flatten().for_each(|(id, reason)| self.cancel(id, reason));
+    }
+
+    pub fn handle_request(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => self.create(request)?,
+            Some(RequestUnion::CancelRequest(request)) => {
+                self.cancel(request.watch_id, String::new())
+            }
+            Some(RequestUnion::ProgressRequest(_)) if !self.feed.is_empty() => {
+                self.progress_target = self.hub.peek(StateMachine::revision);
+            }
+            // Without a watch there is no progress to report. etcd does not answer either.
+            Some(RequestUnion::ProgressRequest(_)) | None => {}
+        }
+        Ok(())
+    }
+
+    fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
+        let Some(range) = KeyRange::of(&request.key, &request.range_end) else {
+            return self.refuse("mvcc: watcher range is empty");
+        };
+        let (start, end) = range.bounds();
+        let action = Action::Watch { start, end };
+        let allowed = self.access.check(Requirement::Read { start, end }, action);
+        let _permit = match allowed.and_then(|()| self.access.open_watch(action)) {
+            Ok(permit) => permit,
+            Err(error @ AccessError::Replica(_)) => return Err(denied(error)),
+            Err(error) => return self.refuse(&status::cancel_reason(error)),
+        };
+        if request.watch_id != 0 && self.numbers.contains_key(&request.watch_id) {
+            return self.refuse("mvcc: duplicate watch ID provided on the WatchStream");
+        }
+        // etcd reports -1 for a store that was never compacted.
+        let compacted = self.hub.peek(StateMachine::last_compaction).flatten();
+        let compacted = compacted.map_or(-1, |revision| signed(revision.0));
+        if request.start_revision < 0 && request.start_revision < compacted {
+            let id = self.id(request.watch_id);
+            let created = message::empty(&*self.backend, id);
+            self.outbox.push_back(pb::WatchResponse { created: true, ..created });
+            self.outbox.push_back(self.compacted(id, compacted));
+            return Ok(());
+        }
+        let from = match request.start_revision {
+            0 => None,
+            from => Some(Revision(u64::try_from(from).unwrap_or(0))),
+        };
+        let leaves_out = |kind: FilterType| request.filters.contains(&(kind as i32));
+        let event_filter = EventFilter {
+            puts: !leaves_out(FilterType::Noput),
+            deletes: !leaves_out(FilterType::Nodelete),
+        };
+        let (number, now) = match self.feed.watch(range, event_filter, from) {
+            Ok(watching) => watching,
+            Err(WatchRefusal::TooMany) => {
+                return self.refuse(&format!("kvraft: {}", WatchRefusal::TooMany));
+            }
+            Err(WatchRefusal::Repairing) => return Err(status::no_leader()),
+            Err(WatchRefusal::NoHistory) => {
+                return Err(status::from_refusal(Refusal::UnknownVersion));
+            }
+        };
+        let id = self.id(request.watch_id);
+        let created = message::at_revision(&*self.backend, id, now);
+        self.outbox.push_back(pb::WatchResponse { created: true, ..created });
+        self.numbers.insert(id, number);
+        let pb::WatchCreateRequest { prev_kv, fragment, .. } = request;
+        let is_silent = request.progress_notify.then_some(true);
+        self.watches.insert(number, Watch { id, prev_kv, fragment, is_silent, _permit });
+        Ok(())
+    }
+
+    fn refuse(&mut self, why: &str) -> Result<(), Status> {
+        self.outbox.push_back(message::refused(&*self.backend, why));
+        Ok(())
+    }
+
+    /// Returns the ID of a new watch: the requested one, or the next free one.
+    fn id(&mut self, asked: i64) -> i64 {
+        if asked != 0 {
+            return asked;
+        }
+        while self.numbers.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        self.next_id - 1
+    }
+
+    fn cancel(&mut self, id: i64, cancel_reason: String) {
+        let Some(number) = self.numbers.remove(&id) else { return };
+        self.watches.remove(&number);
+        self.feed.cancel(number);
+        self.drop_progress_request_if_empty();
+        let canceled = message::empty(&*self.backend, id);
+        self.outbox.push_back(pb::WatchResponse { canceled: true, cancel_reason, ..canceled });
+    }
+
+    fn drop_progress_request_if_empty(&mut self) {
+        if self.feed.is_empty() {
+            self.progress_target = None;
+        }
+    }
+
+    fn compacted(&self, id: i64, at: i64) -> pb::WatchResponse {
+        let message = message::at_revision(&*self.backend, id, Revision(0));
+        pb::WatchResponse { canceled: true, compact_revision: at, ..message }
+    }
+
+    /// Waits until the feed may be read. See [`Feed::read_permit`].
+    async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
+        let is_feeds_turn =
+            self.outbox.is_empty() && self.due.is_empty() && self.progress().is_none();
+        if is_feeds_turn { self.feed.read_permit().await } else { None }
+    }
+
+    /// Returns the next message, or `None` if it is not ready.
+    pub fn next(&mut self) -> Option<pb::WatchResponse> {
+        self.cancel_forbidden_watches();
+        if let Some(message) = self.outbox.pop_front() {
+            return Some(message);
+        }
+        if let Some(number) = self.due.pop_front() {
+            return self.progress_notification(number);
+        }
+        if let Some(revision) = self.progress() {
+            self.progress_target = None;
+            return Some(message::at_revision(&*self.backend, NO_ID, revision));
+        }
+        match self.feed.next() {
+            FeedOutput::Events { watch, changes } => self.events(watch, &changes),
+            FeedOutput::Compacted { watch, at } => {
+                let Watch { id, .. } = self.watches.remove(&watch)?;
+                self.numbers.remove(&id);
+                self.drop_progress_request_if_empty();
+                Some(self.compacted(id, signed(at.0)))
+            }
+            FeedOutput::Later | FeedOutput::Nothing => None,
+        }
+    }
+
+    fn events(&mut self, number: u64, changes: &Changes) -> Option<pb::WatchResponse> {
+        let watch = self.watches.get_mut(&number)?;
+        watch.is_silent = watch.is_silent.map(|_| false);
+        let events = message::events(&self.hub, changes, watch.prev_kv);
+        self.hub.count_events(events.len());
+        let message = message::empty(&*self.backend, watch.id);
+        let message = pb::WatchResponse { events, ..message };
+        if !watch.fragment {
+            return Some(message);
+        }
+        self.outbox.extend(message::fragments(message, FRAGMENT_BYTES));
+        self.outbox.pop_front()
+    }
+
+    /// Returns the revision that answers a progress request, once all watches have reached it. It
+    /// is not older than the request.
+    fn progress(&self) -> Option<Revision> {
+        let wanted = self.progress_target?;
+        self.feed.caught_up().filter(|revision| *revision >= wanted)
+    }
+
+    /// Schedules progress notifications for the watches that want them and have sent nothing since
+    /// the last call.
+    pub fn tick(&mut self) {
+        self.due.clear();
+        for (number, watch) in &mut self.watches {
+            if watch.is_silent == Some(true) {
+                self.due.push_back(*number);
+            }
+            watch.is_silent = watch.is_silent.map(|_| true);
+        }
+    }
+
+    fn progress_notification(&self, number: u64) -> Option<pb::WatchResponse> {
+        let watch = self.watches.get(&number)?;
+        // A watch that is behind will send events anyway.
+        let revision = self.feed.has_caught_up(number)?;
+        Some(message::at_revision(&*self.backend, watch.id, revision))
+    }
+}
+
+/// Watch service of one call.
+pub struct WatchService {
+    pub backend: Rc<dyn Backend>,
+    pub access: Access,
+}
+
+impl WatchService {
+    pub async fn route(self, method: &str, call: Call) -> Option<http::Response<Body>> {
+        Some(match method {
+            "Watch" => {
+                call.stream(async move |incoming, replies| {
+                    serve(self.backend, self.access, incoming, replies).await
+                })
+                .await
+            }
+            _ => return None,
+        })
+    }
+}

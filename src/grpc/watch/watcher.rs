@@ -1,0 +1,124 @@
+//! Watches, and the queue that the watches of a feed share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use tokio::sync::Notify;
+
+use super::range::{EventFilter, KeyRange};
+use kvraft_consensus::types::Revision;
+use kvraft_kv::Change;
+
+/// Position of a change: its revision, and its number within the revision.
+pub type Position = (Revision, u32);
+
+/// Changes of one revision for a group of watches, which share the list.
+pub type Changes = Rc<[Rc<Change>]>;
+
+/// Memory that a queued change takes in addition to its key and value.
+pub const CHANGE_OVERHEAD_BYTES: usize = 128;
+
+pub fn bytes_of(change: &Change) -> usize {
+    change.item.key.len() + change.item.value.len() + CHANGE_OVERHEAD_BYTES
+}
+
+/// Source of a watch's changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncState {
+    /// The hub, as the changes happen.
+    Synced,
+    /// The history, until the watch has caught up.
+    Behind,
+    /// None, because the watch has ended.
+    Removed,
+}
+
+/// A single watch.
+pub struct Watcher {
+    /// Unique number. Unlike a client's ID, the node never uses it again.
+    pub number: u64,
+    pub range: KeyRange,
+    pub event_filter: EventFilter,
+    pub queue: Rc<FeedQueue>,
+    pub sync_state: Cell<SyncState>,
+    /// Position of the first change that was neither sent nor queued.
+    pub next: Cell<Position>,
+    /// Number of this watch's batches in the queue.
+    pub queued: Cell<usize>,
+}
+
+/// Changes of one revision for one watch.
+pub struct Batch {
+    pub watch: Rc<Watcher>,
+    pub changes: Changes,
+    /// Bytes that the queue counts for this batch.
+    bytes: usize,
+}
+
+/// Queue of changes for one client, or for one service inside the node.
+#[derive(Default)]
+pub struct FeedQueue {
+    queue: RefCell<VecDeque<Batch>>,
+    bytes: Cell<usize>,
+    newest: Cell<Revision>,
+    pub watches: Cell<usize>,
+    /// Watches that have to catch up, in the order of their turns.
+    pub behind: RefCell<VecDeque<Rc<Watcher>>>,
+    /// Notified when new changes wait.
+    pub wakeup: Notify,
+}
+
+/// Maximum number of batches in a queue: a fixed number, plus a number for each of its watches.
+/// If many watches have the same key, each of them thus has room for its changes.
+const BASE_BATCHES: usize = 128;
+const BATCHES_PER_WATCH: usize = 4;
+
+/// Maximum bytes of changes in a queue, unless a single revision has more. A value counts once,
+/// however many watches it concerns.
+const MAX_BYTES: usize = 2 << 20;
+
+impl FeedQueue {
+    pub fn is_empty(&self) -> bool {
+        self.queue.borrow().is_empty()
+    }
+
+    /// Adds changes to the queue. Returns false if there is no room. `bytes` is the size of all
+    /// changes of that revision that concern any watch.
+    pub fn push(
+        &self,
+        watch: &Rc<Watcher>,
+        revision: Revision,
+        changes: Changes,
+        bytes: usize,
+    ) -> bool {
+        let mut queue = self.queue.borrow_mut();
+        let is_counted = !queue.is_empty() && self.newest.get() == revision;
+        let bytes = if is_counted { 0 } else { bytes };
+        let capacity = BASE_BATCHES + BATCHES_PER_WATCH * self.watches.get();
+        let is_too_much = self.bytes.get() + bytes > MAX_BYTES && !queue.is_empty();
+        if queue.len() >= capacity || is_too_much {
+            return false;
+        }
+        self.newest.set(revision);
+        self.bytes.set(self.bytes.get() + bytes);
+        watch.queued.set(watch.queued.get() + 1);
+        queue.push_back(Batch { watch: Rc::clone(watch), changes, bytes });
+        self.wakeup.notify_one();
+        true
+    }
+
+    /// Removes and returns the oldest batch.
+    pub fn pop(&self) -> Option<Batch> {
+        let batch = self.queue.borrow_mut().pop_front()?;
+        self.bytes.set(self.bytes.get() - batch.bytes);
+        batch.watch.queued.set(batch.watch.queued.get() - 1);
+        Some(batch)
+    }
+
+    /// Discards everything that waits.
+    pub fn clear(&self) {
+        self.queue.take();
+        self.behind.take();
+    }
+}

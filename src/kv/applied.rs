@@ -1,0 +1,196 @@
+//! The state machine as a replica uses it: apply, read, snapshot and restore.
+
+use bytes::Bytes;
+
+use crate::auth::{Caller, EntryResult, Envelope, Requirement};
+use crate::cluster_info::ClusterInfo;
+use crate::version::{AUTH_VERSION, CLUSTER_INFO_VERSION};
+use crate::{
+    Command, LeaseStatus, MachineSnapshot, Operation, OperationResult, Query, Restore,
+    StateMachine, StateMachineOptions,
+};
+use kvraft_consensus::types::{LeaseId, LogIndex, Revision, Term};
+use kvraft_consensus::{
+    Capabilities, Configuration, Entry, FaultModel, Payload, SignedCommand, SnapshotMetadata,
+};
+
+/// Version of the state machine in a cluster that cannot raise it.
+const FIXED_VERSION: u16 = 6;
+
+/// State after the applied entries. A clone takes O(1).
+#[derive(Clone, Debug)]
+pub struct AppliedState {
+    machine: StateMachine,
+    capabilities: Capabilities,
+    /// Term of the last entry, and the configuration active there.
+    pub term: Term,
+    pub configuration: Configuration,
+}
+
+/// Amount of stored data and of history. Each field is the state machine's figure of that name.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    pub revision: Revision,
+    pub compacted_revision: Revision,
+    pub last_compaction: Option<Revision>,
+    pub size: u64,
+    pub past_size: u64,
+    pub past_bytes: u64,
+    pub has_garbage: bool,
+}
+
+impl AppliedState {
+    pub fn new(options: StateMachineOptions, model: FaultModel) -> AppliedState {
+        let (mut machine, capabilities) = (StateMachine::with(options), model.capabilities());
+        if !capabilities.upgrades {
+            machine.start_at(FIXED_VERSION);
+        }
+        AppliedState { machine, capabilities, term: Term(0), configuration: Default::default() }
+    }
+
+    /// Applies the next entry, and returns the result of its command.
+    pub fn apply(&mut self, entry: &Entry) -> Option<EntryResult> {
+        self.term = entry.term;
+        let mut result = None;
+        match &entry.payload {
+            Payload::Command(it) => {
+                result = Some(self.machine.apply_entry(entry.index, self.unsigned(it)))
+            }
+            Payload::Noop | Payload::Configuration(_) => self.machine.skip(entry.index),
+        }
+        let knows_members = OperationResult::Raised { version: CLUSTER_INFO_VERSION };
+        if let Payload::Configuration(configuration) = &entry.payload {
+            self.configuration.clone_from(configuration);
+        } else if result.as_ref()?.outcome().is_none_or(|it| it.effect != knows_members) {
+            return result;
+        }
+        self.machine.set_members(&self.configuration.members(), &self.configuration.voters);
+        result
+    }
+
+    /// Continues the work that entries have left: see [`StateMachine::finish_deletions`].
+    pub fn finish_deletions(&mut self, keys: usize) -> bool {
+        self.machine.finish_deletions(keys);
+        self.machine.is_finished()
+    }
+
+    /// Returns `None` until all deletions are finished.
+    pub fn snapshot(&self) -> Option<(SnapshotMetadata, MachineSnapshot)> {
+        let parts = self.machine.is_finished().then(|| self.machine.snapshot())?;
+        let (index, configuration) = (self.index(), self.configuration.clone());
+        Some((SnapshotMetadata { index, term: self.term, configuration }, parts))
+    }
+
+    pub fn begin_restore(&self) -> Restore {
+        self.machine.restore()
+    }
+
+    /// Replaces the state by the snapshot of `mark`, and returns the old state machine.
+    pub fn restore(
+        &mut self,
+        mark: SnapshotMetadata,
+        parts: Restore,
+    ) -> Result<StateMachine, String> {
+        let machine = parts.finish().map_err(|error| error.to_string())?;
+        if machine.applied_index() != mark.index {
+            return Err(format!("it holds the state as of {}", machine.applied_index()));
+        }
+        (self.term, self.configuration) = (mark.term, mark.configuration);
+        Ok(std::mem::replace(&mut self.machine, machine))
+    }
+
+    pub fn into_machine(self) -> StateMachine {
+        self.machine
+    }
+
+    fn unsigned<'a>(&self, command: &'a [u8]) -> &'a [u8] {
+        if self.capabilities.signatures { SignedCommand::strip(command) } else { command }
+    }
+}
+
+/// The read view.
+impl AppliedState {
+    /// Returns the whole state, for the replica's driver and its status.
+    pub fn machine(&self) -> &StateMachine {
+        &self.machine
+    }
+
+    pub fn index(&self) -> LogIndex {
+        self.machine.applied_index()
+    }
+
+    pub fn version(&self) -> u16 {
+        self.machine.version()
+    }
+
+    /// Returns the version that the log demands, if this program lacks it.
+    pub fn outgrown(&self) -> Option<u16> {
+        self.machine.outgrown()
+    }
+
+    /// Returns `None` while unfinished deletions would make the hash slow to compute.
+    pub fn hash(&self) -> Option<u128> {
+        self.machine.is_finished().then(|| self.machine.state_hash())
+    }
+
+    pub fn cluster_info(&self) -> &ClusterInfo {
+        self.machine.cluster_info()
+    }
+
+    #[inline]
+    pub fn usage(&self) -> Usage {
+        Usage {
+            revision: self.machine.revision(),
+            compacted_revision: self.machine.compacted_revision(),
+            last_compaction: self.machine.last_compaction(),
+            size: self.machine.size(),
+            past_size: self.machine.past_size(),
+            past_bytes: self.machine.past_bytes(),
+            has_garbage: self.machine.has_garbage(),
+        }
+    }
+
+    pub fn lease(&self, id: LeaseId) -> Option<LeaseStatus> {
+        self.machine.lease(id)
+    }
+
+    pub fn leases_after(&self, id: LeaseId) -> impl Iterator<Item = LeaseStatus> {
+        self.machine.leases_after(id)
+    }
+
+    /// Answers an anonymous query. The node itself answers those of users.
+    pub fn query(&self, query: &[u8]) -> Result<Bytes, String> {
+        let query = Query::decode(query).map_err(|error| error.to_string())?;
+        let allowed = self.machine.authorize(&Caller::Anonymous, Requirement::Query(&query));
+        allowed.map(|()| self.machine.query(&query).encode()).map_err(|error| error.to_string())
+    }
+
+    /// Validates a write. Returns its operation unless that concerns users, and whether its caller
+    /// has the right to it now.
+    pub fn decode_write(&self, write: &Bytes) -> Result<Option<(Operation, bool)>, String> {
+        let Envelope { caller, operation: None, command } = self.machine.open(self.unsigned(write))
+        else {
+            return Ok(None);
+        };
+        let command = Command::decode_shared(&write.slice_ref(command));
+        let command = command.map_err(|error| error.to_string())?;
+        command.validate().map_err(|error| error.to_string())?;
+        let allowed = self.machine.authorize(&caller, Requirement::Operation(&command.operation));
+        Ok(Some((command.operation, allowed.is_ok())))
+    }
+
+    /// Encodes a write of the cluster itself.
+    pub fn encode_write(&self, operation: Operation) -> Bytes {
+        let has_users = self.version() >= AUTH_VERSION && self.capabilities.users;
+        let needs_caller = !operation.is_internal() && has_users;
+        let command = Command { session: None, operation }.encode();
+        if needs_caller { Caller::System.wrap(&command) } else { command }
+    }
+
+    /// Returns the outcome of a signed write that is applied already. A client sends such a write
+    /// to all members, so it often reaches a slow one only after the commit.
+    pub fn saved_outcome(&self, write: &Bytes) -> Option<Bytes> {
+        let signed = self.capabilities.signatures.then(|| SignedCommand::open(write))??;
+        Some(self.machine.repeated_outcome(&Command::stamp(signed.command)?)?.encode())
+    }
+}

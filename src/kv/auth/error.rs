@@ -1,0 +1,55 @@
+//! Refusals that concern users and their rights.
+
+use serde::{Deserialize, Serialize};
+
+/// Reason why a request certainly had no effect. The texts are etcd's where it has one, because
+/// clients match on them. Nodes exchange the positions of the variants, so the list only grows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
+pub enum AuthError {
+    /// The caller has not logged in, or the request names no user.
+    #[error("user name is empty")]
+    NoUser,
+    #[error("invalid auth token")]
+    InvalidToken,
+    #[error("authentication failed, invalid user ID or password")]
+    LoginFailed,
+    #[error("permission denied")]
+    PermissionDenied,
+    #[error("authentication is not enabled")]
+    NotEnabled,
+    #[error("root user does not exist")]
+    NoRootUser,
+    #[error("root user does not have root role")]
+    NoRootRole,
+    #[error("user name already exists")]
+    UserExists,
+    #[error("user name not found")]
+    UserNotFound,
+    #[error("role name is empty")]
+    EmptyRoleName,
+    #[error("role name already exists")]
+    RoleExists,
+    #[error("role name not found")]
+    RoleNotFound,
+    #[error("role is not granted to the user")]
+    RoleNotGranted,
+    #[error("permission is not granted to the role")]
+    PermissionNotGranted,
+    /// The change would lock out root, or grants an empty range.
+    #[error("invalid auth management")]
+    InvalidManagement,
+    #[error("a name must have at most {MAX_NAME_BYTES} bytes and no control characters")]
+    InvalidName,
+    #[error("there are too many users, roles, permissions or tokens")]
+    TooMany,
+}
+
+impl AuthError {
+    /// True if the request may succeed after a new login.
+    pub fn needs_login(self) -> bool {
+        matches!(self, AuthError::NoUser | AuthError::InvalidToken)
+    }
+}
+
+/// Maximum bytes of the name of a user or role.
+pub const MAX_NAME_BYTES: usize = 256;

@@ -1,0 +1,475 @@
+//! All keys in order: existing keys, each with its history, and the history of deleted keys.
+//!
+//! # Separate maps
+//! A write finds a key and its history with one search, and updates both there. Deleted keys are
+//! stored separately, so that reads of current keys do not walk over them. In a queue, where keys
+//! come and go, far more keys may be deleted than exist. And a deleted range stays as it was until
+//! its [deletion](super::deletion) is finished.
+
+use std::iter::Peekable;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::inline_key::InlineKey;
+use super::key_version::KeyVersion;
+use super::old_versions::OldVersions;
+use super::tree::{self, Tree};
+use crate::after;
+use kvraft_consensus::types::Revision;
+
+/// Ordered keys with their history: see the [module](self). A clone costs O(1).
+///
+/// All versions are behind pointers, so that copying a tree node does not copy the handles of its
+/// values.
+#[derive(Clone, Debug, Default)]
+pub struct KeyIndex {
+    live: Tree<LiveKey>,
+    /// Deleted keys; each has old versions.
+    tombstoned: Tree<OldVersions>,
+    /// Unfinished deletions, the earliest first. A key may have been put again since, and be in a
+    /// later deletion, in `there` or in `gone` as well. Each place then holds a part of its
+    /// history.
+    pending: Vec<PendingDeletion>,
+}
+
+/// Key that exists.
+#[derive(Clone, Debug)]
+pub struct LiveKey {
+    pub item: Arc<KeyVersion>,
+    pub history: OldVersions,
+}
+
+/// Keys that existed when a range was deleted.
+#[derive(Clone, Debug)]
+struct PendingDeletion {
+    revision: Revision,
+    /// Never empty.
+    keys: Tree<LiveKey>,
+}
+
+/// Key that exists or existed.
+#[derive(Clone, Copy)]
+pub struct Versions<'a> {
+    pub key: &'a [u8],
+    pub item: Option<&'a Arc<KeyVersion>>,
+    pub history: &'a OldVersions,
+}
+
+/// Range of positions in key order.
+type IndexRange = std::ops::Range<usize>;
+
+/// Number of keys up to which removing them one by one is less work than cutting trees.
+const BULK_THRESHOLD: usize = 16;
+
+/// Range between two keys.
+pub type Range<'k> = (Bound<&'k [u8]>, Bound<&'k [u8]>);
+
+/// Existing keys, each with its history.
+pub type LiveKeys<'a> = tree::Iter<'a, LiveKey>;
+
+/// Result of setting a key.
+pub struct SetResult {
+    pub before: Option<Arc<KeyVersion>>,
+    pub current: Arc<KeyVersion>,
+    /// Deletion at the same revision, which the put has cancelled.
+    pub undone: Option<Arc<KeyVersion>>,
+}
+
+/// Some keys of the first unfinished deletion.
+pub struct DeletionBatch {
+    pub revision: Revision,
+    pub keys: Tree<LiveKey>,
+    /// True if these are its last keys.
+    pub is_last: bool,
+}
+
+impl<'a> Versions<'a> {
+    /// Returns the version at `revision`, if the key existed then and that is known.
+    pub fn at(self, revision: Revision) -> Option<&'a Arc<KeyVersion>> {
+        version_at(self.item, self.history, revision)
+    }
+
+    fn of_live((key, it): &'a (InlineKey, LiveKey)) -> Versions<'a> {
+        Versions { key: key.as_bytes(), item: Some(&it.item), history: &it.history }
+    }
+
+    fn of_tombstoned((key, history): &'a (InlineKey, OldVersions)) -> Versions<'a> {
+        Versions { key: key.as_bytes(), item: None, history }
+    }
+}
+
+fn version_at<'a>(
+    item: Option<&'a Arc<KeyVersion>>,
+    history: &'a OldVersions,
+    revision: Revision,
+) -> Option<&'a Arc<KeyVersion>> {
+    let current = item.filter(|item| item.kv.mod_revision <= revision);
+    current.or_else(|| history.at(revision)).filter(|item| !item.is_tombstone())
+}
+
+fn next_key<'a, V>(keys: &mut Peekable<tree::Iter<'a, V>>) -> Option<&'a InlineKey> {
+    let (key, _) = *keys.peek()?;
+    Some(key)
+}
+
+impl KeyIndex {
+    /// Returns the number of existing keys.
+    pub fn len(&self) -> usize {
+        self.live.len()
+    }
+
+    pub fn get(&self, key: &[u8]) -> Option<&Arc<KeyVersion>> {
+        self.live.get(key).map(|live| &live.item)
+    }
+
+    /// Returns the last existing key.
+    pub fn last(&self) -> Option<&Bytes> {
+        self.live.last().map(|(_, live)| &live.item.kv.key)
+    }
+
+    /// Returns the existing keys of a range.
+    pub fn range(&self, range: Range<'_>) -> LiveKeys<'_> {
+        self.live.range(range)
+    }
+
+    /// Returns the number of keys in a range, existing and deleted.
+    pub fn count_all(&self, range: Range<'_>) -> usize {
+        match self.is_finished() {
+            true => self.live.range(range).len() + self.tombstoned.range(range).len(),
+            false => self.all(range, Revision(0)).count(),
+        }
+    }
+
+    /// Returns all keys of a range, existing and deleted, each with its versions at `revision` and
+    /// before. Yields `None` for a key that was deleted by then and whose deletion is unfinished.
+    pub fn all<'s>(
+        &'s self,
+        range: Range<'_>,
+        revision: Revision,
+    ) -> impl Iterator<Item = Option<Versions<'s>>> + use<'s> {
+        let deleted = self.pending.iter().map(|it| (revision < it.revision, &it.keys));
+        let trees = deleted.chain([(true, &self.live)]);
+        let mut trees: Vec<_> =
+            trees.map(|(is_known, keys)| (is_known, keys.range(range).peekable())).collect();
+        let mut tombstoned = self.tombstoned.range(range).peekable();
+        std::iter::from_fn(move || {
+            let next = trees.iter_mut().filter_map(|(_, keys)| next_key(keys));
+            let next = next.chain(next_key(&mut tombstoned)).min()?;
+            let mut found = None;
+            for (is_known, keys) in &mut trees {
+                let entry = keys.next_if(|it| it.0 == *next).filter(|_| *is_known);
+                found = found.or(entry.map(Versions::of_live));
+            }
+            let entry = tombstoned.next_if(|it| it.0 == *next);
+            Some(found.or(entry.map(Versions::of_tombstoned)))
+        })
+    }
+
+    /// Returns the version of one key at `revision`, if it existed then and that is known.
+    pub fn at(&self, key: &[u8], revision: Revision) -> Option<&Arc<KeyVersion>> {
+        let mut deleted = self.pending.iter().filter(|it| revision < it.revision);
+        let live = deleted.find_map(|it| it.keys.get(key)).or_else(|| self.live.get(key));
+        match live {
+            Some(LiveKey { item, history }) => version_at(Some(item), history, revision),
+            None => version_at(None, self.tombstoned.get(key)?, revision),
+        }
+    }
+
+    /// Sets a key to the version that `make` builds from the current one. With `has_history`, the
+    /// current version becomes an old version, unless it was made at the same revision: no reader
+    /// can have seen a version that came and went within one transaction.
+    pub fn set(
+        &mut self,
+        key: Bytes,
+        has_history: bool,
+        make: impl FnOnce(Bytes, Option<&KeyVersion>) -> Arc<KeyVersion>,
+    ) -> SetResult {
+        if let Some(LiveKey { item, history }) = self.live.get_mut(&key) {
+            let now = make(key, Some(item));
+            let before = std::mem::replace(item, now.clone());
+            if has_history && before.kv.mod_revision < now.kv.mod_revision {
+                history.push(before.clone());
+            }
+            return SetResult { before: Some(before), current: now, undone: None };
+        }
+        // A search costs less than preparing the tree for a change that does not happen.
+        let has_tombstone = self.tombstoned.contains(&key);
+        let history = if has_tombstone { self.tombstoned.remove(&key) } else { None };
+        let mut history = history.map(|(_, history)| history).unwrap_or_default();
+        let name = InlineKey::from(&key);
+        let now = make(key, None);
+        let undone = history.remove_tombstone(now.kv.mod_revision);
+        self.live.insert(name, LiveKey { item: now.clone(), history });
+        SetResult { before: None, current: now, undone }
+    }
+
+    /// Removes a key together with its history.
+    pub fn take(&mut self, key: &[u8]) -> Option<(InlineKey, LiveKey)> {
+        self.live.remove(key)
+    }
+
+    /// Removes all these keys, which must exist. Where no other keys lie between them, this takes
+    /// no longer for many than for one.
+    pub fn take_all(&mut self, keys: &Tree<()>) -> Tree<LiveKey> {
+        let mut taken = Tree::default();
+        for run in self.runs(keys) {
+            let ends = (keys.nth(run.start), keys.nth(run.end - 1));
+            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            taken.append(if run.len() > BULK_THRESHOLD {
+                self.live.take_range(first.as_bytes(), Some(&after(last.as_bytes())))
+            } else {
+                let names = run.filter_map(|index| keys.nth(index));
+                names.filter_map(|(key, ())| self.live.remove(key.as_bytes())).collect()
+            });
+        }
+        taken
+    }
+
+    /// Splits existing keys into runs, each given by its positions. A run of more than
+    /// [`BULK_THRESHOLD`] keys has no other key between its first and its last.
+    fn runs(&self, keys: &Tree<()>) -> Vec<IndexRange> {
+        let all = 0..keys.len();
+        let (mut runs, mut left) = (Vec::new(), Vec::from_iter([all]));
+        while let Some(indexes) = left.pop() {
+            let ends = (keys.nth(indexes.start), keys.nth(indexes.end.saturating_sub(1)));
+            let (Some((first, ())), Some((last, ()))) = ends else { continue };
+            let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
+            if indexes.len() <= BULK_THRESHOLD || self.live.range(range).len() == indexes.len() {
+                runs.push(indexes);
+            } else {
+                let middle = indexes.start + indexes.len() / 2;
+                left.extend([middle..indexes.end, indexes.start..middle]);
+            }
+        }
+        runs
+    }
+
+    /// Removes a range of keys; an empty end means no upper bound.
+    pub fn take_range(&mut self, start: &[u8], end: &[u8]) -> Tree<LiveKey> {
+        self.live.take_range(start, (!end.is_empty()).then_some(end))
+    }
+
+    /// Stores the history of a key that this deletion removed.
+    pub fn add_tombstone(&mut self, (name, live): (InlineKey, LiveKey), deletion: Arc<KeyVersion>) {
+        self.tombstoned.insert(name, live.with_tombstone(deletion));
+    }
+
+    /// Drops the version that a change at `revision` replaced, and the deletion, if the change was
+    /// one. No earlier change is left.
+    pub fn forget(
+        &mut self,
+        key: &[u8],
+        revision: Revision,
+        is_deletion: bool,
+    ) -> [Option<Arc<KeyVersion>>; 2] {
+        let forget = |history: &mut OldVersions| {
+            let replaced = history.remove_before(revision);
+            let deletion = if is_deletion { history.remove_tombstone(revision) } else { None };
+            [replaced, deletion]
+        };
+        if let Some(deleted) = self.pending.iter_mut().find(|it| it.keys.contains(key)) {
+            let live = deleted.keys.get_mut(key);
+            return live.map_or([None, None], |live| forget(&mut live.history));
+        }
+        if let Some(live) = self.live.get_mut(key) {
+            return forget(&mut live.history);
+        }
+        let Some(history) = self.tombstoned.get_mut(key) else { return [None, None] };
+        let forgotten = forget(history);
+        if history.is_empty() {
+            self.tombstoned.remove(key);
+        }
+        forgotten
+    }
+
+    /// Returns every past version after this one, or all, by key and revision, each with its key.
+    /// After the versions of each key comes `None`, even if there are none: it shows that the key
+    /// was visited. All deletions must be finished.
+    pub fn old_versions_after(
+        &self,
+        after: Option<(Bytes, Revision)>,
+    ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
+        let (key, revision) = after.unwrap_or_default();
+        let rest = self.all((Bound::Included(&key), Bound::Unbounded), Revision(u64::MAX));
+        rest.flatten()
+            .flat_map(|Versions { key, history, .. }| {
+                history.iter().map(Some).chain([None]).map(move |item| (key, item))
+            })
+            .skip_while(move |(of, item)| {
+                *of == key && item.is_some_and(|item| item.kv.mod_revision <= revision)
+            })
+    }
+
+    /// Restores a key. Keys must come in ascending order.
+    pub fn restore(&mut self, item: Arc<KeyVersion>) {
+        let key = InlineKey::from(&item.kv.key);
+        self.live.insert(key, LiveKey { item, history: OldVersions::default() });
+    }
+
+    /// Restores a past version of a key, which must be newer than those restored before.
+    pub fn restore_old_version(&mut self, item: Arc<KeyVersion>) -> Result<(), &'static str> {
+        let (key, revision) = (&item.kv.key, item.kv.mod_revision);
+        let push = |history: &mut OldVersions| {
+            if history.last().is_some_and(|last| last.kv.mod_revision >= revision) {
+                return Err("the old versions are out of order");
+            }
+            history.push(item.clone());
+            Ok(())
+        };
+        if let Some(live) = self.live.get_mut(key) {
+            if live.item.kv.mod_revision <= revision {
+                return Err("an old version of a key is newer than the current one");
+            }
+            return push(&mut live.history);
+        }
+        if let Some(history) = self.tombstoned.get_mut(key) {
+            return push(history);
+        }
+        self.tombstoned.insert(key.into(), OldVersions::One(item.clone()));
+        Ok(())
+    }
+}
+
+/// Unfinished deletions.
+impl KeyIndex {
+    /// Records that these removed keys were deleted at `revision`. Their tombstones follow.
+    pub fn defer_deletion(&mut self, revision: Revision, keys: Tree<LiveKey>) {
+        self.pending.push(PendingDeletion { revision, keys });
+    }
+
+    pub fn is_finished(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// Returns the next keys that need tombstones: `count` at most, and at least one.
+    pub fn next_deleted(&mut self, count: usize) -> Option<DeletionBatch> {
+        let PendingDeletion { revision, keys } = self.pending.first_mut()?;
+        let part = keys.take_first(count.max(1));
+        let (revision, is_last) = (*revision, keys.is_empty());
+        if is_last {
+            self.pending.remove(0);
+        }
+        Some(DeletionBatch { revision, keys: part, is_last })
+    }
+
+    /// True if any key between the first and the last of these exists or existed. It may be one of
+    /// these keys that was put again.
+    pub fn overlaps(&self, keys: &Tree<LiveKey>) -> bool {
+        let (Some((first, _)), Some((last, _))) = (keys.first(), keys.last()) else { return false };
+        let range = (Bound::Included(first.as_bytes()), Bound::Included(last.as_bytes()));
+        self.live.range(range).len() > 0
+            || self.tombstoned.range(range).len() > 0
+            || self.pending.iter().any(|it| it.keys.range(range).len() > 0)
+    }
+
+    /// Stores the tombstones of keys that have no other keys [among](KeyIndex::overlaps) them.
+    pub fn add_tombstones(&mut self, tombstones: Tree<OldVersions>) {
+        let Some((first, _)) = tombstones.first() else { return };
+        let tail = self.tombstoned.split_off(first.as_bytes());
+        self.tombstoned.append(tombstones);
+        self.tombstoned.append(tail);
+    }
+
+    /// Adds a tombstone to a key that may have been put again since; its earlier versions then go
+    /// before the new ones. Returns false if the key was set again at the revision of its deletion,
+    /// which is then dropped.
+    pub fn merge_tombstone(
+        &mut self,
+        name: &InlineKey,
+        live: &LiveKey,
+        deletion: Arc<KeyVersion>,
+    ) -> bool {
+        let (key, revision) = (name.as_bytes(), deletion.kv.mod_revision);
+        let put_before = |later: &mut OldVersions, since: Revision| {
+            let is_remembered = since > revision;
+            let mut history = live.clone().with_tombstone(deletion.clone());
+            if !is_remembered {
+                history.remove_tombstone(revision);
+            }
+            later.prepend(history);
+            is_remembered
+        };
+        let deleted = self.pending.iter_mut().map(|it| &mut it.keys);
+        let mut trees = deleted.chain([&mut self.live]);
+        if let Some(live) = trees.find(|keys| keys.contains(key)).and_then(|it| it.get_mut(key)) {
+            let since = live.history.first().unwrap_or(&live.item).kv.mod_revision;
+            return put_before(&mut live.history, since);
+        }
+        if self.tombstoned.contains(key)
+            && let Some(later) = self.tombstoned.get_mut(key)
+        {
+            let since = later.first().map_or(revision, |first| first.kv.mod_revision);
+            return put_before(later, since);
+        }
+        self.tombstoned.insert(name.clone(), live.clone().with_tombstone(deletion));
+        true
+    }
+}
+
+impl LiveKey {
+    /// Returns the history of a key that this deletion removed.
+    pub fn with_tombstone(self, deletion: Arc<KeyVersion>) -> OldVersions {
+        let LiveKey { item, mut history } = self;
+        if item.kv.mod_revision < deletion.kv.mod_revision {
+            history.push(item);
+        }
+        history.push(deletion);
+        history
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::KeyValue;
+
+    fn name(number: usize) -> Bytes {
+        format!("{number:05}").into()
+    }
+
+    fn keys(count: usize) -> KeyIndex {
+        let mut keys = KeyIndex::default();
+        for number in 0..count {
+            let make = |key, _: Option<&KeyVersion>| {
+                let (value, lease) = Default::default();
+                let [create_revision, mod_revision] = [Revision(2); 2];
+                KeyVersion::new(KeyValue {
+                    key,
+                    value,
+                    create_revision,
+                    mod_revision,
+                    version: 1,
+                    lease,
+                })
+            };
+            keys.set(name(number), true, make);
+        }
+        keys
+    }
+
+    fn these(numbers: impl Iterator<Item = usize>) -> Tree<()> {
+        numbers.map(|number| (InlineKey::from(&name(number)), ())).collect()
+    }
+
+    #[test]
+    fn adjacent_keys_are_removed_in_runs() {
+        let mut all = keys(10_000);
+        let some = these((100..9_000).filter(|number| *number != 5_000));
+        let runs = all.runs(&some);
+        assert!(runs.len() < 20, "{runs:?}");
+        assert_eq!(all.take_all(&some).len(), some.len());
+        assert_eq!((all.len(), all.get(b"05000").is_some()), (1_101, true));
+    }
+
+    #[test]
+    fn scattered_keys_are_removed() {
+        let mut all = keys(1_000);
+        let odd = these((0..1_000).filter(|number| number % 2 == 1));
+        let taken = all.take_all(&odd);
+        assert!(taken.iter().map(|(key, _)| key).eq(odd.iter().map(|(key, ())| key)));
+        assert!(all.live.iter().all(|(key, _)| !odd.contains(key.as_bytes())));
+        assert_eq!(all.len(), 500);
+    }
+}

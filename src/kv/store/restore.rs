@@ -1,0 +1,144 @@
+//! Restoration of a store from the parts of a snapshot.
+//!
+//! Each restored item must be possible: in order, and with numbers that contradict neither each
+//! other nor earlier items. The hash of the whole state then shows that it equals what was written.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Store;
+use super::key_version::KeyVersion;
+use super::revision_log::{Position, RevisionLog};
+use crate::KeyValue;
+use kvraft_consensus::types::{LeaseId, Revision};
+
+/// Change as a snapshot holds it.
+pub enum StoredChange {
+    /// Deletion of the key.
+    Deleted(Bytes),
+    /// Put of the key, whose version is the current one or an old one.
+    Known(Bytes),
+    /// Put of a key that the same transaction deleted again.
+    Passing(KeyValue),
+}
+
+impl Store {
+    /// Returns an empty store at this revision, to be filled from a snapshot.
+    pub fn restoring(revision: Revision) -> Store {
+        Store { revision, ..Store::default() }
+    }
+
+    /// Adds a history that begins at `compacted`; `None` if it was never compacted.
+    pub fn restore_history(&mut self, compacted: Option<Revision>) -> Result<(), &'static str> {
+        if compacted > Some(self.revision) {
+            return Err("it was compacted at a future revision");
+        }
+        self.history = Some(RevisionLog::since(compacted));
+        Ok(())
+    }
+
+    pub fn restore_lease(
+        &mut self,
+        id: LeaseId,
+        granted: u64,
+        remaining: u64,
+    ) -> Result<(), &'static str> {
+        self.leases.restore(id, granted, remaining)
+    }
+
+    /// Restores a key. Keys must come in ascending order.
+    pub fn restore(&mut self, stored: KeyValue) -> Result<(), &'static str> {
+        if self.keys.last().is_some_and(|last| *last >= stored.key) {
+            return Err("the keys are out of order");
+        }
+        self.check_numbers(&stored)?;
+        if stored.lease.0 != 0 && self.leases.get(stored.lease).is_none() {
+            return Err("a key is attached to a lease that does not exist");
+        }
+        let item = KeyVersion::new(stored);
+        self.digest.add(item.hash);
+        self.bytes += item.bytes();
+        self.leases.move_key(&item.kv.key, LeaseId(0), item.kv.lease);
+        self.keys.restore(item);
+        Ok(())
+    }
+
+    fn check_numbers(&self, stored: &KeyValue) -> Result<(), &'static str> {
+        let KeyValue { key, create_revision, mod_revision, version, .. } = stored;
+        let possible = create_revision <= mod_revision && *mod_revision <= self.revision;
+        if key.is_empty() || *version == 0 || create_revision.0 < 2 || !possible {
+            return Err("a key's numbers contradict each other");
+        }
+        Ok(())
+    }
+
+    /// Restores a past version, or a deletion if its version is zero. All keys must be restored
+    /// before.
+    pub fn restore_past(&mut self, stored: KeyValue) -> Result<(), &'static str> {
+        let item = match stored.version {
+            0 => {
+                let KeyValue { key, value, create_revision, mod_revision, lease, .. } = stored;
+                let empty = value.is_empty() && create_revision.0 == 0 && lease.0 == 0;
+                if !empty || mod_revision.0 < 2 || mod_revision > self.revision {
+                    return Err("a deletion's numbers contradict each other");
+                }
+                KeyVersion::tombstone(key, mod_revision)
+            }
+            _ => {
+                self.check_numbers(&stored)?;
+                KeyVersion::new(stored)
+            }
+        };
+        let history = self.history.as_mut().ok_or("there is no history")?;
+        self.keys.restore_old_version(item.clone())?;
+        history.keep(&item);
+        Ok(())
+    }
+
+    /// Restores a change. Changes must come in order, after all keys and past versions.
+    pub fn restore_change(
+        &mut self,
+        at: Position,
+        stored: StoredChange,
+    ) -> Result<(), &'static str> {
+        let item = match stored {
+            StoredChange::Deleted(key) => KeyVersion::tombstone(key, at.0),
+            StoredChange::Known(key) => self
+                .known(&key, at.0)
+                .cloned()
+                .ok_or("a change refers to a version that does not exist")?,
+            StoredChange::Passing(kv) => {
+                self.check_numbers(&kv)?;
+                if kv.mod_revision != at.0 {
+                    return Err("a change and its version have different revisions");
+                }
+                KeyVersion::new(kv)
+            }
+        };
+        if at.0.0 < 2 || at.0 > self.revision || item.kv.key.is_empty() {
+            return Err("a change's numbers contradict each other");
+        }
+        self.history.as_mut().ok_or("there is no history")?.restore_change(at, item)
+    }
+
+    /// True if the version that a change made can still be read, as the current one or an old one.
+    pub fn is_known(&self, item: &KeyVersion) -> bool {
+        self.known(&item.kv.key, item.kv.mod_revision).is_some()
+    }
+
+    /// Returns the version that a key was set to at `revision`, if it is still there.
+    fn known(&self, key: &Bytes, revision: Revision) -> Option<&Arc<KeyVersion>> {
+        let item = self.keys.at(key, revision)?;
+        Some(item).filter(|item| item.kv.mod_revision == revision)
+    }
+
+    /// Returns every past version after this one, or all, each with its key. After the versions of
+    /// each key comes `None`, even if there are none.
+    pub fn past_after(
+        &self,
+        at: Option<(Bytes, Revision)>,
+    ) -> impl Iterator<Item = (&[u8], Option<&Arc<KeyVersion>>)> + '_ {
+        self.keys.old_versions_after(at)
+    }
+}

@@ -1,0 +1,239 @@
+//! Nodes of a [tree](super), and the operations on a node and those below it.
+
+use std::sync::Arc;
+
+use super::{MAX_FANOUT, MIN_FANOUT, Tree};
+use crate::store::inline_key::InlineKey;
+
+#[derive(Clone, Debug)]
+pub(super) enum Node<V> {
+    Leaf(Leaf<V>),
+    Branch(Branch<V>),
+}
+
+pub(super) type Leaf<V> = Vec<(InlineKey, V)>;
+pub(super) type Branch<V> = Vec<Child<V>>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Child<V> {
+    pub(super) from: InlineKey,
+    /// Number of entries in all leaves below.
+    pub(super) len: usize,
+    pub(super) node: Arc<Node<V>>,
+}
+
+/// Result of an insertion into a node.
+pub(super) enum Inserted<V> {
+    Replaced(V),
+    Added,
+    /// The node was full; this is its new right neighbour.
+    Split(Child<V>),
+}
+
+impl<V> Node<V> {
+    /// Returns the number of entries or children.
+    pub(super) fn size(&self) -> usize {
+        match self {
+            Node::Leaf(entries) => entries.len(),
+            Node::Branch(children) => children.len(),
+        }
+    }
+}
+
+impl<V> Child<V> {
+    /// Builds a child from entries; there must be at least one.
+    pub(super) fn of_leaf(entries: Leaf<V>) -> Child<V> {
+        let (from, len) = (entries[0].0.clone(), entries.len());
+        Child { from, len, node: Arc::new(Node::Leaf(entries)) }
+    }
+
+    /// Builds a child from children; there must be at least one, and the `from` of the first must
+    /// be valid.
+    pub(super) fn of_branch(children: Branch<V>) -> Child<V> {
+        let from = children[0].from.clone();
+        let len = children.iter().map(|child| child.len).sum();
+        Child { from, len, node: Arc::new(Node::Branch(children)) }
+    }
+}
+
+/// Returns the index of the child that holds a key, if any does.
+pub(super) fn child_index<V>(children: &[Child<V>], key: &[u8]) -> usize {
+    children[1..].partition_point(|child| child.from.as_bytes() <= key)
+}
+
+/// Returns the index of a key, or else the one at which to insert it.
+pub(super) fn find<V>(entries: &[(InlineKey, V)], key: &[u8]) -> Result<usize, usize> {
+    entries.binary_search_by(|(it, _)| it.as_bytes().cmp(key))
+}
+
+pub(super) fn insert<V: Clone>(node: &mut Node<V>, key: InlineKey, value: V) -> Inserted<V> {
+    match node {
+        Node::Leaf(entries) => match find(entries, key.as_bytes()) {
+            Ok(at) => Inserted::Replaced(std::mem::replace(&mut entries[at].1, value)),
+            Err(at) => match insert_or_split(entries, at, (key, value)) {
+                None => Inserted::Added,
+                Some(right) => Inserted::Split(Child::of_leaf(right)),
+            },
+        },
+        Node::Branch(children) => {
+            let at = child_index(children, key.as_bytes());
+            let child = &mut children[at];
+            child.len += 1;
+            match insert(Arc::make_mut(&mut child.node), key, value) {
+                Inserted::Added => Inserted::Added,
+                Inserted::Split(right) => {
+                    child.len -= right.len;
+                    match insert_or_split(children, at + 1, right) {
+                        None => Inserted::Added,
+                        Some(right) => Inserted::Split(Child::of_branch(right)),
+                    }
+                }
+                replaced @ Inserted::Replaced(_) => {
+                    child.len -= 1;
+                    replaced
+                }
+            }
+        }
+    }
+}
+
+/// Inserts an element into a list. If the list is full, splits it and returns its end, which is
+/// never empty.
+pub(super) fn insert_or_split<T>(list: &mut Vec<T>, at: usize, one: T) -> Option<Vec<T>> {
+    if list.len() < MAX_FANOUT {
+        list.insert(at, one);
+        return None;
+    }
+    // Keys often arrive in order; this cut then leaves the left node nearly full.
+    let cut = if at == MAX_FANOUT { MAX_FANOUT - MIN_FANOUT } else { MAX_FANOUT / 2 };
+    let mut right = list.split_off(cut);
+    match at.checked_sub(cut).filter(|at| *at > 0) {
+        Some(at) => right.insert(at, one),
+        None => list.insert(at, one),
+    }
+    Some(right)
+}
+
+pub(super) fn remove<V: Clone>(node: &mut Node<V>, key: &[u8]) -> Option<(InlineKey, V)> {
+    match node {
+        Node::Leaf(entries) => {
+            let at = find(entries, key).ok()?;
+            Some(entries.remove(at))
+        }
+        Node::Branch(children) => {
+            let at = child_index(children, key);
+            let child = &mut children[at];
+            let removed = remove(Arc::make_mut(&mut child.node), key)?;
+            child.len -= 1;
+            if child.node.size() < MIN_FANOUT && children.len() > 1 {
+                let left = at.saturating_sub(1);
+                let right = children.remove(left + 1);
+                if let Some(rest) = join(&mut children[left], right) {
+                    children.insert(left + 1, rest);
+                }
+            }
+            Some(removed)
+        }
+    }
+}
+
+/// Appends the content of `right` to `left`, at the same height. Returns what does not fit.
+pub(super) fn join<V: Clone>(left: &mut Child<V>, right: Child<V>) -> Option<Child<V>> {
+    let all = left.len + right.len;
+    let rest = merge(Arc::make_mut(&mut left.node), right);
+    left.len = all - rest.as_ref().map_or(0, |rest| rest.len);
+    rest
+}
+
+/// Appends the content of `right` to a node. If one node cannot hold everything, each gets half.
+pub(super) fn merge<V: Clone>(left: &mut Node<V>, right: Child<V>) -> Option<Child<V>> {
+    match (left, Arc::unwrap_or_clone(right.node)) {
+        (Node::Leaf(left), Node::Leaf(mut entries)) => {
+            rebalance(left, &mut entries);
+            (!entries.is_empty()).then(|| Child::of_leaf(entries))
+        }
+        (Node::Branch(left), Node::Branch(mut children)) => {
+            children[0].from = right.from;
+            rebalance(left, &mut children);
+            (!children.is_empty()).then(|| Child::of_branch(children))
+        }
+        (Node::Leaf(_), Node::Branch(_)) | (Node::Branch(_), Node::Leaf(_)) => {
+            unreachable!("all leaves are equally deep")
+        }
+    }
+}
+
+pub(super) fn rebalance<T>(left: &mut Vec<T>, right: &mut Vec<T>) {
+    let all = left.len() + right.len();
+    if all <= MAX_FANOUT {
+        left.append(right);
+    } else if left.len() < all / 2 {
+        let missing = all / 2 - left.len();
+        left.extend(right.drain(..missing));
+    } else {
+        right.splice(..0, left.drain(all / 2..));
+    }
+}
+
+/// Appends `right` to a node that is `levels` above it. Returns what does not fit, at the height of
+/// the node.
+pub(super) fn push_back<V: Clone>(
+    node: &mut Node<V>,
+    levels: usize,
+    right: Child<V>,
+) -> Option<Child<V>> {
+    let Node::Branch(children) = node else { return merge(node, right) };
+    if levels == 0 {
+        return merge(node, right);
+    }
+    let at = children.len() - 1;
+    let child = &mut children[at];
+    let all = child.len + right.len;
+    let rest = push_back(Arc::make_mut(&mut child.node), levels - 1, right);
+    child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
+    insert_or_split(children, at + 1, rest?).map(Child::of_branch)
+}
+
+/// Prepends `left`, given as a node and its number of entries, to a node that is `levels` above it
+/// and whose first key is `from`. Returns what does not fit, at the height of the node.
+pub(super) fn push_front<V: Clone>(
+    node: &mut Node<V>,
+    levels: usize,
+    left: (Arc<Node<V>>, usize),
+    from: InlineKey,
+) -> Option<Child<V>> {
+    match node {
+        Node::Branch(children) if levels > 0 => {
+            let child = &mut children[0];
+            let all = child.len + left.1;
+            let rest = push_front(Arc::make_mut(&mut child.node), levels - 1, left, from);
+            child.len = all - rest.as_ref().map_or(0, |rest| rest.len);
+            insert_or_split(children, 1, rest?).map(Child::of_branch)
+        }
+        Node::Branch(_) | Node::Leaf(_) => {
+            let node_before = std::mem::replace(node, Arc::unwrap_or_clone(left.0));
+            // `merge` counts the entries anew if this child remains.
+            merge(node, Child { from, len: 0, node: Arc::new(node_before) })
+        }
+    }
+}
+
+/// Splits a node of this height into the entries before `key` and the rest.
+pub(super) fn split<V: Clone>(node: Arc<Node<V>>, height: usize, key: &[u8]) -> (Tree<V>, Tree<V>) {
+    match Arc::unwrap_or_clone(node) {
+        Node::Leaf(mut entries) => {
+            let at = find(&entries, key).unwrap_or_else(|behind| behind);
+            let right = entries.split_off(at);
+            (Tree::of_leaf(entries), Tree::of_leaf(right))
+        }
+        Node::Branch(mut children) => {
+            let behind = children.split_off(child_index(&children, key) + 1);
+            let cut = children.pop().map(|child| split(child.node, height - 1, key));
+            let (middle, mut right) = cut.unwrap_or_default();
+            let mut left = Tree::of_children(children, height);
+            left.append(middle);
+            right.append(Tree::of_children(behind, height));
+            (left, right)
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Configuration files of the sidecars.
+//!
+//! ```text
+//!   ops/
+//!     prometheus/  prometheus.yml  rules.yml  alerts.yml  targets/{nodes,supervisor}.json  data/
+//!     grafana/     grafana.ini  provisioning/{datasources,dashboards}/kvraft.yaml  data/
+//!     dashboards/  overview.json …
+//! ```
+//!
+//! The cluster's directory may have any name, and each program parses paths in its own way.
+//! Prometheus treats the paths of targets and rules as patterns, in which `[` and `*` have a
+//! special meaning. So they are relative, and Prometheus is started in their directory. In
+//! Grafana's files, paths are quoted.
+//!
+//! Each request rewrites everything except `data`, because a newer version of this program may
+//! write other files. The files with targets always exist, because other Prometheus servers may
+//! read them too. They are rewritten when the members change, and are empty while the cluster is
+//! down.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+
+use super::alert_windows::shortened;
+use super::{MonitoringSettings, Sidecar};
+use kvraft_config::{ClusterConfig, ClusterDirectory, replace_file};
+use kvraft_control::AlertWindows;
+use kvraft_net::tls::cluster_mode;
+use kvraft_observe::MetricsToken;
+
+/// Rules, alerts and dashboards of the project, as shipped.
+const RULES: &str = include_str!("assets/rules.yml");
+const ALERTS: &str = include_str!("assets/alerts.yml");
+const DASHBOARDS: [(&str, &str); 5] = [
+    ("overview.json", include_str!("assets/overview.json")),
+    ("raft.json", include_str!("assets/raft.json")),
+    ("storage.json", include_str!("assets/storage.json")),
+    ("clients.json", include_str!("assets/clients.json")),
+    ("chaos.json", include_str!("assets/chaos.json")),
+];
+
+/// Configuration of Prometheus. It has the same two jobs as the example in `ops/prometheus`, but
+/// scrapes more often: all targets are on one machine, and injected faults may last only seconds.
+const CONFIG: &str = "\
+global:
+  scrape_interval: 1s
+  scrape_timeout: 1s
+  evaluation_interval: 1s
+rule_files:
+  - rules.yml
+  - alerts.yml
+scrape_configs:
+  - job_name: kvraft-node
+    file_sd_configs: [{ files: [targets/nodes.json], refresh_interval: 5s }]
+  - job_name: kvraft-supervisor
+    file_sd_configs: [{ files: [targets/supervisor.json], refresh_interval: 5s }]
+";
+
+/// Settings that each job gets if the cluster uses TLS.
+const TLS_CONFIG: &str = "    scheme: https
+    tls_config: { ca_file: ../../tls/supervisor/ca.crt }
+";
+
+/// Setting that each job gets if the metrics need a token.
+const TOKEN_CONFIG: &str = "    authorization: { credentials_file: token }\n";
+
+/// Paths of all files.
+#[derive(Clone, Debug)]
+pub struct MonitoringPaths {
+    ops: PathBuf,
+    cluster: ClusterDirectory,
+}
+
+/// Scrape target in Prometheus' format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Target {
+    pub targets: [String; 1],
+    pub labels: Labels,
+}
+
+/// All scrape targets. Empty while the cluster is down.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Targets {
+    pub nodes: Vec<Target>,
+    pub supervisor: Vec<Target>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Labels {
+    pub cluster: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+}
+
+impl MonitoringPaths {
+    pub fn of(directory: &ClusterDirectory) -> MonitoringPaths {
+        MonitoringPaths { ops: directory.path().join("ops"), cluster: directory.clone() }
+    }
+
+    /// Returns the path among the program's arguments that identifies its process.
+    pub fn mark(&self, which: Sidecar) -> PathBuf {
+        match which {
+            Sidecar::Prometheus => self.data(which),
+            Sidecar::Grafana => self.config(which),
+        }
+    }
+
+    /// Returns the path of the program's configuration.
+    pub fn config(&self, which: Sidecar) -> PathBuf {
+        match which {
+            Sidecar::Prometheus => self.ops.join("prometheus/prometheus.yml"),
+            Sidecar::Grafana => self.ops.join("grafana/grafana.ini"),
+        }
+    }
+
+    pub fn data(&self, which: Sidecar) -> PathBuf {
+        self.ops.join(which.name()).join("data")
+    }
+
+    /// Returns the path of the program's log.
+    pub fn log(&self, which: Sidecar) -> PathBuf {
+        self.ops.join(format!("{}.log", which.name()))
+    }
+
+    pub fn dashboards(&self) -> PathBuf {
+        self.ops.join("dashboards")
+    }
+
+    /// Writes all files except the targets.
+    pub fn write(&self, ops: &MonitoringSettings) -> io::Result<()> {
+        let prometheus = self.ops.join("prometheus");
+        let provisioning = self.ops.join("grafana/provisioning");
+        let directories = [
+            prometheus.join("targets"),
+            provisioning.join("datasources"),
+            provisioning.join("dashboards"),
+            self.dashboards(),
+        ];
+        directories.iter().try_for_each(|it| create(it))?;
+        let windows = |rules: &str| match ops.windows {
+            AlertWindows::Usual => rules.to_owned(),
+            AlertWindows::Short => shortened(rules),
+        };
+        replace_file(&prometheus.join("rules.yml"), windows(RULES).as_bytes())?;
+        replace_file(&prometheus.join("alerts.yml"), windows(ALERTS).as_bytes())?;
+        let tls = if cluster_mode(&self.cluster).connects_with_tls() { TLS_CONFIG } else { "" };
+        let token = if self.copy_token(&prometheus.join("token"))? { TOKEN_CONFIG } else { "" };
+        let config = CONFIG.replace("    file_sd", &format!("{tls}{token}    file_sd"));
+        replace_file(&self.config(Sidecar::Prometheus), config.as_bytes())?;
+        for (name, dashboard) in DASHBOARDS {
+            replace_file(&self.dashboards().join(name), dashboard.as_bytes())?;
+        }
+        self.write_grafana(ops, &provisioning)
+    }
+
+    /// Copies the token for the metrics, and returns false if there is none. Prometheus could not
+    /// read the original if that has a byte-order mark.
+    fn copy_token(&self, to: &Path) -> io::Result<bool> {
+        let Ok(config) = ClusterConfig::read(&self.cluster.cluster_toml()) else {
+            return Ok(false);
+        };
+        let token = MetricsToken::read(&config.clients).map_err(io::Error::other)?;
+        token.text().map_or(Ok(false), |text| replace_file(to, text.as_bytes()).map(|()| true))
+    }
+
+    fn write_grafana(&self, ops: &MonitoringSettings, provisioning: &Path) -> io::Result<()> {
+        let source = format!(
+            "apiVersion: 1\ndatasources:\n  - name: kvraft\n    type: prometheus\n    \
+             access: proxy\n    url: http://{}\n    isDefault: true\n    jsonData:\n      \
+             timeInterval: 1s\n",
+            ops.prometheus.at
+        );
+        let dashboards = format!(
+            "apiVersion: 1\nproviders:\n  - name: kvraft\n    folder: kvraft\n    type: file\n    \
+             options:\n      path: {}\n",
+            yaml_text(&self.dashboards())?
+        );
+        replace_file(&provisioning.join("datasources/kvraft.yaml"), source.as_bytes())?;
+        replace_file(&provisioning.join("dashboards/kvraft.yaml"), dashboards.as_bytes())?;
+        let Some(grafana) = &ops.grafana else { return Ok(()) };
+        let data = self.data(Sidecar::Grafana);
+        // Any user of this machine may view the dashboards. Basic authentication would accept
+        // Grafana's default account, admin:admin. The fixed domain prevents DNS rebinding.
+        let ini = format!(
+            "[paths]\ndata = {data}\nlogs = {logs}\nplugins = {plugins}\n\
+             provisioning = {provisioning}\n\
+             [server]\nhttp_addr = {ip}\nhttp_port = {port}\ndomain = {ip}\nenforce_domain = true\n\
+             [auth.anonymous]\nenabled = true\norg_role = Viewer\n\
+             [auth.basic]\nenabled = false\n\
+             [auth]\ndisable_login_form = true\n\
+             [analytics]\nreporting_enabled = false\ncheck_for_updates = false\n\
+             check_for_plugin_updates = false\n\
+             [log]\nmode = console\nlevel = warn\n",
+            data = ini_text(&data)?,
+            logs = ini_text(&data.join("log"))?,
+            plugins = ini_text(&data.join("plugins"))?,
+            provisioning = ini_text(provisioning)?,
+            ip = grafana.at.ip(),
+            port = grafana.at.port(),
+        );
+        replace_file(&self.config(Sidecar::Grafana), ini.as_bytes())
+    }
+
+    /// Writes the targets.
+    pub fn write_targets(&self, Targets { nodes, supervisor }: &Targets) -> io::Result<()> {
+        let targets_directory = self.ops.join("prometheus/targets");
+        create(&targets_directory)?;
+        replace_file(&targets_directory.join("nodes.json"), &serde_json::to_vec_pretty(nodes)?)?;
+        replace_file(
+            &targets_directory.join("supervisor.json"),
+            &serde_json::to_vec_pretty(supervisor)?,
+        )
+    }
+}
+
+/// Returns the number of rules and alerts that Prometheus must load.
+pub fn count_rules() -> usize {
+    let is_rule = |line: &&str| {
+        let line = line.trim_start();
+        line.starts_with("- alert:") || line.starts_with("- record:")
+    };
+    [RULES, ALERTS].iter().map(|rules| rules.lines().filter(is_rule).count()).sum()
+}
+
+/// Quotes a path for a YAML file that Grafana reads. JSON strings are valid YAML. Grafana treats
+/// `$` as the beginning of a variable unless it is doubled.
+fn yaml_text(path: &Path) -> io::Result<String> {
+    Ok(serde_json::to_string(&path.display().to_string().replace('$', "$$"))?)
+}
+
+/// Quotes a path for `grafana.ini`. Between quotation marks that the path does not contain, `#`,
+/// `;` and other quotes have no special meaning.
+fn ini_text(path: &Path) -> io::Result<String> {
+    let path = path.display().to_string();
+    let mark = ["`", "\"\"\""].into_iter().find(|mark| !path.contains(mark));
+    let mark = mark.ok_or_else(|| io::Error::other("cannot quote the path for Grafana"))?;
+    Ok(format!("{mark}{path}{mark}"))
+}
+
+/// Creates a directory and its missing parents. Only its owner may enter them.
+fn create(directory: &Path) -> io::Result<()> {
+    use std::os::unix::fs::DirBuilderExt;
+    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_are_quoted_for_the_program_that_reads_them() {
+        let yaml = |path: &str| yaml_text(Path::new(path)).unwrap();
+        assert_eq!(yaml("/a b: [c] 'd' \"e\" $HOME"), r#""/a b: [c] 'd' \"e\" $$HOME""#);
+        let ini = |path: &str| ini_text(Path::new(path)).unwrap();
+        assert_eq!(ini("/a #b;c \"d\""), "`/a #b;c \"d\"`");
+        assert_eq!(ini("/a`b"), "\"\"\"/a`b\"\"\"");
+        assert!(ini_text(Path::new("/`\"\"\"")).is_err());
+    }
+
+    #[test]
+    fn every_rule_is_counted() {
+        assert!(count_rules() > 30);
+        assert!(!CONFIG.contains(": /"), "absolute paths would be patterns");
+    }
+}

@@ -1,0 +1,43 @@
+//! TLS for the TCP connections of nodes, supervisors and clients.
+//!
+//! # The problem
+//!
+//! Any local user can connect to a TCP port, and then use the store or pose as a node. TLS checks
+//! certificates only during the handshake, but a watch or a link between peers lasts for months.
+//!
+//! # The rule
+//!
+//! - Each program has [`Credentials`]: its certificate, the authorities that it trusts and their
+//!   revocation lists. It checks their [files](TlsFiles) for changes before every handshake.
+//! - An [`Acceptor`] serves one port, and [`Credentials::connect`] opens a connection.
+//! - [`Credentials::monitor`] verifies the certificates of open connections again when they expire
+//!   or the trusted files change. A connection ends when its certificate is
+//!   [rejected](RemoteCertificate::rejected).
+//! - A node's certificate contains a [`PeerName`]: its cluster and its address. The member list
+//!   says which node has that address, so a certificate does not depend on a node's number. A
+//!   standalone node needs only an ordinary certificate for its host.
+//! - Sessions are never resumed, because resumption would skip the check of the certificate.
+
+mod acceptor;
+mod certificate;
+mod cluster;
+mod credentials;
+mod explain;
+mod files;
+mod pacer;
+mod peer_name;
+mod remote;
+mod stream;
+mod trust;
+
+pub use acceptor::{AcceptError, Acceptor, ClientAuth, ServerTls};
+pub use certificate::CertificateInfo;
+pub use cluster::{ADMIN, cluster_credentials, cluster_mode};
+pub use credentials::{Credentials, check_usages, use_for_host};
+pub use files::read_text;
+pub use files::{TlsError, TlsFiles, read_certificates, read_keys};
+pub use peer_name::PeerName;
+pub use remote::{Remote, RemoteCertificate, until_rejected};
+pub use stream::MaybeTlsStream;
+pub use stream::Protocol;
+pub use stream::is_native;

@@ -1,0 +1,102 @@
+//! Entry points of a node's process: its sandbox, its log and its runtime.
+
+use tokio::task::LocalSet;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
+
+use crate::run::{LOG_TARGET, Launch};
+use crate::{DirectoryLock, LogFile, NodeError, core_choice, sandbox};
+use kvraft_config::{LogFormat, NodeConfig};
+use kvraft_consensus::types::NodeId;
+use kvraft_observe::VERSION;
+use kvraft_observe::log::{self, LogContext};
+
+/// Runs the node that `config` describes until it is asked to stop or fails.
+pub fn run(config: NodeConfig) -> Result<(), NodeError> {
+    run_after(config, None, |_| {})
+}
+
+/// Same as [`run`], but first [restricts](sandbox) the calling thread for good.
+pub fn run_in_sandbox(config: NodeConfig) -> Result<(), NodeError> {
+    run_up_to_version(config, None)
+}
+
+/// Same as [`run_in_sandbox`], but keeps the cluster's state machine from rising above
+/// `max_version`.
+pub fn run_up_to_version(config: NodeConfig, max_version: Option<u16>) -> Result<(), NodeError> {
+    run_after(config, max_version, sandbox::enter)
+}
+
+/// Calls `prepare` once the log is open, and before any other thread starts.
+fn run_after(
+    config: NodeConfig,
+    max_version: Option<u16>,
+    prepare: fn(&NodeConfig),
+) -> Result<(), NodeError> {
+    let _lock = DirectoryLock::take(&config.directory)?;
+    let context = start_log(&config)?;
+    tracing::info!(target: LOG_TARGET,
+        cluster = %config.cluster_name,
+        pid = std::process::id(),
+        durability = config.durability.as_str(),
+        "kvnode {VERSION} is starting"
+    );
+    prepare(&config);
+    if let Some(error) = config.lease_clock_error_millis {
+        tracing::info!(
+            target: LOG_TARGET,
+            "lease reads are enabled; clocks may differ by at most {error} ms"
+        );
+    }
+    #[cfg(feature = "otel")]
+    start_export(Some(config.node));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let launch = Launch { context, max_version, host: None };
+    let result = LocalSet::new().block_on(&runtime, core_choice::run_node(config, launch));
+    match &result {
+        Ok(()) => tracing::info!(target: LOG_TARGET, "stopped"),
+        Err(error) => tracing::error!(target: LOG_TARGET, "stopped: {error}"),
+    }
+    #[cfg(feature = "otel")]
+    stop_export();
+    result
+}
+
+#[cfg(feature = "otel")]
+pub(super) fn start_export(node: Option<NodeId>) {
+    if let Err(error) = kvraft_observe::export::init("kvnode", node) {
+        tracing::error!(target: LOG_TARGET, "cannot export traces: {error}");
+    }
+}
+
+#[cfg(feature = "otel")]
+pub(super) fn stop_export() {
+    kvraft_observe::export::shutdown(EXPORT_TIMEOUT);
+}
+
+/// Directs the program's log and its panics to `node.log`. The returned value holds the node's
+/// position for the log lines, and the caller must keep it up to date.
+fn start_log(config: &NodeConfig) -> Result<LogContext, NodeError> {
+    let path = config.directory.join("node.log");
+    let file = LogFile::open(&path, config.log_format)
+        .map_err(|source| NodeError::LogFile { path, source })?;
+    Ok(install_log(config.log_format, config.node, file))
+}
+
+/// Directs the program's log and its panics to `writer`.
+pub(super) fn install_log<W>(format: LogFormat, node: NodeId, writer: W) -> LogContext
+where
+    W: for<'w> MakeWriter<'w> + Send + Sync + 'static,
+{
+    let filter = EnvFilter::try_from_env("KVRAFT_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let context = LogContext::of(node);
+    let subscriber = log::subscriber(format, filter, context.clone(), writer, false);
+    // A program that uses the library may have its own subscriber, which then receives the log.
+    let _ = tracing::subscriber::set_global_default(subscriber);
+    super::panic_report::install();
+    context
+}
+
+/// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
+#[cfg(feature = "otel")]
+const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);

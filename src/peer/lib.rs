@@ -1,0 +1,231 @@
+//! Conversion of `schema/peer.capnp` from and to Rust types.
+//!
+//! A batch contains everything that one node has for another at the end of a turn. Every number in
+//! it comes from outside. Terms, indexes and rounds are used in arithmetic, so values above
+//! [`MAX_NUMBER`] are rejected and no sum can overflow. The consensus core decides whether a
+//! message *makes sense*.
+
+mod raft_messages;
+mod repair_messages;
+mod simplex_messages;
+#[cfg(test)]
+mod tests;
+
+use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, RequestId, Term};
+use kvraft_consensus::{Consensus, Entry, Payload};
+use kvraft_protocol::codec::{CodecError, encode_payload};
+use kvraft_replica::{PeerMessage, RepairVerdict};
+use kvraft_rpc::client_messages::{self, ReceivedRequest};
+use kvraft_rpc::member_messages::node;
+use kvraft_schema::{log_capnp, peer_capnp as schema};
+
+/// Maximum number of messages in a batch.
+pub const MAX_MESSAGES: usize = 4096;
+
+/// Maximum number of entries in a message.
+pub const MAX_ENTRIES: usize = 65_536;
+
+/// Upper limit of terms, indexes and rounds. At ten a nanosecond, it would take three years to
+/// reach.
+pub const MAX_NUMBER: u64 = 1 << 60;
+
+/// Encoding of a core's own messages. The other messages between replicas are the same for all
+/// cores.
+pub trait WireFormat: Consensus + 'static {
+    /// Returns an upper bound of the bytes that `message` needs besides a few numbers.
+    fn payload_size(message: &Self::Message) -> usize;
+
+    /// Writes `message` as one member of the union.
+    fn write_message(message: &Self::Message, to: schema::message::Builder<'_>);
+
+    /// Reads a member of the union that is not common to all cores. Refuses those of other cores.
+    fn read_message(from: schema::message::WhichReader<'_>) -> Result<Self::Message, CodecError>;
+}
+
+/// Messages that one node sends to another at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Batch<C: WireFormat> {
+    pub cluster: ClusterId,
+    pub from: NodeId,
+    pub to: NodeId,
+    pub messages: Vec<PeerMessage<C::Message>>,
+}
+
+/// Returns the approximate size of a message in a batch, never less than the actual size.
+pub fn size<C: WireFormat>(message: &PeerMessage<C::Message>) -> usize {
+    const FRAME: usize = 128;
+    FRAME
+        + match message {
+            PeerMessage::Consensus(message) => C::payload_size(message),
+            PeerMessage::Relay { request, .. } => client_messages::request_size(request),
+            PeerMessage::RelayReply { response, .. } => client_messages::response_size(response),
+            PeerMessage::RepairReply { verdict: RepairVerdict::Entry(entry), .. } => {
+                entry_size(entry)
+            }
+            PeerMessage::SnapshotReply { chunk, .. } => chunk.data.len(),
+            PeerMessage::StateHash { .. }
+            | PeerMessage::Supports { .. }
+            | PeerMessage::SnapshotRequest { .. }
+            | PeerMessage::RepairRequest { .. }
+            | PeerMessage::RepairReply { .. } => 0,
+        }
+}
+
+fn entry_size(entry: &Entry) -> usize {
+    const ENTRY: usize = 48;
+    /// Bytes for a member, which is in up to three lists and has an address.
+    const MEMBER: usize = 64;
+    ENTRY
+        + match &entry.payload {
+            Payload::Noop => 0,
+            Payload::Command(bytes) => bytes.len(),
+            Payload::Configuration(configuration) => {
+                let addresses = configuration.addresses.values().map(|it| it.len() + MEMBER);
+                let members = configuration.voters.len()
+                    + configuration.outgoing.len()
+                    + configuration.learners.len();
+                MEMBER + members * 8 + addresses.sum::<usize>()
+            }
+        }
+}
+
+/// Writes a batch of `messages`.
+pub fn write_batch<'m, C: WireFormat>(
+    (cluster, from, to): (ClusterId, NodeId, NodeId),
+    messages: impl ExactSizeIterator<Item = &'m PeerMessage<C::Message>>,
+    mut batch: schema::batch::Builder<'_>,
+) {
+    batch.set_cluster(cluster.0);
+    batch.set_from(from.0);
+    batch.set_to(to.0);
+    let mut list = batch.init_messages(messages.len() as u32);
+    for (at, message) in messages.enumerate() {
+        write_message::<C>(message, list.reborrow().get(at as u32));
+    }
+}
+
+fn write_message<C: WireFormat>(
+    message: &PeerMessage<C::Message>,
+    to: schema::message::Builder<'_>,
+) {
+    match message {
+        PeerMessage::Consensus(message) => C::write_message(message, to),
+        PeerMessage::Relay { ticket, term, request, timeout, trace } => {
+            let mut relay = to.init_relay();
+            relay.set_ticket(ticket.0);
+            relay.set_term(term.0);
+            client_messages::write_request(request, *timeout, *trace, relay.init_request());
+        }
+        PeerMessage::RelayReply { ticket, response, applied } => {
+            let mut reply = to.init_relay_reply();
+            reply.set_ticket(ticket.0);
+            if let Some((term, index)) = applied {
+                reply.set_term(term.0);
+                reply.set_applied(index.0);
+            }
+            client_messages::write_response(response, reply.init_response());
+        }
+        PeerMessage::StateHash { index, hash } => {
+            let mut state = to.init_state_hash();
+            state.set_index(index.0);
+            state.set_high((hash >> 64) as u64);
+            state.set_low(*hash as u64);
+        }
+        PeerMessage::Supports { version } => {
+            let mut to = to;
+            to.set_supports(*version);
+        }
+        PeerMessage::RepairRequest { index, term } => {
+            repair_messages::write_request(*index, *term, to.init_repair_request());
+        }
+        PeerMessage::RepairReply { index, verdict, applied_term, is_committed } => {
+            let mut to = to.init_repair_reply();
+            to.set_applied_term(applied_term.0);
+            to.set_is_committed(*is_committed);
+            repair_messages::write_reply(*index, verdict, to);
+        }
+        PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
+            let to = to.init_snapshot_request();
+            repair_messages::write_snapshot_request(*covers, *snapshot, *offset, to);
+        }
+        PeerMessage::SnapshotReply { index, term, offset, chunk } => {
+            let to = to.init_snapshot_reply();
+            repair_messages::write_snapshot_reply((*index, *term), *offset, chunk, to);
+        }
+    }
+}
+
+fn write_entry(entry: &Entry, mut to: log_capnp::entry::Builder<'_>) {
+    to.set_term(entry.term.0);
+    to.set_index(entry.index.0);
+    let (kind, payload) = encode_payload(&entry.payload);
+    to.set_kind(kind);
+    if !payload.is_empty() {
+        to.set_payload(&payload);
+    }
+}
+
+/// Reads a batch.
+pub fn read_batch<C: WireFormat>(batch: schema::batch::Reader<'_>) -> Result<Batch<C>, CodecError> {
+    let list = batch.get_messages()?;
+    if list.len() as usize > MAX_MESSAGES {
+        return Err(CodecError(format!(
+            "the batch has {} messages; the limit is {MAX_MESSAGES}",
+            list.len()
+        )));
+    }
+    Ok(Batch {
+        cluster: ClusterId(batch.get_cluster()),
+        from: node(batch.get_from())?,
+        to: node(batch.get_to())?,
+        messages: list.iter().map(read_message::<C>).collect::<Result<_, _>>()?,
+    })
+}
+
+fn read_message<C: WireFormat>(
+    from: schema::message::Reader<'_>,
+) -> Result<PeerMessage<C::Message>, CodecError> {
+    use schema::message::Which;
+    Ok(match from.which()? {
+        Which::Relay(relay) => {
+            let relay = relay?;
+            let ReceivedRequest { request, timeout, trace } =
+                client_messages::read_request(relay.get_request()?)?;
+            let (ticket, term) = (RequestId(relay.get_ticket()), term(relay.get_term())?);
+            PeerMessage::Relay { ticket, term, request, timeout, trace }
+        }
+        Which::RelayReply(reply) => {
+            let reply = reply?;
+            let response = client_messages::read_response(reply.get_response()?)?;
+            let applied = (term(reply.get_term())?, index(reply.get_applied())?);
+            let applied = Some(applied).filter(|(term, _)| *term > Term(0));
+            PeerMessage::RelayReply { ticket: RequestId(reply.get_ticket()), response, applied }
+        }
+        Which::StateHash(state) => {
+            let state = state?;
+            let hash = u128::from(state.get_high()) << 64 | u128::from(state.get_low());
+            PeerMessage::StateHash { index: index(state.get_index())?, hash }
+        }
+        Which::Supports(version) => PeerMessage::Supports { version },
+        Which::RepairRequest(request) => repair_messages::read_request(request?)?,
+        Which::RepairReply(reply) => repair_messages::read_reply(reply?)?,
+        Which::SnapshotRequest(request) => repair_messages::read_snapshot_request(request?)?,
+        Which::SnapshotReply(reply) => repair_messages::read_snapshot_reply(reply?)?,
+        of_core => PeerMessage::Consensus(C::read_message(of_core)?),
+    })
+}
+
+fn term(value: u64) -> Result<Term, CodecError> {
+    number("term", value).map(Term)
+}
+
+fn index(value: u64) -> Result<LogIndex, CodecError> {
+    number("index", value).map(LogIndex)
+}
+
+fn number(what: &str, value: u64) -> Result<u64, CodecError> {
+    if value > MAX_NUMBER {
+        return Err(CodecError(format!("{what} {value} is implausibly large")));
+    }
+    Ok(value)
+}

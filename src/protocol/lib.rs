@@ -1,0 +1,14 @@
+//! The requests that a replica serves, and its responses. Clients and servers share these types.
+
+mod admin;
+pub mod codec;
+pub mod etcd;
+mod key_value;
+mod member;
+mod request;
+pub mod witnesses;
+
+pub use admin::{AdminRequest, AdminResult};
+pub use key_value::KeyValueClient;
+pub use member::{MemberRefusal, MemberRequest, MemberResult};
+pub use request::{Consistency, LeaseRequest, RefusalReason, Request, Response, unsupported};

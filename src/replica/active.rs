@@ -1,0 +1,298 @@
+//! Coordinator of a replica that takes part in the cluster. It decides only the order in which
+//! the parts act, and carries out the effects of the core.
+
+mod effects;
+mod inspect;
+
+use super::apply::Backlog;
+use super::attribute_publisher::AttributePublisher;
+use super::auto_compaction::AutoCompactor;
+use super::context::Context;
+use super::core_driver::CoreDriver;
+use super::divergence::DivergenceDetector;
+use super::pending::{Origin, PendingRequest};
+use super::repair_responder::{EntryRequest, RepairResponder};
+use super::router::Router;
+use super::snapshot_install::{Installer, load};
+use super::snapshots::Snapshots;
+use super::upgrade::Upgrade;
+use super::{Event, Fatal, Observation, Options, Output, PeerMessage, RepairVerdict};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId};
+use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
+use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
+
+/// Replica with an undamaged log, which takes part in the cluster.
+pub struct ActiveReplica<C: Consensus, D: Disk> {
+    pub(super) cx: Context<C>,
+    pub(super) driver: CoreDriver<C>,
+    pub(super) log: SegmentLog<D>,
+    pub(super) router: Router,
+    pub(super) upgrade: Upgrade,
+    backlog: Backlog,
+    snapshots: Snapshots,
+    installer: Installer,
+    responder: RepairResponder,
+    divergence: DivergenceDetector,
+    compactor: AutoCompactor,
+    publisher: AttributePublisher,
+    /// First and last of the entries removed most recently because they conflicted with the
+    /// leader's log.
+    removed: Option<(LogIndex, LogIndex)>,
+    /// Changes recorded for a checker; `None` without one.
+    observations: Option<Vec<Observation<C>>>,
+}
+
+impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
+    /// Starts a replica from the data in `log`.
+    ///
+    /// # Errors
+    /// Fails if the log's snapshot is damaged, or if the hard state belongs to another algorithm.
+    pub(super) fn start(
+        now: Instant,
+        options: Options,
+        mut log: SegmentLog<D>,
+        recovered: Recovered,
+    ) -> Result<Self, LogError> {
+        let mut cx = Context::new(now, options.clone());
+        load(&mut log, &recovered.snapshot, &mut cx.state)?;
+        let core = C::recover(now, options.consensus.clone(), persisted_state(recovered)?);
+        (cx.configuration, cx.room) = (core.status().configuration, log.room());
+        cx.outputs.push(Output::Configuration(cx.configuration.clone()));
+        let Config { seed, heartbeat_interval, .. } = options.consensus;
+        Ok(ActiveReplica {
+            driver: CoreDriver::new(&mut cx, core),
+            log,
+            router: Router::new(now, &options),
+            upgrade: Upgrade::starting_at(now, heartbeat_interval),
+            backlog: Backlog::new(options.apply_bytes),
+            snapshots: Snapshots::starting_from(cx.state.index(), options.snapshot_log_bytes, seed),
+            installer: Installer::default(),
+            responder: RepairResponder::new(&options.consensus),
+            divergence: DivergenceDetector::at_every(options.hash_every),
+            compactor: AutoCompactor::starting_at(now, options.retention),
+            publisher: AttributePublisher::starting_at(
+                now,
+                heartbeat_interval,
+                options.announcement,
+            ),
+            removed: None,
+            observations: None,
+            cx,
+        })
+    }
+
+    /// See [`Replica::handle`](super::Replica::handle).
+    pub fn handle(&mut self, now: Instant, event: Event<C::Message>) {
+        let Self { cx, router, log, snapshots, .. } = self;
+        cx.now = now;
+        match event {
+            Event::Elapsed => {
+                if self.core().next_deadline().is_some_and(|deadline| deadline <= now) {
+                    self.step(Input::Elapsed);
+                }
+                if self.log.next_deadline().is_some_and(|deadline| deadline <= now) {
+                    self.poll_log();
+                }
+                self.router.expire(&mut self.cx);
+            }
+            Event::Disk => self.poll_log(),
+            Event::Peer { from, message } => match self.driver.verify(&message) {
+                Ok(true) => self.on_peer_message(from, message),
+                Ok(false) => {}
+                Err(why) => cx.reject(from, why),
+            },
+            Event::Client { ticket: request_id, request, timeout, trace } => {
+                let origin = Origin::Client { ticket: request_id };
+                let pending = PendingRequest::new(now, origin, request, timeout, trace);
+                router.begin(cx, pending, || log.status().full);
+            }
+            Event::Forget { ticket: request_id } => {
+                cx.pending.of_client(request_id).and_then(|own| cx.pending.remove(own));
+            }
+            Event::Order { ticket: request_id, order, timeout } => {
+                if router.admin.begin(cx, request_id, order, timeout) {
+                    snapshots.retry_at = None;
+                    if snapshots.newest() >= cx.state.index() && self.installer.index().is_none() {
+                        router.admin.snapshot_ended(cx, snapshots.newest(), None);
+                    }
+                }
+            }
+            Event::Campaign => self.step(Input::Campaign),
+            Event::Stop => {
+                cx.stopping = true;
+                router.admin.transfer_before_shutdown(cx);
+            }
+        }
+        self.run_core();
+    }
+
+    /// See [`Replica::finish_turn`](super::Replica::finish_turn).
+    pub fn finish_turn(&mut self, now: Instant) -> Result<Vec<Output<C::Message>>, Fatal> {
+        self.cx.now = now;
+        self.apply();
+        self.run_core();
+        self.collect_proposals();
+        self.driver.propose(&mut self.cx);
+        self.run_core();
+        // Proposed entries carry the commit index. If the index advanced in this turn, this step
+        // informs the followers that were sent no entries.
+        if self.core().next_deadline() == Some(now) {
+            self.step(Input::Elapsed);
+        }
+        self.router.relays.maintain(&mut self.cx);
+        self.router.admin.complete_transfers(&mut self.cx);
+        self.maintain_snapshots();
+        self.driver.send_signed(&mut self.cx);
+        self.log.flush();
+        self.cx.room = self.log.room();
+        self.backlog.end_turn(now);
+        self.cx.failure.take().map_or_else(|| Ok(std::mem::take(&mut self.cx.outputs)), Err)
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let Self { cx, router, .. } = self;
+        let deadlines = [
+            self.driver.next_deadline(),
+            self.apply_deadline(),
+            self.log.next_deadline(),
+            cx.pending.next_deadline(),
+            router.relays.next_deadline(),
+            router.admin.next_deadline(),
+            router.lessor.next_deadline(),
+            router.membership.next_deadline(cx),
+            self.upgrade.next_deadline(cx),
+            self.compactor.next_deadline(),
+            self.publisher.next_deadline(cx),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Deadline of the next turn: immediately, if the last turn left entries unapplied.
+    pub(super) fn apply_deadline(&self) -> Option<Instant> {
+        self.backlog.since.filter(|_| self.installer.index().is_none())
+    }
+
+    pub fn end_record(&mut self, now: Instant) {
+        if let Some(mut recorder) = self.driver.recorder.take() {
+            recorder.end(self.core(), now);
+        }
+    }
+
+    /// Lets each part add to the turn's batch.
+    fn collect_proposals(&mut self) {
+        if self.router.lessor.maintain(&mut self.cx, self.installer.index().is_some()) {
+            self.run_core();
+            self.router.lessor.propose(&mut self.cx);
+        }
+        self.router.handle_leader_change(&mut self.cx).into_iter().for_each(|id| self.dispatch(id));
+        self.router.barrier.request(&mut self.cx);
+        self.run_core();
+        let Self { cx, router, .. } = self;
+        self.upgrade.maintain(cx);
+        self.compactor.maintain(cx, &mut router.quota.waits_for_sweep);
+        router.quota.maintain_alarm(cx);
+        self.publisher.publish(cx).into_iter().for_each(|write| router.accept(cx, write));
+        router.admin.enlisting.retain(|id, _| cx.pending.get(*id).is_some());
+        if let Some(deferred) = router.membership.take_due(cx) {
+            deferred.into_iter().for_each(|id| self.dispatch(id));
+            self.router.membership.promote(&mut self.cx, &self.driver.core.status());
+            self.run_core();
+        }
+    }
+
+    fn dispatch(&mut self, request_id: RequestId) {
+        self.router.dispatch(&mut self.cx, request_id);
+        self.run_core();
+    }
+
+    fn maintain_snapshots(&mut self) {
+        let mut in_use = self.core().snapshots_in_use();
+        in_use.extend(self.installer.index());
+        self.snapshots.clean_up_disk(&mut self.cx, &mut self.log, in_use);
+        self.run_core();
+        self.snapshots.finish_if_durable(&mut self.log, &self.driver.core);
+        if self.installer.index().is_none() {
+            let is_requested = self.router.admin.is_snapshot_wanted(self.snapshots.newest());
+            self.snapshots.begin_if_due(&mut self.cx, &mut self.log, is_requested);
+        }
+    }
+
+    fn on_peer_message(&mut self, from: NodeId, message: PeerMessage<C::Message>) {
+        let Self { cx, router, log, responder, .. } = self;
+        if cx.is_member(from) {
+            router.membership.heard(cx.now, from);
+        }
+        match message {
+            PeerMessage::Consensus(message) => match C::log_bytes(&message) {
+                // The leader repeats the message until there is room.
+                bytes @ 1.. if !cx.has_room(bytes) => cx.counters.dropped_for_space += 1,
+                _ => self.step(Input::Receive { from, message }),
+            },
+            PeerMessage::Relay { ticket: request_id, term, request, timeout, trace } => {
+                let origin = Origin::Peer { node: from, ticket: request_id };
+                let pending = PendingRequest::new(cx.now, origin, request, timeout, trace);
+                if router.relays.is_new(cx, &pending, term) {
+                    router.begin(cx, pending, || log.status().full);
+                }
+            }
+            PeerMessage::RelayReply { ticket: request_id, response, applied } => {
+                if router.relays.is_awaited(cx, from, request_id, &response) {
+                    let (term, index) = applied.unwrap_or_default();
+                    if index > cx.state.index() {
+                        self.step(Input::Committed { term, index });
+                    }
+                    self.router.relay_answered(&mut self.cx, (from, index), request_id, response);
+                }
+            }
+            PeerMessage::StateHash { index, hash } => {
+                self.divergence.on_state_hash(cx, from, index, hash)
+            }
+            PeerMessage::Supports { version } => {
+                self.upgrade.on_supported_version(cx, from, version)
+            }
+            PeerMessage::RepairRequest { index, term } => {
+                let request = EntryRequest { by: from, index, term };
+                if let Some(verdict) = responder.ask(log, request, self.snapshots.newest()) {
+                    self.send_verdict(request, verdict);
+                }
+            }
+            PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
+                responder.snapshots.asked(log, from, (covers, snapshot, offset))
+            }
+            // The repair that requested this is complete, or the node has restarted since.
+            PeerMessage::RepairReply { .. } | PeerMessage::SnapshotReply { .. } => {}
+        }
+    }
+
+    fn send_verdict(
+        &mut self,
+        EntryRequest { by, index, .. }: EntryRequest,
+        mut verdict: RepairVerdict,
+    ) {
+        let (mut is_committed, applied_term) = (false, self.cx.state.term);
+        if let RepairVerdict::Entry(entry) = &mut verdict {
+            // A leader may have replaced the entry since it was read.
+            is_committed = index <= self.cx.state.index().min(self.core().status().durable_index)
+                && next_known_term(&self.log, index) == Some((index, entry.term));
+            self.driver.signer.iter().for_each(|it| *entry = it.repair_entry(entry.clone()));
+        }
+        self.cx.send(by, PeerMessage::RepairReply { index, verdict, applied_term, is_committed });
+    }
+}
+
+/// Converts the recovered data to the types of the consensus boundary.
+fn persisted_state<C: Consensus>(recovered: Recovered) -> Result<PersistedState<C>, LogError> {
+    let hard_state = match recovered.hard_state.is_empty() {
+        true => C::HardState::default(),
+        false => C::HardState::from_bytes(&recovered.hard_state)
+            .ok_or(LogError::ForeignHardState { bytes: recovered.hard_state.len() })?,
+    };
+    Ok(PersistedState {
+        hard_state,
+        snapshot: recovered.snapshot,
+        log_start: recovered.log_start,
+        configurations: recovered.configurations,
+        term_runs: recovered.term_runs,
+        last_index: recovered.last_index,
+    })
+}

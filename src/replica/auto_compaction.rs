@@ -1,0 +1,292 @@
+//! Automatic compaction of the history of keys.
+//!
+//! # The problem
+//! Every change stays readable until a client compacts it, which most clients never do. The history
+//! would grow until memory is full.
+//!
+//! # The rule
+//! A leader with more history than is to be [kept](Retention) proposes a compaction, like a client:
+//!
+//! - With a number of revisions, it does so whenever the excess is more than an eighth of that
+//!   number and more than 64 revisions.
+//! - With a time, it does so sixteen times within that time. Each replica records the current
+//!   revision at these intervals.
+//! - With both, the earlier revision counts.
+//!
+//! None of this limits the size of the history. So if the retention includes a number of revisions,
+//! the leader also checks the size after everything from the last compaction has been swept. If the
+//! history is still larger than [`max_history_bytes`], the leader compacts half of its revisions,
+//! then half of the rest, and so on. This way a history that nobody requested does not use up the
+//! quota.
+//!
+//! # Sweeping an idle cluster
+//! The entries that follow a compaction sweep the compacted versions, but an idle cluster has no
+//! such entries. So a leader with unswept versions that has applied no entry for a second proposes
+//! entries that do nothing: compactions to the current compaction revision, which are refused. It
+//! proposes the next ones soon after these were applied, until everything is swept or clients write
+//! again. If writes need the space, the leader does not wait for the second either.
+//!
+//! # Caveats
+//! Replicas need not agree on the retention. Two leaders with different settings compact
+//! differently, and the log determines the result. A proposal may be lost with its leader; the next
+//! leader makes its own. For a retention by time, a new leader knows only the revisions that it has
+//! recorded since its start. So the history is longer for a while after a restart of all nodes.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::context::Context;
+use kvraft_config::retention::{Retention, max_history_bytes};
+use kvraft_consensus::Consensus;
+use kvraft_consensus::types::{Instant, LogIndex, Revision};
+use kvraft_kv::version::HISTORY_VERSION;
+use kvraft_kv::{AlarmKind, Operation};
+
+/// Number of revisions recorded within the time of a retention by time.
+const SAMPLES: u32 = 16;
+
+/// Number of revisions that a compaction must exceed, because every replica writes an entry for it.
+const MIN_REVISIONS: u64 = 64;
+
+/// Time without an applied entry after which the cluster counts as idle.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+
+/// Interval between two proposals of entries that only sweep.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Maximum number of such entries per proposal. The first proposal has one, and each has twice as
+/// many as the one before.
+const MAX_SWEEPS: u64 = 32;
+
+/// Time after which a proposal that has not been applied counts as lost.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// State of the automatic compaction on one replica.
+#[derive(Clone, Debug)]
+pub struct AutoCompactor {
+    keep: Retention,
+    /// Revisions and the times when they were current, oldest first. Used for a retention by time.
+    samples: VecDeque<(Instant, Revision)>,
+    /// Time of the next record in `samples`.
+    next: Instant,
+    /// Revision and time of the last proposed compaction.
+    proposed: Option<(Revision, Instant)>,
+    /// Next sweep by a leader that has unswept versions.
+    sweep: Option<Sweep>,
+}
+
+/// Next proposal of entries that only sweep.
+#[derive(Clone, Copy, Debug)]
+struct Sweep {
+    /// Time of the proposal. It is made only if `last` is still the last applied entry.
+    at: Instant,
+    /// Last applied entry when the sweep was scheduled.
+    last: LogIndex,
+    /// Number of entries proposed after `last`.
+    proposed: u64,
+    /// Number of entries in the previous proposal.
+    before: u64,
+}
+
+impl AutoCompactor {
+    /// Creates the state of a replica that starts at `now`.
+    pub fn starting_at(now: Instant, keep: Retention) -> AutoCompactor {
+        AutoCompactor { keep, samples: VecDeque::new(), next: now, proposed: None, sweep: None }
+    }
+
+    fn sample(&mut self, now: Instant, time: Duration, revision: Revision) {
+        if self.next > now {
+            return;
+        }
+        self.next = now + time / SAMPLES;
+        self.samples.push_back((now, revision));
+        // The newest record that is old enough determines the compaction.
+        while self.samples.get(1).is_some_and(|(when, _)| now.since(*when) >= time) {
+            self.samples.pop_front();
+        }
+    }
+
+    /// Returns the revision up to which the history may be compacted.
+    fn target(&self, now: Instant, history: HistoryExtent) -> Option<Revision> {
+        let HistoryExtent { revision, compacted, .. } = history;
+        match self.keep {
+            Retention::All => None,
+            Retention::Revisions(_) | Retention::RevisionsAndTime(..) if history.must_shrink() => {
+                let kept = revision.0.saturating_sub(compacted.0);
+                Some(Revision(revision.0 - kept / 2))
+            }
+            Retention::Revisions(keep) => history.before_the_last(keep),
+            Retention::Time(time) => self.older_than(now, time, compacted),
+            Retention::RevisionsAndTime(keep, time) => {
+                Some(history.before_the_last(keep)?.min(self.older_than(now, time, compacted)?))
+            }
+        }
+    }
+
+    /// Returns the newest recorded revision that is at least `time` old.
+    fn older_than(&self, now: Instant, time: Duration, compacted: Revision) -> Option<Revision> {
+        let (when, goal) = self.samples.front()?;
+        (now.since(*when) >= time && *goal > compacted).then_some(*goal)
+    }
+
+    /// Time of the next record or sweep, if any.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let AutoCompactor { keep, next, sweep, .. } = self;
+        let note = keep.time().map(|_| *next);
+        [note, sweep.map(|sweep| sweep.at)].into_iter().flatten().min()
+    }
+
+    /// Records the current revision. Proposes a compaction if this replica leads and one is due.
+    /// `write_waits` is set when a write waits for a sweep, and cleared here.
+    pub(super) fn maintain(&mut self, cx: &mut Context<impl Consensus>, write_waits: &mut bool) {
+        let history = HistoryExtent::of(cx);
+        if let Some(time) = self.keep.time() {
+            self.sample(cx.now, time, history.revision);
+        }
+        let has_history = cx.state.version() >= HISTORY_VERSION;
+        if !has_history || !cx.leads() {
+            (self.proposed, self.sweep) = (None, None);
+            return;
+        }
+        self.keep_sweeping(cx, write_waits);
+        let in_flight = |(goal, when): (Revision, Instant)| {
+            goal > history.compacted && cx.now.since(when) < PROPOSAL_TIMEOUT
+        };
+        if self.proposed.is_some_and(in_flight) {
+            return;
+        }
+        let Some(goal) = self.target(cx.now, history) else { return };
+        if cx.propose(Operation::Compact { revision: goal }).is_some() {
+            self.proposed = Some((goal, cx.now));
+        }
+    }
+
+    /// Ensures that compacted versions are swept even if the cluster is idle.
+    fn keep_sweeping(&mut self, cx: &mut Context<impl Consensus>, write_waits: &mut bool) {
+        let applied = cx.state.index();
+        let unswept = cx.state.usage().last_compaction.filter(|_| cx.state.usage().has_garbage);
+        let Some(revision) = unswept else {
+            self.sweep = None;
+            return;
+        };
+        let sweep = self.sweep;
+        // Only the entries proposed here were applied since, so the cluster is still idle.
+        let swept = sweep.filter(|it| it.last < applied && applied <= it.last + it.proposed);
+        let is_needed =
+            std::mem::take(write_waits) || cx.state.cluster_info().is_raised(AlarmKind::NoSpace);
+        let pause = if swept.is_some() || is_needed { SWEEP_INTERVAL } else { IDLE_AFTER };
+        let (at, last) = (cx.now + pause, applied);
+        self.sweep = Some(match sweep.filter(|sweep| sweep.last == applied) {
+            None => Sweep { at, last, proposed: 0, before: swept.map_or(0, |it| it.proposed) },
+            // Entries in flight get time to be applied.
+            Some(sweep) if sweep.at > cx.now && sweep.proposed > 0 => sweep,
+            Some(sweep) if sweep.at > cx.now => Sweep { at: sweep.at.min(at), ..sweep },
+            Some(sweep) => {
+                let wanted = (sweep.before * 2).clamp(1, MAX_SWEEPS);
+                let propose = |_: &u64| cx.propose(Operation::Compact { revision }).is_some();
+                let proposed = (0..wanted).take_while(propose).count() as u64;
+                Sweep { at: cx.now + IDLE_AFTER, proposed, ..sweep }
+            }
+        });
+    }
+}
+
+/// Extent of the history.
+#[derive(Clone, Copy)]
+struct HistoryExtent {
+    /// Current revision.
+    revision: Revision,
+    compacted: Revision,
+    /// The history is too large although all compacted versions have been swept.
+    too_large: bool,
+}
+
+impl HistoryExtent {
+    fn of(cx: &Context<impl Consensus>) -> HistoryExtent {
+        let usage = cx.state.usage();
+        let bytes = match cx.options.retention {
+            Retention::RevisionsAndTime(..) => usage.past_size,
+            Retention::All | Retention::Revisions(_) | Retention::Time(_) => usage.past_bytes,
+        };
+        let too_large = bytes > max_history_bytes(cx.options.quota.bytes()) && !usage.has_garbage;
+        HistoryExtent { revision: usage.revision, compacted: usage.compacted_revision, too_large }
+    }
+
+    /// True if the history is too large and can be compacted further.
+    fn must_shrink(self) -> bool {
+        self.too_large && self.revision > self.compacted
+    }
+
+    /// Returns the revision before the last `keep` revisions, if enough revisions precede it.
+    fn before_the_last(self, keep: u64) -> Option<Revision> {
+        let goal = self.revision.0.checked_sub(keep)?;
+        let threshold = MIN_REVISIONS.max(keep / 8);
+        (goal.checked_sub(self.compacted.0)? > threshold).then_some(Revision(goal))
+    }
+}
+
+/// True if space will become free without a request by a client.
+pub(super) fn will_free_room(cx: &Context<impl Consensus>) -> bool {
+    let is_counted = !matches!(cx.options.retention, Retention::All | Retention::Time(_));
+    cx.state.usage().has_garbage || (is_counted && HistoryExtent::of(cx).must_shrink())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn goal(keep: Retention, revision: u64, compacted: u64, too_large: bool) -> Option<u64> {
+        let history = HistoryExtent {
+            revision: Revision(revision),
+            compacted: Revision(compacted),
+            too_large,
+        };
+        let now = Instant(Duration::ZERO);
+        AutoCompactor::starting_at(now, keep).target(now, history).map(|goal| goal.0)
+    }
+
+    /// The revision was 11,000 five minutes before it is 20,000.
+    #[test]
+    fn retention_by_count_and_time_keeps_the_longer_history() {
+        let (start, time) = (Instant(Duration::ZERO), Duration::from_secs(300));
+        let goal = |keep, now| {
+            let mut compactor = AutoCompactor::starting_at(start, keep);
+            for step in 0..10 {
+                let when = start + Duration::from_secs(30 * step);
+                compactor.sample(when, time, Revision(11_000 + 1_000 * step));
+            }
+            let (revision, compacted) = (Revision(20_000), Revision(1));
+            let history = HistoryExtent { revision, compacted, too_large: false };
+            compactor.target(start + Duration::from_secs(now), history).map(|goal| goal.0)
+        };
+        let both = |revisions| Retention::RevisionsAndTime(revisions, time);
+        assert_eq!(goal(both(10), 299), None);
+        assert_eq!(goal(both(10), 300), Some(11_000));
+        assert_eq!(goal(both(10_000), 300), Some(10_000));
+        assert_eq!(goal(both(19_000), 300), None, "so few are not worth an entry");
+    }
+
+    #[test]
+    fn compaction_starts_when_the_count_is_exceeded_by_an_eighth() {
+        let keep = Retention::Revisions;
+        assert_eq!(goal(keep(8_000), 10_000, 1_000, false), None);
+        assert_eq!(goal(keep(8_000), 10_001, 1_000, false), Some(2_001));
+        assert_eq!(goal(keep(1), 165, 100, false), None, "too few to be worth an entry");
+        assert_eq!(goal(keep(1), 166, 100, false), Some(165));
+        assert_eq!(goal(keep(8_000), 10, 0, false), None);
+        assert_eq!(goal(Retention::All, 10_000, 0, true), None);
+    }
+
+    /// Half of the history goes, then half of the rest, until only the current revision is left.
+    #[test]
+    fn an_oversized_history_is_halved_repeatedly() {
+        for keep in [Retention::Revisions(10_000), Retention::default()] {
+            let (mut compacted, mut steps) = (1_000, 0);
+            while let Some(goal) = goal(keep, 2_000, compacted, true) {
+                assert!(goal > compacted && 2_000 - goal == (2_000 - compacted) / 2);
+                (compacted, steps) = (goal, steps + 1);
+            }
+            assert_eq!((compacted, steps), (2_000, 10));
+        }
+    }
+}

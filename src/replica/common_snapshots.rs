@@ -1,0 +1,59 @@
+//! Snapshots at indexes that all members share.
+//!
+//! # The problem
+//! If members may lie, a node installs a snapshot only if several of them have the same file. With
+//! Raft, each replica chooses its own moment for a [snapshot](super::snapshots), so no two files
+//! are equal.
+//!
+//! # The rule
+//! The log alone decides. A snapshot is due at the end of the first term, which is one block, by
+//! which [`snapshot_log_bytes`](super::Options::snapshot_log_bytes) have been applied since the
+//! last one was due. All members must have the same setting. A replica starts from and installs
+//! only such snapshots, so it can count from there.
+//!
+//! The replica keeps a clone of that state until the snapshot is durable or a newer one is due. It
+//! must not give up after a full disk, because a node that lags may need it as a witness.
+
+use crate::Options;
+use crate::context::Context;
+use kvraft_consensus::types::LogIndex;
+use kvraft_consensus::{Consensus, Entry};
+use kvraft_kv::AppliedState;
+
+/// Number of keys of deleted ranges whose bookkeeping is done in the clone in one turn.
+const DELETIONS_PER_TURN: usize = 2048;
+
+/// Schedule of the common snapshots.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CommonSnapshots {
+    /// Bytes of log applied since the last snapshot was due.
+    applied_bytes: u64,
+    due: Option<AppliedState>,
+}
+
+impl CommonSnapshots {
+    /// Counts an entry before it is applied.
+    pub fn count(&mut self, cx: &Context<impl Consensus>, entry: &Entry) {
+        let is_enough = self.applied_bytes >= cx.options.snapshot_log_bytes.max(1);
+        if entry.term != cx.state.term && is_enough {
+            self.restart(&cx.options);
+            self.due = Some(cx.state.clone());
+        }
+        self.applied_bytes += entry.size() as u64;
+    }
+
+    /// Returns the state of the snapshot that is due, unless the `newest` snapshot covers it.
+    pub fn due(&mut self, options: &Options, newest: LogIndex) -> Option<&AppliedState> {
+        if let Some(saved) = self.due.take_if(|state| state.index() <= newest) {
+            (options.discard)(saved.into_machine());
+        }
+        self.due.as_mut()?.finish_deletions(DELETIONS_PER_TURN);
+        self.due.as_ref()
+    }
+
+    pub fn restart(&mut self, options: &Options) {
+        if let Some(state) = std::mem::take(self).due {
+            (options.discard)(state.into_machine());
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Former names of methods, for programs written against the released library.
+
+use super::lease_deadlines::LeaseDeadlines;
+use super::pending::PendingRequests;
+use super::snapshot_install::SnapshotInstall;
+use super::{CorePosition, Replica};
+use kvraft_consensus::types::{Instant, LeaseId, RequestId};
+use kvraft_consensus::{Consensus, Entry};
+use kvraft_kv::{LeaseCheckpoint, StateMachine};
+use kvraft_storage::Disk;
+
+#[doc(hidden)]
+impl LeaseDeadlines {
+    #[deprecated(note = "renamed to `expired`")]
+    pub fn over(&self) -> impl Iterator<Item = LeaseId> + '_ {
+        self.expired()
+    }
+
+    #[deprecated(note = "renamed to `take_checkpoints`")]
+    pub fn take_notes(&mut self, most: usize) -> Vec<LeaseCheckpoint> {
+        self.take_checkpoints(most)
+    }
+
+    #[deprecated(note = "renamed to `next_checkpoint`")]
+    pub fn next_note(&self) -> Option<Instant> {
+        self.next_checkpoint()
+    }
+}
+
+#[doc(hidden)]
+impl PendingRequests {
+    #[deprecated(note = "renamed to `next_id`")]
+    pub fn draw(&mut self) -> RequestId {
+        self.next_id()
+    }
+}
+
+#[doc(hidden)]
+impl<C: Consensus, D: Disk> Replica<C, D> {
+    #[deprecated(note = "renamed to `position`")]
+    pub fn place(&self) -> Option<CorePosition> {
+        self.position()
+    }
+
+    #[deprecated(note = "renamed to `with_state`")]
+    pub fn look<T>(&self, look: impl FnOnce(&StateMachine) -> T) -> Option<T> {
+        self.with_state(look)
+    }
+}
+
+// The released type is `Unpin` with every core. No field of a replica is ever pinned.
+impl<C: Consensus, D: Disk> Unpin for Replica<C, D> {}
+
+#[doc(hidden)]
+impl SnapshotInstall {
+    // A replica never hands out this type, so no caller's entries can be lost.
+    #[deprecated(note = "has no effect: the replica queues the entries itself")]
+    pub fn keep(&mut self, _entries: Vec<Entry>) {}
+}

@@ -1,0 +1,351 @@
+//! Requests in flight, and their deadlines.
+//!
+//! Every request gets exactly one response, and the response is *true*. A refusal means that the
+//! request certainly has no effect. If the request may have an effect, the response is "unknown".
+//! The correct response at the deadline depends on the progress of the request, so this module
+//! tracks it:
+//!
+//! ```text
+//!               another replica leads                 the answer
+//!   Waiting ─────────────────────────────► Relayed ──────────────►
+//!      │ ▲                                    │
+//!      │ └─────── the leader refused it ──────┘
+//!      │ this replica leads
+//!      ├──────────► Proposing ─────► Proposed{index, term} ──► applied
+//!      └──────────► Confirming ────► Applying{at} ───────────► answered
+//!                                         │ ▲
+//!                                         ▼ │  a decision about its lease is pending
+//!                                       Deciding
+//! ```
+
+mod unapplied;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use kvraft_consensus::types::{
+    Instant, LeaseId, LogIndex, NodeId, Random, RequestId, Term, TraceContext,
+};
+use kvraft_protocol::{LeaseRequest, Request, Response};
+use unapplied::Unapplied;
+
+/// Request in flight.
+#[derive(Clone, Debug)]
+pub struct PendingRequest {
+    pub origin: Origin,
+    pub request: Request,
+    pub arrived: Instant,
+    pub deadline: Instant,
+    pub stage: Stage,
+    /// Lease that the write revokes, if any.
+    pub revokes: Option<LeaseId>,
+    /// Parent context of a traced request.
+    pub trace: Option<TraceContext>,
+}
+
+/// Recipient of the response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Client of this node, which identifies the request by `ticket`.
+    Client { ticket: RequestId },
+    /// Node that relayed the request, which identifies it by `ticket`.
+    Peer { node: NodeId, ticket: RequestId },
+    /// This replica itself. It needs no response, because it sees the result in its own state.
+    Itself,
+}
+
+/// Progress of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Waits until a leader is known. The request has not been sent anywhere.
+    Waiting,
+    /// Waits for the leader's response.
+    Relayed { to: NodeId, term: Term },
+    /// Waits in this turn's batch of proposals, or is held by a core that is handing over the
+    /// leadership. The request may still enter the log.
+    Proposing,
+    /// Waits for an entry in this replica's log, which may still be committed.
+    Proposed { index: LogIndex, term: Term },
+    /// Waits until a quorum confirms that this replica leads.
+    Confirming,
+    /// Waits until the state machine has applied `at`.
+    Applying { at: LogIndex },
+    /// Waits for a pending decision about its lease.
+    Deciding,
+}
+
+/// All requests in flight, by request ID and by deadline.
+#[derive(Debug, Default)]
+pub struct PendingRequests {
+    requests: BTreeMap<RequestId, PendingRequest>,
+    deadlines: BTreeSet<(Instant, RequestId)>,
+    waiting: BTreeSet<RequestId>,
+    /// Several requests may wait for the same entry: see [`unapplied`].
+    proposed: BTreeSet<(LogIndex, Term, RequestId)>,
+    applying: BTreeSet<(LogIndex, RequestId)>,
+    clients: BTreeMap<RequestId, RequestId>,
+    traced: BTreeSet<RequestId>,
+    last: RequestId,
+    /// Commands in the log for which retries may wait.
+    pub unapplied: Unapplied,
+}
+
+impl PendingRequests {
+    /// Creates an empty set of requests. `seed` determines the first request ID, so that each run
+    /// of this node uses different request IDs. Otherwise a leader's late response to a request of
+    /// an earlier run could be taken for the response to a new one.
+    pub fn starting_from(seed: u64) -> PendingRequests {
+        let last = RequestId(Random::from_seed(!seed).bits() >> 1);
+        PendingRequests { last, ..PendingRequests::default() }
+    }
+
+    pub fn count(&self) -> usize {
+        self.requests.len()
+    }
+
+    /// Returns an unused request ID.
+    pub fn next_id(&mut self) -> RequestId {
+        self.last = RequestId(self.last.0 + 1);
+        self.last
+    }
+
+    /// Adds a request and returns the ID that identifies it on this replica.
+    pub fn insert(&mut self, pending: PendingRequest) -> RequestId {
+        let request_id = self.next_id();
+        self.deadlines.insert((pending.deadline, request_id));
+        self.index(request_id, pending.stage);
+        if let Origin::Client { ticket: caller_id } = pending.origin {
+            self.clients.insert(caller_id, request_id);
+        }
+        if pending.is_traced() {
+            self.traced.insert(request_id);
+        }
+        self.requests.insert(request_id, pending);
+        request_id
+    }
+
+    pub fn get(&self, request_id: RequestId) -> Option<&PendingRequest> {
+        self.requests.get(&request_id)
+    }
+
+    /// Moves a request to `stage`.
+    pub fn advance(&mut self, request_id: RequestId, stage: Stage) {
+        let Some(pending) = self.requests.get_mut(&request_id) else { return };
+        let before = std::mem::replace(&mut pending.stage, stage);
+        self.unindex(request_id, before);
+        self.index(request_id, stage);
+    }
+
+    /// Removes a request, so that it can be answered.
+    pub fn remove(&mut self, request_id: RequestId) -> Option<PendingRequest> {
+        let pending = self.requests.remove(&request_id)?;
+        self.deadlines.remove(&(pending.deadline, request_id));
+        self.unindex(request_id, pending.stage);
+        if let Origin::Client { ticket: caller_id } = pending.origin {
+            self.clients.remove(&caller_id);
+        }
+        if pending.is_traced() {
+            self.traced.remove(&request_id);
+        }
+        Some(pending)
+    }
+
+    fn index(&mut self, request_id: RequestId, stage: Stage) {
+        match stage {
+            Stage::Waiting => _ = self.waiting.insert(request_id),
+            Stage::Proposed { index, term } => _ = self.proposed.insert((index, term, request_id)),
+            Stage::Applying { at } => _ = self.applying.insert((at, request_id)),
+            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {}
+        }
+    }
+
+    fn unindex(&mut self, request_id: RequestId, stage: Stage) {
+        match stage {
+            Stage::Waiting => _ = self.waiting.remove(&request_id),
+            Stage::Proposed { index, term } => _ = self.proposed.remove(&(index, term, request_id)),
+            Stage::Applying { at } => _ = self.applying.remove(&(at, request_id)),
+            Stage::Relayed { .. } | Stage::Proposing | Stage::Confirming | Stage::Deciding => {}
+        }
+    }
+
+    /// Returns this replica's request ID for a client's request.
+    pub fn of_client(&self, caller_id: RequestId) -> Option<RequestId> {
+        self.clients.get(&caller_id).copied()
+    }
+
+    /// Returns the traced requests.
+    pub fn traced(&self) -> impl Iterator<Item = (RequestId, &PendingRequest)> {
+        self.traced
+            .iter()
+            .filter_map(|request_id| Some((*request_id, self.requests.get(request_id)?)))
+    }
+
+    /// Returns the requests that wait for a leader.
+    pub fn waiting(&self) -> Vec<RequestId> {
+        self.waiting.iter().copied().collect()
+    }
+
+    /// Returns the requests that were relayed to another node than `leader` or in another term than
+    /// `term`, with their recipients.
+    pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
+        let elsewhere = |(request_id, pending): (&RequestId, &PendingRequest)| match pending.stage {
+            Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
+                Some((*request_id, to))
+            }
+            _ => None,
+        };
+        self.requests.iter().filter_map(elsewhere).collect()
+    }
+
+    /// Returns the terms before `term` in which writes were relayed to `leader` that are still
+    /// unanswered.
+    pub fn writes_relayed_before(&self, leader: NodeId, term: Term) -> BTreeSet<Term> {
+        let relayed_in = |pending: &PendingRequest| match pending.stage {
+            Stage::Relayed { to, term: then }
+                if to == leader && then < term && pending.request.is_write() =>
+            {
+                Some(then)
+            }
+            _ => None,
+        };
+        self.requests.values().filter_map(relayed_in).collect()
+    }
+
+    /// Returns the requests proposed at `index` in any term. Their result is known once the entry
+    /// there is applied.
+    pub fn proposed_at(&self, index: LogIndex) -> Vec<(Term, RequestId)> {
+        let range = (index, Term(0), RequestId(0))..=(index, Term(u64::MAX), RequestId(u64::MAX));
+        self.proposed.range(range).map(|(_, term, request_id)| (*term, *request_id)).collect()
+    }
+
+    /// Returns the requests proposed at or below `index`.
+    pub fn proposed_up_to(&self, index: LogIndex) -> Vec<RequestId> {
+        let range = ..=(index, Term(u64::MAX), RequestId(u64::MAX));
+        self.proposed.range(range).map(|(_, _, request_id)| *request_id).collect()
+    }
+
+    /// Returns the reads that can be answered once `applied` is applied.
+    pub fn answerable(&self, applied: LogIndex) -> Vec<RequestId> {
+        let range = ..=(applied, RequestId(u64::MAX));
+        self.applying.range(range).map(|(_, request_id)| *request_id).collect()
+    }
+
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(deadline, _)| *deadline)
+    }
+
+    /// Returns the requests whose deadline has passed.
+    pub fn expired(&self, now: Instant) -> Vec<RequestId> {
+        let range = ..=(now, RequestId(u64::MAX));
+        self.deadlines.range(range).map(|(_, request_id)| *request_id).collect()
+    }
+}
+
+/// Request IDs that one node has recently relayed. The network may deliver a relay twice, and a
+/// write without a session would then be applied twice.
+#[derive(Clone, Debug, Default)]
+pub struct RelayFilter {
+    recent: VecDeque<RequestId>,
+    ids: BTreeSet<RequestId>,
+}
+
+/// Number of recent relays whose request IDs are remembered.
+const MAX_RECENT_RELAYS: usize = 4096;
+
+impl RelayFilter {
+    /// Records `request_id`. Returns true if it was not seen recently.
+    pub fn is_new(&mut self, request_id: RequestId) -> bool {
+        if !self.ids.insert(request_id) {
+            return false;
+        }
+        self.recent.push_back(request_id);
+        if self.recent.len() > MAX_RECENT_RELAYS
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.ids.remove(&oldest);
+        }
+        true
+    }
+}
+
+impl PendingRequest {
+    pub(super) fn new(
+        arrived: Instant,
+        origin: Origin,
+        request: Request,
+        timeout: Duration,
+        trace: Option<TraceContext>,
+    ) -> PendingRequest {
+        let (deadline, stage) = (arrived + timeout, Stage::Waiting);
+        PendingRequest { origin, request, arrived, deadline, stage, revokes: None, trace }
+    }
+
+    /// True if the request is traced.
+    fn is_traced(&self) -> bool {
+        self.trace.is_some_and(|trace| trace.sampled)
+    }
+
+    /// Returns the correct response to a request whose deadline has passed.
+    pub fn timed_out(&self) -> Response {
+        use kvraft_protocol::RefusalReason::{NoLeader, TimedOut};
+        let refused = |why, message: &str| Response::Refused { why, message: message.into() };
+        let write = self.request.is_write();
+        let keeps_alive =
+            matches!(self.request, Request::Lease { ask: LeaseRequest::KeepAlive, .. });
+        match self.stage {
+            // Only writes are proposed. A leader that is handing over the leadership holds them.
+            Stage::Proposing => Response::Unknown(
+                "the leader is holding the write during a leadership transfer, and may still \
+                 accept it"
+                    .into(),
+            ),
+            Stage::Waiting => refused(
+                NoLeader { leader: None },
+                "no leader was known in time, so the request was not sent: is a majority of the \
+                 nodes up and connected?",
+            ),
+            Stage::Proposed { index, term } => Response::Unknown(format!(
+                "the write is in the log at index {index} of term {term}, but no majority \
+                 confirmed it in time",
+            )),
+            Stage::Relayed { to, .. } if write => Response::Unknown(format!(
+                "the write was forwarded to node {to}, the leader, which did not answer in time",
+            )),
+            Stage::Relayed { to, .. } if keeps_alive => Response::Unknown(format!(
+                "the keep-alive was forwarded to node {to}, the leader, which did not answer in \
+                 time",
+            )),
+            Stage::Deciding => Response::Unknown(
+                "a pending revocation or checkpoint of the lease was not decided in time".into(),
+            ),
+            Stage::Relayed { to, .. } => refused(
+                TimedOut,
+                &format!("node {to}, the leader, did not answer the read in time"),
+            ),
+            Stage::Confirming => refused(
+                TimedOut,
+                "no majority confirmed in time that this node still leads, so it must not answer",
+            ),
+            Stage::Applying { at } => {
+                refused(TimedOut, &format!("the state did not reach index {at} in time"))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duplicate_relays_are_filtered_with_bounded_memory() {
+        let mut seen = RelayFilter::default();
+        assert!(seen.is_new(RequestId(7)));
+        assert!(!seen.is_new(RequestId(7)), "duplicated by the network");
+        for request_id in 100..100 + MAX_RECENT_RELAYS as u64 {
+            assert!(seen.is_new(RequestId(request_id)));
+        }
+        assert_eq!((seen.ids.len(), seen.recent.len()), (MAX_RECENT_RELAYS, MAX_RECENT_RELAYS));
+        assert!(seen.is_new(RequestId(7)), "too long ago");
+    }
+}

@@ -1,0 +1,351 @@
+//! Request handling. The core of any replica serves reads. Writes go to the core if this replica
+//! leads, and otherwise to the leader.
+
+use super::admin::AdminRequests;
+use super::admission::admit;
+use super::byzantine::timed_out;
+use super::context::{Context, busy, invalid, no_leader};
+use super::latency_samples::MAX_SAMPLES;
+use super::lessor::Lessor;
+use super::member_requests::Membership;
+use super::pending::{Origin, PendingRequest, Stage};
+use super::quota::QuotaGuard;
+use super::relay::Relays;
+use super::start_barrier::StartBarrier;
+use super::{Options, PeerMessage};
+use RefusalReason::{NoLeader, Repairing, Stopping};
+use kvraft_consensus::known_bugs::AccessBug;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
+use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
+use kvraft_kv::auth::{EntryResult, Envelope};
+use kvraft_kv::{AppliedState, OperationResult};
+use kvraft_protocol::{Consistency, MemberRequest, MemberResult, RefusalReason, Request, Response};
+
+/// Passes each request, and each answer of the core, to the part that handles it.
+pub struct Router {
+    pub barrier: StartBarrier,
+    pub quota: QuotaGuard,
+    pub relays: Relays,
+    pub lessor: Lessor,
+    pub admin: AdminRequests,
+    pub membership: Membership,
+}
+
+impl Router {
+    pub fn new(now: Instant, options: &Options) -> Router {
+        let (barrier, relays, lessor, admin) = Default::default();
+        let membership = Membership::starting_at(now, options.consensus.heartbeat_interval);
+        Router { barrier, quota: QuotaGuard::of(options.quota), relays, lessor, admin, membership }
+    }
+
+    /// Handles a request of a local client, or one that a peer has relayed. Only the leader accepts
+    /// a relayed request, and no node relays it a second time.
+    pub fn begin(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        mut pending: PendingRequest,
+        is_disk_full: impl FnOnce() -> bool,
+    ) {
+        let origin = pending.origin;
+        if let Request::Write { command } = &pending.request
+            && let Some(outcome) = cx.state.saved_outcome(command)
+        {
+            return cx.answer(origin, Response::Written(outcome));
+        }
+        if let Err(response) = admit(cx, &mut self.quota, &mut pending, is_disk_full) {
+            return cx.answer(origin, response);
+        }
+        let handler = cx.handler_of(&pending.request);
+        match (origin, &pending.request) {
+            (Origin::Peer { .. }, _) if handler != Some(cx.id) => {
+                cx.answer(origin, no_leader(handler))
+            }
+            (Origin::Client { .. }, Request::Read { query, consistency: Consistency::Stale })
+                if self.barrier.is_passed(cx) =>
+            {
+                cx.answer(origin, answer_query(&cx.state, query))
+            }
+            _ => self.accept(cx, pending),
+        }
+    }
+
+    pub fn accept(&mut self, cx: &mut Context<impl Consensus>, pending: PendingRequest) {
+        let request_id = cx.pending.insert(pending);
+        self.dispatch(cx, request_id);
+    }
+
+    /// Handles the response of the leader `from`, which had applied `at`, to a relayed request.
+    pub fn relay_answered(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        (from, at): (NodeId, LogIndex),
+        request_id: RequestId,
+        response: Response,
+    ) {
+        let Some(pending) = cx.pending.get(request_id) else { return };
+        // That node certainly did not accept the request, so it may go to the next known leader.
+        if let Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. } = response
+            && cx.handler_of(&pending.request) != Some(from)
+        {
+            cx.pending.advance(request_id, Stage::Waiting);
+            return self.dispatch(cx, request_id);
+        }
+        self.relays.deliver(cx, request_id, response, at);
+    }
+
+    /// Answers the requests whose deadline has passed.
+    pub fn expire(&mut self, cx: &mut Context<impl Consensus>) {
+        for request_id in cx.pending.expired(cx.now) {
+            let Some(pending) = cx.pending.remove(request_id) else { continue };
+            match cx.capabilities().stable_leader {
+                true => cx.answer(pending.origin, pending.timed_out()),
+                false => cx.answer(pending.origin, timed_out(&pending)),
+            }
+        }
+        self.admin.expire(cx);
+    }
+
+    /// Records that the core has appended a request to the log.
+    pub fn accepted(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        index: LogIndex,
+        term: Term,
+    ) {
+        if self.admin.knows(request_id) {
+            return self.admin.begun(request_id, index, term);
+        }
+        cx.counters.proposals_accepted += 1;
+        self.lessor.accepted(request_id, index);
+        cx.pending.advance(request_id, Stage::Proposed { index, term });
+    }
+
+    /// Passes a refusal of the core to the part that has made the request.
+    pub fn refused(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        why: Refusal,
+    ) {
+        if self.barrier == StartBarrier::Requested(request_id) {
+            self.barrier = StartBarrier::Unknown;
+        } else if let Some(request) = self.admin.take_client_request(request_id) {
+            if let Some(why) = self.membership.refused(cx, request, why) {
+                self.request_refused(cx, request, why);
+            }
+        } else if self.admin.knows(request_id) {
+            self.admin.refused(cx, request_id, why);
+        } else {
+            self.request_refused(cx, request_id, why);
+        }
+    }
+
+    /// Ends the requests that a received snapshot covers.
+    pub fn installed(&mut self, cx: &mut Context<impl Consensus>) {
+        let index = cx.state.index();
+        cx.pending.unapplied.applied(index);
+        for request_id in cx.pending.proposed_up_to(index) {
+            let why = "this node received a snapshot that may or may not contain the write";
+            cx.finish(request_id, Response::Unknown(why.into()));
+        }
+        self.admin.installed(cx, index);
+        self.answer_reads(cx);
+    }
+
+    pub fn answer_reads(&mut self, cx: &mut Context<impl Consensus>) {
+        for request_id in cx.pending.answerable(cx.state.index()) {
+            self.answer_read(cx, request_id);
+        }
+    }
+
+    /// Passes a waiting request to the core or to the member that accepts it, if one is known.
+    pub fn dispatch(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
+        let Some(pending) = cx.pending.get(request_id) else { return };
+        let relayed = matches!(pending.origin, Origin::Peer { .. });
+        match (cx.handler_of(&pending.request), &pending.request) {
+            // The core asks the leader, local or remote, which index this replica must have
+            // applied.
+            (Some(_), Request::Read { .. }) => {
+                cx.pending.advance(request_id, Stage::Confirming);
+                cx.inputs.push_back(Input::Read { ticket: request_id });
+            }
+            (Some(id), Request::Lease { .. }) if id == cx.id => {
+                cx.pending.advance(request_id, Stage::Confirming);
+                cx.inputs.push_back(Input::Read { ticket: request_id });
+            }
+            (Some(id), Request::Write { command }) if id == cx.id => {
+                let (command, revokes) = (command.clone(), pending.revokes);
+                if let Some((index, term)) = cx.pending.unapplied.find(&command) {
+                    cx.counters.retries_waiting += 1;
+                    cx.pending.advance(request_id, Stage::Proposed { index, term });
+                    return;
+                }
+                if let Some(lease) = revokes {
+                    self.lessor.on_client_revoke(cx, request_id, lease);
+                }
+                cx.pending.advance(request_id, Stage::Proposing);
+                cx.proposals.push(Proposal { ticket: request_id, command });
+            }
+            (Some(id), Request::Member(change)) if id == cx.id => {
+                let change = change.clone();
+                self.membership.begin(cx, &mut self.admin, request_id, &change);
+            }
+            (Some(to), request) if !relayed => {
+                let (mut request, timeout) = (request.clone(), pending.deadline.since(cx.now));
+                if let Request::Write { command } = &mut request
+                    && cx.options.consensus.bugs.has_access(AccessBug::RelayLosesCaller)
+                    && let Envelope { operation: None, command: bare, .. } = Envelope::open(command)
+                {
+                    *command = command.slice_ref(bare);
+                }
+                let trace = pending.trace.map(|trace| trace.part_of(cx.id, request_id));
+                cx.counters.relayed += 1;
+                let term = cx.term;
+                cx.pending.advance(request_id, Stage::Relayed { to, term });
+                let message =
+                    PeerMessage::Relay { ticket: request_id, term, request, timeout, trace };
+                cx.send(to, message);
+            }
+            (leader, _) if relayed => cx.finish(request_id, no_leader(leader)),
+            (_, _) => cx.pending.advance(request_id, Stage::Waiting),
+        }
+    }
+
+    /// Reacts to a new leader, or to a new term of the same leader.
+    ///
+    /// Returns the requests to dispatch. Requests relayed to the old leader may never get a
+    /// response. A node that lost the leadership and regained it may have restarted in between. So
+    /// relayed reads are sent again. Relayed writes are not: if the same node leads again, it may
+    /// still answer them; otherwise their result is unknown.
+    pub fn handle_leader_change(&mut self, cx: &mut Context<impl Consensus>) -> Vec<RequestId> {
+        let leader = cx.leader.map(|id| (id, cx.term));
+        if leader == cx.known_leader {
+            return Vec::new();
+        }
+        self.relays.probe_for_restarts(cx);
+        cx.known_leader = leader;
+        let Some((leader, term)) = leader else { return Vec::new() };
+        for (request_id, to) in cx.pending.relayed_elsewhere(leader, term) {
+            let write = matches!(cx.pending.get(request_id), Some(p) if p.request.is_write());
+            if !write {
+                cx.pending.advance(request_id, Stage::Waiting);
+            } else if to != leader {
+                let why =
+                    "the write was forwarded to a leader that was replaced before it answered";
+                cx.finish(request_id, Response::Unknown(why.into()));
+            }
+        }
+        cx.pending.waiting()
+    }
+
+    fn request_refused(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        why: Refusal,
+    ) {
+        cx.counters.proposals_refused += 1;
+        if self.lessor.refused(cx, request_id) {
+            return;
+        }
+        if self.admin.enlisting.remove(&request_id).is_some() {
+            cx.finish(request_id, promotion_unknown());
+            return;
+        }
+        match why {
+            Refusal::NotLeader { leader } => cx.retry_with_next_leader(request_id, leader),
+            Refusal::ChangeUnderWay
+            | Refusal::NotCaughtUp { .. }
+            | Refusal::Invalid(_)
+            | Refusal::TransferFailed { .. } => {}
+            Refusal::Busy => {
+                cx.finish(request_id, busy("the leader has too many requests in flight"))
+            }
+        }
+    }
+
+    /// Allows a read to be answered once `at` is applied.
+    pub fn read_confirmed(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        request_id: RequestId,
+        at: LogIndex,
+    ) {
+        self.barrier.confirm(at);
+        if self.lessor.expiry_confirmed(request_id, at) {
+            return;
+        }
+        cx.pending.advance(request_id, Stage::Applying { at });
+        if cx.state.index() >= at {
+            self.answer_read(cx, request_id);
+        }
+    }
+
+    /// Answers a read from the current state of the state machine.
+    fn answer_read(&mut self, cx: &mut Context<impl Consensus>, request_id: RequestId) {
+        match cx.pending.get(request_id).map(|pending| &pending.request) {
+            Some(Request::Read { query, .. }) => {
+                cx.finish(request_id, answer_query(&cx.state, query))
+            }
+            Some(Request::Lease { .. }) => self.lessor.answer_request(cx, request_id),
+            // The requested address was in effect before the request arrived.
+            Some(Request::Member(MemberRequest::Update { node, .. })) => {
+                let done = MemberResult::Done { node: *node };
+                cx.finish(request_id, Response::Member(done));
+            }
+            Some(Request::Write { .. } | Request::Member(_)) | None => {}
+        }
+    }
+
+    /// Answers the requests that wait for an entry that was just applied.
+    pub fn applied(
+        &mut self,
+        cx: &mut Context<impl Consensus>,
+        entry: &Entry,
+        result: Option<EntryResult>,
+    ) {
+        let Entry { index, term, .. } = *entry;
+        if let (Payload::Command(command), Some(result)) = (&entry.payload, &result) {
+            self.lessor.applied(cx, (index, term), command, result.outcome());
+        }
+        cx.pending.unapplied.applied(index);
+        for (proposed_in, request_id) in cx.pending.proposed_at(index) {
+            let enlisted = self.admin.enlisting.remove(&request_id);
+            match &result {
+                Some(result) if proposed_in == term => {
+                    let Some(pending) = cx.pending.get(request_id) else { continue };
+                    if cx.samples.commits.len() < MAX_SAMPLES {
+                        cx.samples.commits.push(cx.now.since(pending.arrived));
+                    }
+                    let had_envelope = matches!(
+                        &pending.request,
+                        Request::Write { command } if Envelope::is_present(command)
+                    );
+                    let response = match (enlisted, result.outcome().map(|it| &it.effect)) {
+                        (None, _) => Response::Written(result.encode(index, had_envelope)),
+                        (Some(node), Some(OperationResult::Enlisted)) => {
+                            Response::Member(MemberResult::Done { node })
+                        }
+                        (Some(_), _) => promotion_unknown(),
+                    };
+                    cx.finish(request_id, response);
+                }
+                _ if enlisted.is_some() => cx.finish(request_id, promotion_unknown()),
+                // Another leader's entry is committed at this index, so this command never will be.
+                _ => cx.finish(request_id, no_leader(cx.known_leader.map(|(id, _)| id))),
+            }
+        }
+        self.admin.applied(cx, entry);
+    }
+}
+
+/// Returns the response for a member that was added but may remain a learner.
+fn promotion_unknown() -> Response {
+    let why = "the member was added, but it may not become a voter: check the member list";
+    Response::Unknown(why.into())
+}
+
+fn answer_query(state: &AppliedState, query: &[u8]) -> Response {
+    state.query(query).map_or_else(invalid, Response::Answer)
+}

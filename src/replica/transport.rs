@@ -1,0 +1,141 @@
+//! Rules for the connections between two nodes, shared by real nodes and the simulator.
+//!
+//! On a slow link, one message can take longer than any timeout of the consensus core. Three rules
+//! keep such a link working:
+//!
+//! - Urgent messages use a second connection while the first has a [backlog](is_congested).
+//! - The time limit for a message [grows](delivery_timeout) with the bytes ahead of it.
+//! - Data is [not sent again](ResendFilter) while its first copy is still on the way.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::PeerMessage;
+use kvraft_consensus::{Consensus, EntrySpan};
+
+/// Backlog that a heartbeat may wait for: a quarter of a second at 1 Mbit/s. Below it, one
+/// connection carries everything, which saves system calls.
+const MAX_BACKLOG_BYTES: usize = 32 << 10;
+
+/// Rate below which a connection counts as broken.
+const MIN_BYTES_PER_SECOND: usize = 8 << 10;
+
+/// True if urgent messages must bypass a connection with this many undelivered bytes.
+pub fn is_congested(backlog: usize) -> bool {
+    backlog > MAX_BACKLOG_BYTES
+}
+
+/// Returns the time in which a working connection delivers `backlog` bytes.
+pub fn delivery_timeout(backlog: usize) -> Duration {
+    Duration::from_secs(5 + (backlog / MIN_BYTES_PER_SECOND) as u64)
+}
+
+/// Record of a bulk message that may still be on its way.
+#[derive(Debug)]
+enum Sent<M> {
+    Entries(EntrySpan),
+    Data(Box<PeerMessage<M>>),
+    Other,
+}
+
+/// Removes repeated data from the bulk messages to one peer.
+///
+/// A core cannot tell a slow message from a lost one, so it repeats both. The transport knows how
+/// many messages the peer has not accepted yet. They arrive in order, so these are the last
+/// ones sent.
+#[derive(Debug)]
+pub struct ResendFilter<C: Consensus>(VecDeque<Sent<C::Message>>);
+
+/// Maximum number of messages that are compared. It exceeds the large messages in a core's window.
+const MAX_RECORDS: usize = 256;
+
+impl<C: Consensus> Default for ResendFilter<C> {
+    fn default() -> ResendFilter<C> {
+        ResendFilter(VecDeque::new())
+    }
+}
+
+impl<C: Consensus> ResendFilter<C> {
+    /// Returns the part of a bulk message that is not in the last `undelivered` ones.
+    pub fn admit(
+        &mut self,
+        mut message: PeerMessage<C::Message>,
+        undelivered: usize,
+    ) -> Option<PeerMessage<C::Message>> {
+        self.0.drain(..self.0.len().saturating_sub(undelivered.min(MAX_RECORDS)));
+        let record = if let PeerMessage::Consensus(inner) = &mut message
+            && let Some(span) = C::entry_span(inner)
+        {
+            let (term, unsent) = self.unsent(span)?;
+            C::skip_entries(inner, unsent.start);
+            Sent::Entries((term, unsent))
+        } else if !may_be_repeated(&message) {
+            Sent::Other
+        } else if self.0.iter().any(|sent| matches!(sent, Sent::Data(it) if **it == message)) {
+            return None;
+        } else {
+            Sent::Data(Box::new(message.clone()))
+        };
+        self.0.push_back(record);
+        Some(message)
+    }
+
+    fn unsent(&self, (term, mut indexes): EntrySpan) -> Option<EntrySpan> {
+        for sent in &self.0 {
+            if let Sent::Entries((sent_in, sent)) = sent
+                && *sent_in == term
+                && sent.contains(&indexes.start)
+            {
+                indexes.start = sent.end;
+            }
+        }
+        (!indexes.is_empty()).then_some((term, indexes))
+    }
+}
+
+fn may_be_repeated<M>(message: &PeerMessage<M>) -> bool {
+    use PeerMessage::{Consensus, RepairReply, SnapshotReply};
+    matches!(message, Consensus(_) | SnapshotReply { .. } | RepairReply { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kvraft_consensus::raft::{Message, Raft};
+    use kvraft_consensus::types::{LogIndex, Term};
+    use kvraft_consensus::{Entry, Payload, SnapshotChunk};
+
+    fn append(term: u64, indexes: std::ops::Range<u64>) -> PeerMessage<Message> {
+        let entry = |at| Entry { term: Term(at), index: LogIndex(at), payload: Payload::Noop };
+        PeerMessage::Consensus(Message::AppendEntries {
+            term: Term(term),
+            prev_log_index: LogIndex(indexes.start - 1),
+            prev_log_term: Term(indexes.start - 1),
+            entries: indexes.map(entry).collect(),
+            leader_commit: LogIndex(0),
+            round: 0,
+        })
+    }
+
+    #[test]
+    fn entries_are_repeated_only_after_their_delivery_or_in_another_term() {
+        let mut filter = ResendFilter::<Raft>::default();
+        assert_eq!(filter.admit(append(9, 1..3), 0), Some(append(9, 1..3)));
+        assert_eq!(filter.admit(append(9, 3..5), 1), Some(append(9, 3..5)));
+        assert_eq!(filter.admit(append(9, 2..4), 2), None);
+        assert_eq!(filter.admit(append(9, 1..7), 2), Some(append(9, 5..7)));
+        assert_eq!(filter.admit(append(9, 1..3), 2), Some(append(9, 1..3)));
+        assert_eq!(filter.admit(append(10, 1..3), 3), Some(append(10, 1..3)));
+    }
+
+    #[test]
+    fn a_chunk_is_repeated_only_after_its_delivery() {
+        let (mut filter, index, term) = (ResendFilter::<Raft>::default(), LogIndex(1), Term(1));
+        let passes = [(0, 0), (0, 1), (4, 1), (0, 1)].map(|(offset, undelivered)| {
+            let chunk = SnapshotChunk { data: "part".into(), done: false };
+            let message = PeerMessage::SnapshotReply { index, term, offset, chunk };
+            filter.admit(message, undelivered).is_some()
+        });
+        assert_eq!(passes, [true, false, true, true]);
+    }
+}

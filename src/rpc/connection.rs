@@ -1,0 +1,414 @@
+//! Connections: Cap'n Proto over a stream.
+//!
+//! # Few system calls
+//!
+//! The library writes and flushes each message separately. If a node answers forty requests in one
+//! turn of its event loop, this means forty system calls on a connection where one is enough.
+//! Messages therefore go to an *outbox* first, and flushing does nothing. The task that drives the
+//! connection empties the outbox at the end of each of its turns, so all messages of a turn leave
+//! together.
+//!
+//! # Limits
+//!
+//! An outbox holds at most [`Limits::max_outbox_bytes`]; a larger message passes through it in
+//! pieces. When it is full, the library queues further messages without a limit. The serving side
+//! therefore also stops *reading* from the connection. Its queue can then grow only by the answers
+//! to requests that it has already admitted, and the server limits their number. The calling side
+//! continues to read, because there would be a deadlock if both sides stopped. Its caller limits
+//! the calls in flight.
+//!
+//! # End of a connection
+//!
+//! The library fails the calls in flight when it *reads* the end of the stream, and at no other
+//! time. If a connection were simply dropped, its callers would wait for ever. Two cases need care:
+//!
+//! - The other side answers and closes the connection. This side writes one more call and gets
+//!   "broken pipe" before it has read the answers. A failed write therefore does not end the
+//!   connection: further writes are discarded, and everything that is left to read is read.
+//! - The owner drops the [`Connection`] but keeps a clone of the client. Dropping therefore first
+//!   makes the library disconnect, which fails the calls in flight.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use capnp::capability::FromClientHook;
+use capnp::message::ReaderOptions;
+use capnp_rpc::rpc_twoparty_capnp::Side;
+use capnp_rpc::twoparty::VatNetwork;
+use capnp_rpc::{Disconnector, RpcSystem};
+use futures::{AsyncRead, AsyncWrite};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::Socket;
+use super::until_idle::UntilIdle;
+use kvraft_net::connection_limit;
+
+/// Bytes read from a stream at once, unless a message needs more.
+const READ_BUFFER: usize = 16 << 10;
+
+/// Time after which a busy connection lets the other tasks run.
+const TIME_SLICE: Duration = Duration::from_micros(200);
+
+/// Capacity that an empty outbox keeps.
+const RETAINED_OUTBOX_BYTES: usize = 64 << 10;
+
+/// Limits on the resources of one connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Maximum size of a message. A larger message is rejected before any memory is allocated for
+    /// it.
+    pub max_message_bytes: usize,
+    /// Number of bytes, written but not yet taken by the kernel, at which the connection holds
+    /// back.
+    pub max_outbox_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits { max_message_bytes: 4 << 20, max_outbox_bytes: 256 << 10 }
+    }
+}
+
+impl Limits {
+    fn reader_options(&self) -> ReaderOptions {
+        let mut options = ReaderOptions::new();
+        options.traversal_limit_in_words(Some(self.max_message_bytes / 8));
+        options.nesting_limit(16);
+        options
+    }
+}
+
+/// Outgoing bytes, and the tasks that wait for them.
+#[derive(Default)]
+struct Outbox {
+    bytes: Vec<u8>,
+    /// Number of bytes that the kernel has taken.
+    written: usize,
+    limit: usize,
+    /// Error of a failed write. Further writes are discarded, and reading will find the end.
+    failed: Option<io::ErrorKind>,
+    writer: Option<Waker>,
+    reader: Option<Waker>,
+    /// True if the other side has sent something since the last check.
+    has_received: bool,
+    /// Counter of all bytes that the other side has sent.
+    received: Rc<Cell<u64>>,
+}
+
+impl Outbox {
+    fn is_full(&self) -> bool {
+        self.bytes.len() - self.written >= self.limit
+    }
+
+    /// Takes as many of `bytes` as there is room for, and returns their number.
+    fn push(&mut self, bytes: &[u8]) -> usize {
+        let room = self.limit - (self.bytes.len() - self.written);
+        let count = bytes.len().min(room);
+        if self.written > 0 && self.bytes.len() + count > self.limit {
+            self.bytes.drain(..self.written);
+            self.written = 0;
+        }
+        self.bytes.extend_from_slice(&bytes[..count]);
+        count
+    }
+
+    /// Removes bytes that the kernel has taken, and wakes the tasks that wait for room.
+    fn advance(&mut self, count: usize) {
+        self.written += count;
+        if self.written == self.bytes.len() {
+            self.bytes.clear();
+            self.bytes.shrink_to(RETAINED_OUTBOX_BYTES);
+            self.written = 0;
+        }
+        if !self.is_full() {
+            self.wake();
+        }
+    }
+
+    /// Discards everything, because the other side takes no more bytes.
+    fn fail(&mut self, kind: io::ErrorKind) {
+        self.failed = Some(kind);
+        self.bytes = Vec::new();
+        self.written = 0;
+        self.wake();
+    }
+
+    fn wake(&mut self) {
+        self.writer.take().into_iter().chain(self.reader.take()).for_each(Waker::wake);
+    }
+}
+
+struct Writer {
+    outbox: Rc<RefCell<Outbox>>,
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let mut outbox = self.outbox.borrow_mut();
+        if outbox.is_full() {
+            outbox.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let taken = if outbox.failed.is_none() { outbox.push(bytes) } else { bytes.len() };
+        Poll::Ready(Ok(taken))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+struct SocketReader {
+    stream: Rc<Socket>,
+    outbox: Rc<RefCell<Outbox>>,
+    /// True on the serving side, which does not read while the outbox is full.
+    applies_backpressure: bool,
+    buffer: Box<[u8]>,
+    /// Part of `buffer` that was read and not yet passed on.
+    filled: std::ops::Range<usize>,
+}
+
+impl SocketReader {
+    /// Reads the available bytes, or arranges to be woken.
+    fn poll_stream(&mut self, cx: &mut Context<'_>, to: ReadTarget<'_>) -> Poll<io::Result<usize>> {
+        let to = match to {
+            ReadTarget::Caller(to) => to,
+            ReadTarget::Buffer => &mut self.buffer,
+        };
+        let read = self.stream.poll_read(cx, to);
+        let mut outbox = self.outbox.borrow_mut();
+        match (&read, outbox.failed) {
+            (Poll::Ready(Ok(count @ 1..)), _) => {
+                outbox.has_received = true;
+                outbox.received.set(outbox.received.get() + *count as u64);
+            }
+            (Poll::Ready(_), _) => {}
+            (Poll::Pending, Some(kind)) => return Poll::Ready(Err(kind.into())),
+            (Poll::Pending, None) => outbox.reader = Some(cx.waker().clone()),
+        }
+        read
+    }
+
+    /// True if reading must wait until the other side has taken more answers.
+    fn waits_for_outbox(&self, cx: &mut Context<'_>) -> bool {
+        let mut outbox = self.outbox.borrow_mut();
+        let waits = self.applies_backpressure && outbox.is_full();
+        if waits {
+            outbox.reader = Some(cx.waker().clone());
+        }
+        waits
+    }
+}
+
+/// Destination of a read.
+enum ReadTarget<'t> {
+    Caller(&'t mut [u8]),
+    Buffer,
+}
+
+impl AsyncRead for SocketReader {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        if this.filled.is_empty() {
+            if this.waits_for_outbox(cx) {
+                return Poll::Pending;
+            }
+            if to.len() >= this.buffer.len() {
+                return this.poll_stream(cx, ReadTarget::Caller(to));
+            }
+            let count = ready!(this.poll_stream(cx, ReadTarget::Buffer))?;
+            this.filled = 0..count;
+        }
+        let count = to.len().min(this.filled.len());
+        to[..count].copy_from_slice(&this.buffer[this.filled.start..this.filled.start + count]);
+        this.filled.start += count;
+        Poll::Ready(Ok(count))
+    }
+}
+
+/// Running connection: a future that drives the connection and completes when it ends.
+#[must_use = "a connection makes no progress unless it is polled"]
+pub struct ConnectionDriver {
+    system: UntilIdle<RpcSystem<Side>>,
+    disconnector: Disconnector<Side>,
+    /// Ready when the owner has dropped the connection. Only set on the calling side.
+    owner: Option<oneshot::Receiver<()>>,
+    stream: Rc<Socket>,
+    outbox: Rc<RefCell<Outbox>>,
+    /// Slot among the connections of a listener.
+    slot: Option<Rc<connection_limit::Connection>>,
+}
+
+impl ConnectionDriver {
+    fn new(
+        stream: Socket,
+        side: Side,
+        bootstrap: Option<capnp::capability::Client>,
+        limits: Limits,
+    ) -> ConnectionDriver {
+        let stream = Rc::new(stream);
+        let outbox = Outbox { limit: limits.max_outbox_bytes, ..Outbox::default() };
+        let outbox = Rc::new(RefCell::new(outbox));
+        let reader = SocketReader {
+            stream: stream.clone(),
+            outbox: outbox.clone(),
+            applies_backpressure: side == Side::Server,
+            buffer: vec![0; READ_BUFFER].into(),
+            filled: 0..0,
+        };
+        let writer = Writer { outbox: outbox.clone() };
+        let network = VatNetwork::new(reader, writer, side, limits.reader_options());
+        let system = RpcSystem::new(Box::new(network), bootstrap);
+        let disconnector = system.get_disconnector();
+        let system = UntilIdle::new(system, TIME_SLICE);
+        ConnectionDriver { system, disconnector, owner: None, stream, outbox, slot: None }
+    }
+
+    /// Notifies `slot` whenever the other side sends something.
+    pub fn with_slot(self, slot: Rc<connection_limit::Connection>) -> ConnectionDriver {
+        ConnectionDriver { slot: Some(slot), ..self }
+    }
+
+    /// Writes as many bytes as the kernel takes.
+    fn flush_outbox(&self, cx: &mut Context<'_>) {
+        let mut outbox = self.outbox.borrow_mut();
+        while !outbox.bytes.is_empty() {
+            match self.stream.poll_write(cx, &outbox.bytes[outbox.written..]) {
+                Poll::Pending => return,
+                Poll::Ready(Ok(0)) => outbox.fail(io::ErrorKind::WriteZero),
+                Poll::Ready(Ok(count)) => outbox.advance(count),
+                Poll::Ready(Err(error)) => outbox.fail(error.kind()),
+            }
+        }
+        if outbox.failed.is_none()
+            && let Poll::Ready(Err(error)) = self.stream.poll_flush(cx)
+        {
+            outbox.fail(error.kind());
+        }
+    }
+
+    /// True if the owner has dropped the connection.
+    fn is_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
+        self.owner.as_mut().is_some_and(|owner| Pin::new(owner).poll(cx).is_ready())
+    }
+}
+
+impl Future for ConnectionDriver {
+    type Output = Result<(), capnp::Error>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let this = self.get_mut();
+        let mut ended = Poll::Pending;
+        if this.is_abandoned(cx) {
+            // The first poll fails all calls in flight. Nothing waits for the rest.
+            let _ = Pin::new(&mut this.disconnector).poll(cx);
+            ended = Poll::Ready(Ok(()));
+        }
+        if let Poll::Ready(result) = Pin::new(&mut this.system).poll(cx) {
+            ended = Poll::Ready(result);
+        }
+        // Last attempt to send the message with the reason for the end. Nothing waits for it.
+        this.flush_outbox(cx);
+        let has_received = std::mem::take(&mut this.outbox.borrow_mut().has_received);
+        if let Some(slot) = this.slot.as_ref().filter(|_| has_received) {
+            slot.record_activity();
+        }
+        ended
+    }
+}
+
+/// Serves `bootstrap` over `stream`. The future drives the connection and completes when it ends,
+/// with an error if the other side sent invalid Cap'n Proto. Answers in progress are dropped with
+/// the future.
+pub fn serve(
+    stream: impl Into<Socket>,
+    bootstrap: capnp::capability::Client,
+    limits: Limits,
+) -> ConnectionDriver {
+    ConnectionDriver::new(stream.into(), Side::Server, Some(bootstrap), limits)
+}
+
+/// Calling side of a connection. Dropping it ends the connection and fails the calls in flight.
+#[derive(Debug)]
+pub struct Connection {
+    task: JoinHandle<Result<(), capnp::Error>>,
+    /// Dropped with the connection, which notifies the task.
+    _owner: oneshot::Sender<()>,
+}
+
+impl Connection {
+    /// Returns the capability that the other side of `stream` offers, as a client of type `C`. Must
+    /// run on a `LocalSet`.
+    pub fn open<C: FromClientHook>(stream: impl Into<Socket>, limits: Limits) -> (C, Connection) {
+        open_counting(stream.into(), limits, Rc::default())
+    }
+
+    /// Waits for the end of the connection, and returns the reason.
+    pub async fn closed(&mut self) -> String {
+        match (&mut self.task).await {
+            Ok(Ok(())) => "the other side closed the connection".to_owned(),
+            Ok(Err(error)) => error.to_string(),
+            Err(error) => format!("the connection task failed: {error}"),
+        }
+    }
+
+    /// True if the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.task.is_finished()
+    }
+}
+
+/// Like [`open`](Connection::open), and adds the number of bytes that arrive to `received`.
+pub fn open_counting<C: FromClientHook>(
+    stream: Socket,
+    limits: Limits,
+    received: Rc<Cell<u64>>,
+) -> (C, Connection) {
+    let mut driver = ConnectionDriver::new(stream, Side::Client, None, limits);
+    driver.outbox.borrow_mut().received = received;
+    let client = driver.system.inner_mut().bootstrap(Side::Server);
+    let (owner, gone) = oneshot::channel();
+    driver.owner = Some(gone);
+    (client, Connection { task: tokio::task::spawn_local(driver), _owner: owner })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outbox_stays_within_its_limit_and_preserves_order() {
+        let mut outbox = Outbox { limit: 1000, ..Outbox::default() };
+        let message: Vec<u8> = (0..10_000).map(|i: u32| (i % 251) as u8).collect();
+        let (mut given, mut left) = (0, Vec::new());
+        let mut step = 1;
+        while left.len() < message.len() {
+            given += outbox.push(&message[given..]);
+            assert!(outbox.bytes.len() <= 1000, "{}", outbox.bytes.len());
+            let waiting = outbox.bytes.len() - outbox.written;
+            assert_eq!(outbox.is_full(), given < message.len(), "{waiting} bytes are queued");
+            step = step * 7 % 503;
+            let count = waiting.min(step);
+            left.extend_from_slice(&outbox.bytes[outbox.written..outbox.written + count]);
+            outbox.advance(count);
+        }
+        assert!(left == message);
+    }
+}

@@ -1,0 +1,192 @@
+//! Server for many connections at one address.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::task::{JoinError, JoinSet};
+
+use super::{Limits, Listener, Socket, Stream, serve};
+use kvraft_net::connection_limit::{Connection, Connections};
+use kvraft_net::rate_limit::LogThrottle;
+use kvraft_net::tls::{AcceptError, Acceptor, Remote, until_rejected};
+
+const LOG_TARGET: &str = "kvraft::rpc::server";
+
+/// Interval between log lines that clients can cause.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pause after a failed `accept`, for example when the process has run out of file descriptors. It
+/// prevents a busy loop.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Options of a server.
+#[derive(Clone, Debug)]
+pub struct ServerOptions {
+    /// Kind of clients, for the log: `clients`, `peers`, `operators`.
+    pub whom: &'static str,
+    /// Maximum number of connections. Beyond it, a new connection is closed at once, unless one
+    /// that was never used [makes room](kvraft_net::connection_limit).
+    pub max_connections: usize,
+    /// Limits of each connection.
+    pub limits: Limits,
+}
+
+/// Metrics of a server.
+#[derive(Debug, Default)]
+pub struct ServerCounters {
+    /// Number of open connections.
+    pub open: Cell<u64>,
+    /// Number of accepted connections.
+    pub accepted: Cell<u64>,
+    /// Number of connections that were closed at once because there were too many.
+    pub refused: Cell<u64>,
+    /// Number of connections that ended because of invalid input.
+    pub malformed: Cell<u64>,
+}
+
+fn count(cell: &Cell<u64>) {
+    cell.set(cell.get() + 1);
+}
+
+/// Server for incoming connections. Dropping the future of [`Server::run`] closes them all.
+#[derive(Debug)]
+pub struct Server {
+    listener: Listener,
+    options: ServerOptions,
+    counters: Rc<ServerCounters>,
+    log_throttle: LogThrottle,
+    slots: Rc<Connections>,
+    acceptor: Option<Rc<Acceptor>>,
+}
+
+/// Event at which the task of a connection ends.
+enum TaskEnd {
+    /// The handshake is over, and the connection can be served.
+    Established(Socket, Rc<Connection>),
+    Closed(Result<(), capnp::Error>),
+    /// TLS refused or ended the connection for this reason.
+    Refused(String),
+}
+
+impl Server {
+    /// Creates a server for `listener`.
+    pub fn new(listener: Listener, options: ServerOptions) -> Server {
+        let (counters, log_throttle) = (Rc::default(), LogThrottle::new(LOG_INTERVAL));
+        // Calls are not counted here and may take long, so only connections that were never used
+        // make room.
+        let slots = Connections::new(options.max_connections, Duration::MAX);
+        Server { listener, options, counters, log_throttle, slots, acceptor: None }
+    }
+
+    /// Passes TCP connections through `acceptor`.
+    pub fn with_tls(self, acceptor: Rc<Acceptor>) -> Server {
+        Server { acceptor: Some(acceptor), ..self }
+    }
+
+    /// Returns the server's metrics. Call it before `run`, which consumes the server.
+    pub fn counters(&self) -> Rc<ServerCounters> {
+        self.counters.clone()
+    }
+
+    /// Serves until it is dropped. `bootstrap` creates the capability for each connection, which is
+    /// dropped when the connection ends.
+    pub async fn run(self, mut bootstrap: impl FnMut() -> capnp::capability::Client) {
+        self.run_with_remotes(|_| bootstrap()).await;
+    }
+
+    /// Same as [`Server::run`], but `bootstrap` gets the connection's client.
+    pub async fn run_with_remotes(
+        self,
+        mut bootstrap: impl FnMut(Remote) -> capnp::capability::Client,
+    ) {
+        let mut connections = JoinSet::new();
+        loop {
+            let established = tokio::select! {
+                Some(ended) = connections.join_next() => self.handle_task_end(ended),
+                accepted = self.listener.accept() => match accepted {
+                    Ok(stream) => self.admit(stream, &mut connections),
+                    Err(error) => {
+                        self.warn(&format!("cannot accept a connection: {error}"));
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                        None
+                    }
+                },
+            };
+            if let Some((socket, slot)) = established {
+                let (remote, limits) = (socket.remote(), self.options.limits);
+                let client =
+                    Remote { address: socket.remote_address(), certificate: remote.clone() };
+                let served = serve(socket, bootstrap(client), limits);
+                connections.spawn_local(async move {
+                    tokio::select! {
+                        ended = served.with_slot(Rc::clone(&slot)) => TaskEnd::Closed(ended),
+                        () = slot.evicted() => TaskEnd::Closed(Ok(())),
+                        why = until_rejected(remote) => {
+                            TaskEnd::Refused(format!("closed a connection: {why}"))
+                        }
+                    }
+                });
+            }
+            self.counters.open.set(connections.len() as u64);
+        }
+    }
+
+    /// Returns a new connection if it can be served at once. Starts its handshake if it needs one.
+    fn admit(
+        &self,
+        stream: Stream,
+        connections: &mut JoinSet<TaskEnd>,
+    ) -> Option<(Socket, Rc<Connection>)> {
+        let Some(slot) = self.slots.admit().map(Rc::new) else {
+            count(&self.counters.refused);
+            self.warn("closed a connection: too many are open");
+            return None;
+        };
+        count(&self.counters.accepted);
+        let acceptor = self.acceptor.clone().filter(|it| it.credentials().is_some());
+        let (stream, acceptor) = match (stream, acceptor) {
+            (Stream::Tcp(stream), Some(acceptor)) => (stream, acceptor),
+            (stream, _) => return Some((stream.into(), slot)),
+        };
+        connections.spawn_local(async move {
+            let accepted = tokio::select! {
+                accepted = acceptor.accept(stream) => accepted,
+                () = slot.evicted() => Err(AcceptError::Silent),
+            };
+            match accepted {
+                Ok(stream) => TaskEnd::Established(stream.into(), slot),
+                Err(AcceptError::Silent) => TaskEnd::Closed(Ok(())),
+                Err(AcceptError::Refused(why)) => TaskEnd::Refused(why),
+            }
+        });
+        None
+    }
+
+    /// Returns the task's connection if it is ready to be served.
+    fn handle_task_end(&self, end: Result<TaskEnd, JoinError>) -> Option<(Socket, Rc<Connection>)> {
+        match end {
+            Ok(TaskEnd::Established(socket, slot)) => return Some((socket, slot)),
+            Ok(TaskEnd::Refused(why)) => self.warn(&why),
+            Ok(TaskEnd::Closed(Ok(()))) => {}
+            Ok(TaskEnd::Closed(Err(error))) if error.kind == capnp::ErrorKind::Disconnected => {}
+            Ok(TaskEnd::Closed(Err(error))) => {
+                count(&self.counters.malformed);
+                self.warn(&format!("closed a connection: {error}"));
+            }
+            Err(error) => {
+                count(&self.counters.malformed);
+                self.warn(&format!("closed a connection after a protocol failure: {error}"));
+            }
+        }
+        None
+    }
+
+    fn warn(&self, what: &str) {
+        if let Some(held_back) = self.log_throttle.allow() {
+            let address = self.listener.address();
+            let whom = self.options.whom;
+            tracing::warn!(target: LOG_TARGET, %address, whom, held_back, "{what}");
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The commands that inject faults, for both `kvctl chaos` and the steps of scenarios.
+
+mod links;
+mod nodes;
+mod syntax;
+
+pub use crate::spanned::SpannedText;
+pub use syntax::{Argument, Body, FaultCommand, Values};
+
+pub fn all() -> impl Iterator<Item = &'static FaultCommand> + Clone {
+    links::COMMANDS.iter().chain(nodes::COMMANDS)
+}

@@ -1,0 +1,109 @@
+//! Description of a fault command, and the values of its arguments.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use crate::command_line::SelectorParser;
+use crate::diagnostic::Diagnostic;
+use crate::spanned::SpannedText;
+use kvraft_chaos::link::Policy;
+use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
+use kvraft_storage::DiskFaultPolicy;
+use kvraft_text::units::parse_positive_duration;
+
+pub struct FaultCommand {
+    pub name: &'static str,
+    /// Text for `--help`. Its first line is the summary.
+    pub about: &'static str,
+    pub examples: &'static str,
+    pub arguments: &'static [Argument],
+    pub body: Body,
+}
+
+pub enum Body {
+    Fault(fn(&mut Values<'_>) -> Result<FaultSpec, Diagnostic>),
+    Group(&'static [FaultCommand]),
+}
+
+/// Usage and help of an argument. The usage is `NODE`, `NODES...` or `--to SHARE`, and is in
+/// brackets if the argument is optional: `[--all]`, or with a default, `[--every TIME=1s]`.
+#[derive(Clone, Copy, Debug)]
+pub struct Argument(pub &'static str, pub &'static str);
+
+impl Argument {
+    fn words(self) -> impl Iterator<Item = &'static str> {
+        self.0.trim_matches(['[', ']', '.']).split([' ', '='])
+    }
+
+    pub fn name(self) -> &'static str {
+        self.words().next().unwrap_or_default()
+    }
+
+    /// Returns `None` for a flag.
+    pub fn value_name(self) -> Option<&'static str> {
+        self.words().find(|word| !word.starts_with("--"))
+    }
+
+    pub fn default(self) -> Option<&'static str> {
+        self.words().nth(2)
+    }
+
+    pub fn is_required(self) -> bool {
+        !self.0.starts_with('[')
+    }
+}
+
+/// Values by the names of their arguments. Those that are required or have a default are present.
+pub struct Values<'t> {
+    pub texts: BTreeMap<&'static str, SpannedText<'t>>,
+    pub selectors: &'t mut SelectorParser,
+}
+
+impl Values<'_> {
+    pub fn has(&self, name: &str) -> bool {
+        self.texts.contains_key(name)
+    }
+
+    pub fn get<T>(
+        &self,
+        name: &str,
+        parse: fn(&str) -> Result<T, String>,
+    ) -> Result<T, Diagnostic> {
+        self.texts[name].parse(parse)
+    }
+
+    pub fn number<T: FromStr>(&self, name: &str) -> Result<T, Diagnostic> {
+        self.get(name, |text| text.parse().map_err(|_| format!("`{text}` is not a valid number")))
+    }
+
+    pub fn millis(&self, name: &str) -> Result<u64, Diagnostic> {
+        let time = self.get(name, parse_positive_duration)?;
+        Ok(u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1))
+    }
+
+    pub fn groups(&mut self, name: &str) -> Result<Vec<Vec<NodeSelector>>, Diagnostic> {
+        self.selectors.groups(self.texts[name])
+    }
+
+    pub fn nodes(&mut self, name: &str) -> Result<Vec<NodeSelector>, Diagnostic> {
+        self.selectors.nodes(self.texts[name])
+    }
+
+    pub fn node(&mut self, name: &str) -> Result<NodeSelector, Diagnostic> {
+        self.selectors.selector(self.texts[name])
+    }
+
+    pub fn on_links(&mut self, policy: Policy) -> Result<FaultSpec, Diagnostic> {
+        let text = self.texts.get("LINKS").or(self.texts.get("--links"));
+        let links = text.map_or(Ok(Links::All), |text| self.selectors.links(*text))?;
+        Ok(FaultSpec::Link { links, policy })
+    }
+
+    pub fn on_nodes(&mut self, fault: NodeFault) -> Result<FaultSpec, Diagnostic> {
+        Ok(FaultSpec::Node { nodes: self.nodes("NODES")?, fault })
+    }
+
+    pub fn on_disks(&mut self, policy: DiskFaultPolicy) -> Result<FaultSpec, Diagnostic> {
+        self.on_nodes(NodeFault::Disk(policy))
+    }
+}

@@ -1,0 +1,425 @@
+//! Creation of a log, and its recovery after any stop.
+//!
+//! [`format`](super::format) describes what each crash leaves behind, and the rule that
+//! distinguishes a torn tail from corruption. This module applies that rule. It reads the segments
+//! in order, a chunk at a time, and keeps only the index of the entries. So its memory use is
+//! bounded by the largest group, not by the length of the log.
+//!
+//! Recovery changes nothing before it has read everything: a log that is refused stays as it was.
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+
+use super::api::{LogOptions, TornTail};
+use super::damage::{DamageReport, DamagedRegion};
+use super::disk::{Disk, Operation};
+use super::error::LogError;
+use super::format::{
+    EntryKind, GroupEncoder, HEADER_LEN, Identity, Mark, NEXT_FILE, RecordKind, Salt,
+    SegmentHeader, VERSION, parse_segment_name, segment_name,
+};
+use super::metadata::LogMetadata;
+use super::records::encode_opening_records;
+use super::replay::RecordSource;
+use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
+use super::segment_reader::{Group, GroupError, Record, SegmentReader};
+use super::segments::{ActiveSegment, SegmentFile};
+use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
+use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
+use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
+use kvraft_consensus::known_bugs::Bug;
+use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_consensus::{Configuration, SnapshotMetadata};
+use kvraft_protocol::codec;
+
+/// Recovered log.
+pub struct RecoveredLog {
+    pub metadata: LogMetadata,
+    pub segments: BTreeMap<u64, SegmentFile>,
+    pub snapshots: BTreeMap<LogIndex, (Term, u64)>,
+    pub current: ActiveSegment,
+    pub torn_tail: Option<TornTail>,
+    /// True if anything was damaged, even if no entry was. In that case nothing was changed, and
+    /// even a torn tail is still there.
+    pub is_damaged: bool,
+}
+
+/// Creates a log; see [`SegmentLog::create`](super::SegmentLog::create). Without `initial`, the log
+/// has no entry.
+pub fn create<D: Disk>(
+    disk: &mut D,
+    identity: Identity,
+    initial: Option<&Configuration>,
+) -> Result<(), LogError> {
+    let files = list(disk)?;
+    if let Some((file, _)) = files.iter().find(|(name, _)| parse_segment_name(name).is_some()) {
+        return Err(LogError::Exists { file: file.clone() });
+    }
+    delete_temporary(disk, &files)?;
+
+    let (sequence, first_index) = (1, LogIndex(1));
+    let header =
+        SegmentHeader { version: VERSION, identity, sequence, first_index, previous_end: 0 };
+    let empty = LogMetadata::empty(first_index, 1);
+    let mut buffer = BytesMut::from(&header.encode()[..]);
+    let mut group =
+        GroupEncoder::begin(&mut buffer, Salt::new(identity, sequence), 0, Some(empty.summary()));
+    encode_opening_records(&mut group, &empty);
+    if let Some(initial) = initial {
+        // Part of the opening group, which is durable before the file has its name. So a log
+        // without its first entry never exists.
+        let kind = RecordKind::Entry(EntryKind::Configuration);
+        group.record(kind, Term(1), first_index, &codec::encode_configuration(initial));
+    }
+    group.finish();
+
+    let next = NEXT_FILE.to_owned();
+    let name = segment_name(sequence, first_index);
+    disk.execute(Operation::Create { file: next.clone(), size: buffer.len() as u64 })?;
+    let bytes = buffer.freeze();
+    disk.execute(Operation::Write { file: next.clone(), offset: 0, bytes, sync: true })?;
+    disk.execute(Operation::Rename { from: next, to: name })?;
+    disk.execute(Operation::SyncDirectory)?;
+    Ok(())
+}
+
+/// Recovers the log; see [`SegmentLog::open`](super::SegmentLog::open). With `tolerate`, damage is
+/// treated as described at [`SegmentLog::open_damaged`](super::SegmentLog::open_damaged).
+pub fn open<D: Disk>(
+    disk: &mut D,
+    identity: Identity,
+    options: &LogOptions,
+    tolerate: bool,
+) -> Result<RecoveredLog, LogError> {
+    let files = list(disk)?;
+    let SegmentDiscovery { segments, obsolete } = read_headers(disk, identity, &files)?;
+    let Some(oldest) = segments.first() else { return Err(LogError::NotInitialised) };
+    let mut metadata = LogMetadata::empty(oldest.header.first_index, options.index_spacing_bytes);
+    let mut damage = DamageReport::new(tolerate);
+    let cut_corruption = options.bugs.has(Bug::CorruptionCut);
+    let mut end = None;
+    for (position, segment) in segments.iter().enumerate() {
+        let previous_end = segments.get(position + 1).map(|next| next.header.previous_end);
+        let sequence = segment.header.sequence;
+        let reader = SegmentReader::new(disk, identity, sequence, &segment.file, segment.length);
+        let (metadata, damage) = (&mut metadata, &mut damage);
+        let mut recovery = SegmentRecovery { reader, segment, metadata, damage, cut_corruption };
+        end = Some(recovery.read(position == 0, previous_end)?);
+    }
+    let (Some(last), Some(end)) = (segments.last(), end) else {
+        return Err(LogError::NotInitialised);
+    };
+    damage.finish(&metadata)?;
+    metadata.forget_covered_damage();
+    let gap = check_beginning(&metadata, oldest);
+    let discovery =
+        gap.and_then(|()| SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot));
+    let discovery = discovery.map_err(|error| match newest_beyond(&files, &metadata.snapshot) {
+        Some(snapshot) if is_missing_file(&error) => LogError::Corrupt {
+            file: last.file.clone(),
+            offset: end.offset,
+            index: metadata.last_index.next(),
+            what: format!(
+                "the record that names {snapshot} is missing; it was durable, because the data \
+                 before that snapshot is already deleted"
+            ),
+        },
+        _ => error,
+    })?;
+    let (mut torn_tail, mut capacity) = (None, last.length);
+    if damage.found {
+        sync_recovered(disk, last)?;
+    } else {
+        delete_temporary(disk, &files)?;
+        torn_tail = truncate_torn_tail_and_sync(disk, last, &end, &metadata)?;
+        // Only after the data that replaces these files is durable under its name.
+        delete_durably(disk, discovery.orphans.into_iter().chain(obsolete).collect())?;
+        capacity = grow(disk, last, options.segment_bytes)?;
+    }
+    let current = ActiveSegment {
+        sequence: last.header.sequence,
+        name: last.file.clone(),
+        version: last.header.version,
+        offset: end.offset,
+        capacity,
+        zeroed_to: end.offset,
+    };
+    let segments = segment_files(&segments, capacity);
+    let (snapshots, is_damaged) = (discovery.snapshots, damage.found);
+    Ok(RecoveredLog { metadata, segments, snapshots, current, torn_tail, is_damaged })
+}
+
+/// Checks that there is no gap between the snapshot and the log.
+fn check_beginning(metadata: &LogMetadata, oldest: &FoundSegment) -> Result<(), LogError> {
+    let wanted = metadata.snapshot.index.next();
+    if metadata.first_index() <= wanted {
+        return Ok(());
+    }
+    Err(LogError::MissingSegment {
+        sequence: oldest.header.sequence.saturating_sub(1),
+        index: wanted,
+        evidence: format!("the oldest is {}, and no snapshot covers earlier entries", oldest.file),
+    })
+}
+
+/// Returns true if the error means that the marked snapshot, or a segment before its end, is
+/// missing. The log deletes those only after the mark of a newer snapshot. So if a newer snapshot
+/// exists, its mark was lost, in a last group that would otherwise look torn.
+fn is_missing_file(error: &LogError) -> bool {
+    matches!(error, LogError::MissingSegment { .. } | LogError::MissingSnapshot { .. })
+}
+
+/// Returns the files of all segments. The last one has been extended to `capacity`.
+fn segment_files(segments: &[FoundSegment], capacity: u64) -> BTreeMap<u64, SegmentFile> {
+    let ends = segments.iter().skip(1).map(|next| Some(next.header.previous_end));
+    let each = segments.iter().zip(ends.chain([None]));
+    each.map(|(segment, end)| {
+        let length = if end.is_some() { segment.length } else { capacity };
+        let name = segment.file.clone();
+        (segment.header.sequence, SegmentFile { name, length, end: end.unwrap_or(0) })
+    })
+    .collect()
+}
+
+/// Recovery of a single segment.
+struct SegmentRecovery<'a, D: Disk> {
+    reader: SegmentReader<'a, D>,
+    segment: &'a FoundSegment,
+    metadata: &'a mut LogMetadata,
+    damage: &'a mut DamageReport,
+    /// Reintroduced bug: cuts data even if it is proven to have been durable.
+    cut_corruption: bool,
+}
+
+impl<D: Disk> SegmentRecovery<'_, D> {
+    /// Reads the whole segment, up to `known_end` if the next segment states where this one ends.
+    fn read(&mut self, oldest: bool, known_end: Option<u64>) -> Result<SegmentEnd, LogError> {
+        let opening = HEADER_LEN as u64;
+        let mut offset = match self.reader.group(opening, self.segment.length)? {
+            Ok(group) => {
+                self.apply_opening(&group, oldest)?;
+                group.end
+            }
+            Err(error) if self.damage.tolerate && !oldest && !self.damage.is_pending() => {
+                match self.skip_damaged_opening(known_end, &error)? {
+                    Some(next) => next,
+                    None => return Ok(SegmentEnd { offset: opening, torn_to: None }),
+                }
+            }
+            Err(GroupError { offset, what }) => return Err(self.corrupt(offset, &what)),
+        };
+        if known_end.is_some_and(|end| end < offset || end > self.segment.length) {
+            let what = "the next segment's header gives an impossible end for this one";
+            return Err(self.corrupt(self.segment.length, what));
+        }
+        loop {
+            if known_end == Some(offset) {
+                return Ok(SegmentEnd { offset, torn_to: None });
+            }
+            let limit = known_end.unwrap_or(self.segment.length);
+            match self.reader.group(offset, limit)? {
+                Ok(group) => {
+                    self.check_mark(offset, &group.mark)?;
+                    for record in &group.records {
+                        self.apply(record)?;
+                    }
+                    offset = group.end;
+                }
+                Err(error) if self.cut_corruption && known_end.is_none() => {
+                    return self.torn_tail_or_corruption(offset, &error);
+                }
+                Err(error) if self.damage.tolerate => {
+                    match self.salvage(offset, known_end, &error)? {
+                        Some(next) => offset = next,
+                        None => return self.torn_tail_or_corruption(offset, &error),
+                    }
+                }
+                Err(error) if known_end.is_some() => {
+                    return Err(self.corrupt(error.offset, &error.what));
+                }
+                Err(error) => return self.torn_tail_or_corruption(offset, &error),
+            }
+        }
+    }
+
+    /// Handles a valid mark: it must agree with the records before it.
+    fn check_mark(&mut self, offset: u64, mark: &Mark) -> Result<(), LogError> {
+        let segment = self.segment;
+        let source = RecordSource { file: &segment.file, sequence: segment.header.sequence };
+        self.damage.check_mark(source, offset, self.metadata, mark.summary)
+    }
+
+    /// Skips a damaged opening group, which only repeats known data. Returns the offset at which to
+    /// continue, or `None` if nothing follows.
+    fn skip_damaged_opening(
+        &mut self,
+        known_end: Option<u64>,
+        error: &GroupError,
+    ) -> Result<Option<u64>, LogError> {
+        self.check_first_index()?;
+        self.metadata.begin_segment();
+        self.damage.found = true;
+        let limit = known_end.unwrap_or(self.segment.length);
+        let trailing = self.reader.scan_trailing(HEADER_LEN as u64, limit)?;
+        let next = trailing.proof.map(|(_, group)| group).or(known_end);
+        if next.is_some() {
+            self.damage.add(DamagedRegion {
+                file: self.segment.file.clone(),
+                sequence: self.segment.header.sequence,
+                offset: error.offset,
+                what: error.what.clone(),
+                records: Vec::new(),
+            });
+        }
+        Ok(next)
+    }
+
+    /// Notes the readable part of the damaged group at `offset`. Returns the offset at which to
+    /// continue, or `None` if there is no damage but the end of the log.
+    fn salvage(
+        &mut self,
+        offset: u64,
+        known_end: Option<u64>,
+        error: &GroupError,
+    ) -> Result<Option<u64>, LogError> {
+        let limit = known_end.unwrap_or(self.segment.length);
+        let trailing = self.reader.scan_trailing(offset, limit)?;
+        let Some(next) = trailing.proof.map(|(_, group)| group).or(known_end) else {
+            return Ok(None);
+        };
+        if let Ok(mark) = self.reader.mark(offset, limit)? {
+            self.check_mark(offset, &mark)?;
+        }
+        let records = self.reader.salvage(offset, next)?;
+        self.damage.add(DamagedRegion {
+            file: self.segment.file.clone(),
+            sequence: self.segment.header.sequence,
+            offset: error.offset,
+            what: error.what.clone(),
+            records,
+        });
+        Ok(Some(next))
+    }
+
+    /// Handles an incomplete group at `offset`. The log ends there, complete or torn, unless
+    /// something behind the group proves that it was durable.
+    fn torn_tail_or_corruption(
+        &mut self,
+        offset: u64,
+        error: &GroupError,
+    ) -> Result<SegmentEnd, LogError> {
+        let trailing = self.reader.scan_trailing(offset, self.segment.length)?;
+        if self.cut_corruption && trailing.proof.is_some() {
+            return Ok(SegmentEnd { offset, torn_to: Some(self.segment.length) });
+        }
+        if let Some((proof, _)) = trailing.proof {
+            let what =
+                format!("{} (the record at offset {proof} proves that it was durable)", error.what);
+            return Err(self.corrupt(error.offset, &what));
+        }
+        Ok(SegmentEnd { offset, torn_to: trailing.last_data.filter(|end| *end > offset) })
+    }
+
+    fn check_first_index(&self) -> Result<(), LogError> {
+        let first_index = self.segment.header.first_index;
+        if first_index != self.metadata.last_index.next() {
+            let what = format!(
+                "the segment begins with entry {first_index}, but the previous one ends with {}",
+                self.metadata.last_index
+            );
+            return Err(self.corrupt(0, &what));
+        }
+        Ok(())
+    }
+
+    /// Applies the opening group, which repeats the state at the end of the previous segment. The
+    /// oldest segment provides that state; in all others it must be equal.
+    fn apply_opening(&mut self, group: &Group, oldest: bool) -> Result<(), LogError> {
+        if !oldest {
+            self.check_mark(HEADER_LEN as u64, &group.mark)?;
+        }
+        self.metadata.begin_segment();
+        self.check_first_index()?;
+        let mut configurations = Vec::new();
+        let mut seen = Vec::new();
+        let mut records = group.records.iter().peekable();
+        while let Some(record) = records.next_if(|record| is_opening_record(record.kind)) {
+            seen.push(record.kind);
+            match record.kind {
+                RecordKind::HardState if !oldest && !self.damage.replaces_hard_state() => {
+                    if self.metadata.hard_state != record.payload {
+                        return Err(self.differs(record, "hard state"));
+                    }
+                }
+                RecordKind::HardState => {
+                    self.metadata.hard_state = Bytes::copy_from_slice(&record.payload);
+                }
+                RecordKind::SnapshotMark if !oldest => {
+                    if self.metadata.snapshot != self.mark(record)? {
+                        return Err(self.differs(record, "snapshot mark"));
+                    }
+                }
+                RecordKind::SnapshotMark => self.metadata.snapshot = self.mark(record)?,
+                _ => {
+                    let configuration = self.source().configuration(self.metadata, record)?;
+                    configurations.push((record.index, configuration));
+                }
+            }
+        }
+        let version = self.segment.header.version;
+        let wanted: &[RecordKind] = match version {
+            1 => &[RecordKind::HardState, RecordKind::SnapshotMark, RecordKind::Configuration],
+            _ => &[RecordKind::HardState, RecordKind::SnapshotMark],
+        };
+        let others = seen.get(wanted.len()..).unwrap_or_default();
+        if !seen.starts_with(wanted) || others.iter().any(|k| *k != RecordKind::Configuration) {
+            return Err(self.corrupt(HEADER_LEN as u64, "its opening group is invalid"));
+        }
+        if oldest {
+            // Their entries were in segments that are deleted, and this snapshot mark does not
+            // cover them.
+            let index = self.metadata.snapshot.index;
+            let first = self.segment.header.first_index;
+            configurations.retain(|(at, _)| *at > index && *at < first);
+            self.metadata.configurations = configurations;
+        } else if !self.metadata.damaged.is_empty() {
+            // The damaged entries may have included configurations.
+            self.metadata.configurations = configurations;
+        } else if version > 1 && self.metadata.configurations != configurations {
+            let what = "its configurations differ from those at the end of the previous segment";
+            return Err(self.corrupt(HEADER_LEN as u64, what));
+        }
+        records.try_for_each(|record| self.apply(record))
+    }
+
+    fn source(&self) -> RecordSource<'_> {
+        RecordSource { file: &self.segment.file, sequence: self.segment.header.sequence }
+    }
+
+    fn apply(&mut self, record: &Record) -> Result<(), LogError> {
+        let segment = self.segment;
+        let source = RecordSource { file: &segment.file, sequence: segment.header.sequence };
+        source.apply(self.metadata, record)
+    }
+
+    fn mark(&self, record: &Record) -> Result<SnapshotMetadata, LogError> {
+        self.source().mark(self.metadata, record)
+    }
+
+    fn differs(&self, record: &Record, what: &str) -> LogError {
+        self.corrupt(
+            record.offset,
+            &format!("its {what} differs from the one at the end of the previous segment"),
+        )
+    }
+
+    fn corrupt(&self, offset: u64, what: &str) -> LogError {
+        self.source().corrupt(self.metadata, offset, what)
+    }
+}
+
+/// Returns true for the kinds of records with which a segment opens.
+fn is_opening_record(kind: RecordKind) -> bool {
+    matches!(kind, RecordKind::HardState | RecordKind::SnapshotMark | RecordKind::Configuration)
+}

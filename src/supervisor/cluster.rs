@@ -1,0 +1,227 @@
+//! Settings, state file and history of the cluster, which all parts of the supervisor share.
+//!
+//! One task writes `supervisor.json`, on another thread, and only in its latest version.
+
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use futures::future::LocalBoxFuture;
+use tokio::sync::watch;
+
+use crate::events::{EventLog, KINDS, LIAR_CONVICTED};
+use crate::metrics::Metrics;
+use crate::remote::cluster::RemoteCluster;
+use crate::state::{NodeRecord, StateFile};
+use kvraft_chaos::Fault;
+use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
+use kvraft_consensus::types::NodeId;
+use kvraft_control::{Stopped, VerdictReport};
+use kvraft_monitoring::files::{Labels, Target, Targets};
+use kvraft_monitoring::{MonitoredCluster, MonitoringSettings};
+use kvraft_process::Notifier;
+use kvraft_text::unix_millis;
+
+/// Phase of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Up,
+    GoingDown,
+    Down(Vec<Stopped>),
+}
+
+const LOG_TARGET: &str = "kvraft::supervisor::daemon";
+
+pub struct Cluster {
+    pub directory: ClusterDirectory,
+    pub config: ClusterConfig,
+    pub metrics: Metrics,
+    /// Set if the nodes run on other machines.
+    pub remote: Option<Rc<RemoteCluster>>,
+    pub events: RefCell<EventLog>,
+    pub phase: RefCell<Phase>,
+    /// Signals any visible change.
+    pub updates: Notifier,
+    state: RefCell<StateFile>,
+    /// Latest version of the state that is on disk.
+    saved: watch::Sender<u64>,
+    version: Cell<u64>,
+}
+
+impl Cluster {
+    pub fn new(
+        directory: ClusterDirectory,
+        config: ClusterConfig,
+        state: StateFile,
+        events: EventLog,
+        metrics: Metrics,
+    ) -> Cluster {
+        let (state, events, phase) = (state.into(), events.into(), Phase::Up.into());
+        let (remote, updates, saved, version) = Default::default();
+        Cluster {
+            directory,
+            config,
+            metrics,
+            remote,
+            events,
+            phase,
+            updates,
+            state,
+            saved,
+            version,
+        }
+    }
+
+    pub fn state(&self) -> Ref<'_, StateFile> {
+        self.state.borrow()
+    }
+
+    pub fn state_mut(&self) -> RefMut<'_, StateFile> {
+        self.state.borrow_mut()
+    }
+
+    /// Changes the record of a node, if it has one.
+    pub fn update_record(&self, id: NodeId, update: impl FnOnce(&mut NodeRecord)) {
+        self.state_mut().nodes.get_mut(&id).map(update);
+    }
+
+    pub fn check_up(&self) -> Result<(), String> {
+        (*self.phase.borrow() == Phase::Up).then_some(()).ok_or("the cluster is going down".into())
+    }
+
+    /// Address of a node's control socket.
+    pub fn control_address(&self, id: NodeId) -> Address {
+        Address::Unix(self.directory.node(id).socket("control"))
+    }
+
+    /// Writes the state after a change, and waits for that.
+    pub async fn save(&self) {
+        self.mark_dirty();
+        self.wait_until_saved().await
+    }
+
+    /// Appends an event to the history.
+    pub fn record_event(&self, node: Option<NodeId>, kind: &str, detail: &str) {
+        self.append_event(node, kind, detail, None);
+    }
+
+    /// Appends the beginning or end of a fault to the history.
+    pub fn record_fault_event(&self, fault: &Fault, kind: &str, detail: &str) {
+        self.append_event(None, kind, detail, Some(fault));
+    }
+
+    fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
+        debug_assert!(KINDS.contains(&kind) || kind == LIAR_CONVICTED, "unknown event kind {kind}");
+        tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
+        self.events.borrow_mut().record(unix_millis(), node, kind, detail, fault);
+        self.metrics.event(kind);
+        self.mark_dirty();
+    }
+
+    /// Signals a change of the persistent state, which is then written to disk.
+    pub fn mark_dirty(&self) {
+        self.version.set(self.version.get() + 1);
+        self.updates.notify();
+    }
+
+    /// Writes `supervisor.json` after each change. Runs forever.
+    pub async fn persist_state(self: Rc<Self>) {
+        let mut updates = self.updates.subscribe();
+        loop {
+            updates.borrow_and_update();
+            let version = self.version.get();
+            if version != *self.saved.borrow() {
+                let (state, events) = (self.state().clone(), self.events.borrow().to_sync());
+                let path = self.directory.supervisor_json();
+                let written = tokio::task::spawn_blocking(move || {
+                    if let Some(Err(error)) = events.map(|events| events.sync_data()) {
+                        tracing::warn!(target: LOG_TARGET, %error, "cannot sync the history");
+                    }
+                    state.write(&path)
+                });
+                match written.await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) => tracing::error!(target: LOG_TARGET, "{error}"),
+                    Err(error) => {
+                        tracing::error!(target: LOG_TARGET, %error, "cannot write the state")
+                    }
+                }
+                self.saved.send_replace(version);
+                continue;
+            }
+            if updates.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the current state is written. If the write fails, the error is logged and the
+    /// wait ends too.
+    pub async fn wait_until_saved(&self) {
+        if self.remote.is_some() {
+            return;
+        }
+        let version = self.version.get();
+        // The sender belongs to `self`, so it cannot be closed.
+        let _ = self.saved.subscribe().wait_for(|saved| *saved >= version).await;
+    }
+
+    /// Returns the message for a node id that does not exist or was removed.
+    pub fn no_such_node(&self, id: NodeId) -> String {
+        let state = self.state();
+        let node_list = state.describe_nodes();
+        match state.nodes.contains_key(&id) {
+            true => {
+                format!("node {id} was removed, so there is no node {id} any more: {node_list}")
+            }
+            false => format!("there is no node {id}: {node_list}"),
+        }
+    }
+
+    /// Records the result of a trial of this cluster. Fails if the verdict is invalid.
+    pub fn record_verdict(&self, result: &VerdictReport) -> Result<(), String> {
+        let VerdictReport { verdict, seed, operations, violations } = result;
+        let kind = match verdict.as_str() {
+            "valid" => "trial-valid",
+            "violation" => "trial-violation",
+            "unknown" => "trial-unknown",
+            other => return Err(format!("`{other}` is not a known result of a trial")),
+        };
+        let mut detail = format!("seed {seed}, {operations} operations");
+        for (what, count) in violations.iter().take(MAX_VIOLATIONS) {
+            detail.push_str(&format!(", {what} violated ({count})"));
+        }
+        self.metrics.record_verdict(result);
+        self.record_event(None, kind, &detail);
+        Ok(())
+    }
+}
+
+/// Maximum number of a trial's violations that are named in the history.
+const MAX_VIOLATIONS: usize = 8;
+
+impl MonitoredCluster for Cluster {
+    fn settings(&self) -> RefMut<'_, Option<MonitoringSettings>> {
+        RefMut::map(self.state_mut(), |state| &mut state.ops)
+    }
+
+    fn save_settings(&self) -> LocalBoxFuture<'_, ()> {
+        self.mark_dirty();
+        Box::pin(self.wait_until_saved())
+    }
+
+    fn targets(&self) -> Option<Targets> {
+        self.check_up().ok()?;
+        let (state, cluster) = (self.state(), self.config.name.to_string());
+        let target = |at: SocketAddr, node: Option<String>| Target {
+            targets: [at.to_string()],
+            labels: Labels { cluster: cluster.clone(), node },
+        };
+        let nodes = state.live().map(|(id, node)| target(node.http, Some(id.to_string())));
+        Some(Targets { nodes: nodes.collect(), supervisor: vec![target(state.http, None)] })
+    }
+
+    fn record_alert(&self, node: Option<NodeId>, kind: &str, detail: &str) {
+        self.record_event(node, kind, detail);
+    }
+}

@@ -1,0 +1,116 @@
+//! The leader of the cluster, as the nodes' reports show it.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::cluster::Cluster;
+use crate::nodes::Nodes;
+use kvraft_chaos::{ClusterProgress, ClusterView};
+use kvraft_consensus::types::{NodeId, Term};
+use kvraft_control::{MembershipIntent, NodeStatus, Role, State};
+use kvraft_text::unix_millis;
+
+/// Maximum wait for a leader if an action names "the leader". An election may be under way.
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub struct Leadership {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    pub leader: Cell<Option<NodeId>>,
+    pub term: Cell<Term>,
+}
+
+impl Leadership {
+    /// Determines the leader: of the responding nodes that report to be leader, the one with the
+    /// latest term. Reports of other nodes do not count: followers name a killed leader until they
+    /// elect the next one, and by then it may be running again as a follower.
+    pub fn update_leader(&self) {
+        if !self.cluster.config.consensus.capabilities().stable_leader {
+            return self.update_proposer();
+        }
+        let answers =
+            |id| matches!(self.nodes.state_of(id), Some(State::Running | State::Stopping));
+        let reports = self.nodes.reports().filter(|report| answers(report.node));
+        let best = reports.map(|it| (it.role == Role::Leader, it.term, it.node)).max();
+        let leader = best.and_then(|(leads, _, node)| leads.then_some(node));
+        let term = best.map_or(self.term.get(), |(_, term, _)| term);
+        let before = (self.leader.replace(leader), self.term.replace(term));
+        if before == (leader, term) {
+            return;
+        }
+        if leader.is_some() {
+            self.cluster.metrics.leader_changed();
+            self.cluster.record_event(leader, "leader-changed", &format!("leads in term {term}"));
+        } else if before.0.is_some() {
+            self.cluster.record_event(before.0, "leader-lost", "no longer leads");
+        }
+        self.cluster.mark_dirty();
+    }
+
+    /// Notes the running node that proposes next, which takes the place of the leader. An idle
+    /// cluster may wait for one that is down. Changes of the proposer are no events.
+    fn update_proposer(&self) {
+        let running = self.nodes.in_state(State::Running);
+        let reports: Vec<_> = running.into_iter().filter_map(|id| self.nodes.report(id)).collect();
+        let Some(newest) = reports.iter().max_by_key(|report| report.term) else {
+            return self.leader.set(None);
+        };
+        let next = reports.iter().find(|report| Some(report.node) >= newest.leader);
+        self.leader.set(next.or(reports.first()).map(|report| report.node));
+        self.term.set(newest.term);
+    }
+
+    pub async fn known_leader(&self) -> Result<NodeId, String> {
+        let timeout = LEADER_TIMEOUT * self.cluster.config.timings.slow.0;
+        self.cluster.updates.wait_until(timeout, || self.leader.get().is_some()).await;
+        let leader = self.leader.get();
+        leader.ok_or_else(|| {
+            format!("no leader is known after {timeout:?}: specify a node by its id")
+        })
+    }
+
+    /// Records a leader that the regular polling has not seen yet, so that the next request for the
+    /// leader uses it.
+    pub fn record_leader_status(&self, status: &NodeStatus) {
+        self.nodes.update(status.node, |node| node.report = Some((status.clone(), unix_millis())));
+        self.update_leader();
+    }
+
+    /// Returns the reason why the cluster is not ready, if it is not.
+    pub fn why_not_ready(&self) -> Option<String> {
+        let state = self.cluster.state();
+        let table = self.nodes.table.borrow();
+        if self.leader.get().is_none() {
+            return Some("no leader is known".into());
+        }
+        let joins = |id| {
+            let record = state.nodes.get(id);
+            record.is_some_and(|record| record.standing == MembershipIntent::Joining)
+        };
+        let lacking = table.iter().filter(|(id, _)| !joins(id)).find(|(_, node)| {
+            let ready = node.report.as_ref().is_some_and(|(report, _)| report.ready);
+            let runs = node.lifecycle.state() == State::Running;
+            !(node.lifecycle.stays_down() || (runs && ready))
+        });
+        lacking.map(|(id, node)| match node.lifecycle.state() {
+            State::Running => format!("node {id} is not caught up"),
+            state => format!("node {id} is {state}"),
+        })
+    }
+
+    /// Returns the nodes, the voters and the leader.
+    pub fn view(&self) -> ClusterView {
+        let all = self.nodes.ids();
+        let newest = self.nodes.reports().max_by_key(|report| (report.term, report.commit_index));
+        let voters = newest.map_or_else(|| all.clone(), |it| it.voters.iter().copied().collect());
+        ClusterView { all, voters, leader: self.leader.get(), standing: self.progress() }
+    }
+
+    /// Returns the latest known term, leader and commit index.
+    pub fn progress(&self) -> ClusterProgress {
+        let commit_index = self.nodes.reports().map(|it| it.commit_index).max().unwrap_or_default();
+        let starts = self.cluster.state().chaos.starts;
+        ClusterProgress { term: self.term.get(), leader: self.leader.get(), commit_index, starts }
+    }
+}

@@ -1,0 +1,72 @@
+//! Failures of a trial: an error that prevents it, or a check that is not met.
+
+use serde::Serialize;
+
+use kvraft_control::ControlError;
+use kvraft_scenario::ExpectationResult;
+use kvraft_supervisor::launch::LaunchError;
+
+/// Condition that must hold, in addition to a consistent history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TrialCheck {
+    pub name: &'static str,
+    pub held: ExpectationResult,
+    /// Observation that shows it.
+    pub detail: String,
+}
+
+impl TrialCheck {
+    pub fn new(name: &'static str, seen: Result<String, Unmet>) -> TrialCheck {
+        let (held, detail) = match seen {
+            Ok(seen) => (ExpectationResult::Yes, seen),
+            Err(Unmet::Broken(why)) => (ExpectationResult::No, why),
+            Err(Unmet::Unseen(why)) => (ExpectationResult::Unknown, why),
+        };
+        TrialCheck { name, held, detail }
+    }
+}
+
+/// Reason why a condition is not known to have held.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unmet {
+    /// The condition did not hold.
+    Broken(String),
+    /// The condition could not be checked.
+    Unseen(String),
+}
+
+impl From<ControlError> for Unmet {
+    /// A supervisor that has exited or does not respond proves nothing about the store.
+    fn from(error: ControlError) -> Unmet {
+        match error {
+            ControlError::Refused(_) | ControlError::Unfinished(_) => {
+                Unmet::Broken(error.to_string())
+            }
+            error => Unmet::Unseen(error.to_string()),
+        }
+    }
+}
+
+impl From<LaunchError> for Unmet {
+    fn from(error: LaunchError) -> Unmet {
+        match error {
+            LaunchError::Control(error) => error.into(),
+            error => Unmet::Broken(error.to_string()),
+        }
+    }
+}
+
+/// Reason why there is no record.
+#[derive(Debug, thiserror::Error)]
+pub enum TrialError {
+    #[error(transparent)]
+    Control(#[from] ControlError),
+    /// The workload is invalid.
+    #[error("{0}")]
+    Invalid(String),
+    /// The current state of the cluster does not allow a trial.
+    #[error("{0}")]
+    NotNow(String),
+    #[error("there is nothing to check: {0}")]
+    Recording(String),
+}
