@@ -13,6 +13,9 @@ use kvraft_kv::auth::{AuthError, AuthOperation, Caller};
 use kvraft_protocol::Request;
 use kvraft_text::unix_millis;
 
+/// Time limit for the entry that extends a token.
+const EXTENSION_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl ConnectionAccess {
     /// Returns the access of a call without a token.
     pub fn without_token(self: &Rc<Self>) -> Access {
@@ -124,6 +127,3 @@ impl ConnectionAccess {
         }
     }
 }
-
-/// Time limit for the entry that extends a token.
-const EXTENSION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -11,6 +11,14 @@ use serde::Serialize;
 
 use kvraft_observe::RouteBody;
 
+const JSON: &str = "application/json";
+
+/// Content security policy: the browser may load, run and request only what the supervisor itself
+/// serves.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+                      connect-src 'self'; img-src 'self' data:; base-uri 'none'; \
+                      form-action 'none'; frame-ancestors 'none'";
+
 pub(super) fn reply(
     status: StatusCode,
     kind: &'static str,
@@ -66,11 +74,3 @@ pub(super) fn not_allowed(methods: &'static str) -> Response<RouteBody> {
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response
 }
-
-const JSON: &str = "application/json";
-
-/// Content security policy: the browser may load, run and request only what the supervisor itself
-/// serves.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
-                      connect-src 'self'; img-src 'self' data:; base-uri 'none'; \
-                      form-action 'none'; frame-ancestors 'none'";

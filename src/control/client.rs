@@ -21,6 +21,9 @@ use kvraft_schema::control_capnp as schema;
 /// Name of the supervisor in errors. Its address follows.
 const SUPERVISOR: &str = "the supervisor";
 
+/// Timeout for stopping a program, starting another one and loading its configuration.
+const MONITORING_TIMEOUT: Duration = Duration::from_secs(90);
+
 impl ControlError {
     /// True if the error is a timeout of a supervisor that accepted the connection.
     pub fn is_silent_supervisor(&self) -> bool {
@@ -386,9 +389,7 @@ impl SupervisorClient {
         unfinished(answer.get_refused(), answer.get_unfinished())?;
         answer.get_taken().map_err(&malformed)?.iter().map(SnapshotResult::read).collect()
     }
-}
 
-impl SupervisorClient {
     /// Carries out `order` and returns the resulting status. Programs that should run respond by
     /// then, or the status names a problem.
     pub async fn ops(&self, order: &MonitoringRequest) -> Result<MonitoringStatus, ControlError> {
@@ -399,12 +400,7 @@ impl SupervisorClient {
         refused(answer.get_refused())?;
         Ok(payload::monitoring_status::read(answer)?)
     }
-}
 
-/// Timeout for stopping a program, starting another one and loading its configuration.
-const MONITORING_TIMEOUT: Duration = Duration::from_secs(90);
-
-impl SupervisorClient {
     /// Returns the samples after `after_millis` (Unix time). The supervisor keeps two minutes of
     /// them.
     pub async fn throughput(&self, after_millis: u64) -> Result<Vec<Throughput>, ControlError> {
@@ -414,9 +410,7 @@ impl SupervisorClient {
         let answer = response.get().map_err(ControlError::malformed("throughput"))?;
         Ok(payload::throughput::read(answer)?)
     }
-}
 
-impl SupervisorClient {
     /// Reports the result of a trial of the supervisor's cluster.
     pub async fn judged(&self, report: &VerdictReport) -> Result<(), ControlError> {
         let mut request = self.supervisor().judged_request();

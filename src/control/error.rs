@@ -4,6 +4,9 @@ use std::str::FromStr;
 
 use kvraft_consensus::types::NodeId;
 
+/// Beginning of the error with which a node refuses a caller. Such a request had no effect.
+pub const NOT_ALLOWED: &str = "not allowed: ";
+
 /// Error of a call to a node or a supervisor.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ControlError {
@@ -93,6 +96,3 @@ pub(super) fn optional_node(id: u64) -> Option<NodeId> {
 pub(super) fn nonzero<T: Default + PartialEq>(value: T) -> Option<T> {
     Some(value).filter(|value| *value != T::default())
 }
-
-/// Beginning of the error with which a node refuses a caller. Such a request had no effect.
-pub const NOT_ALLOWED: &str = "not allowed: ";

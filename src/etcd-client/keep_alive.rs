@@ -222,9 +222,7 @@ impl Client {
             }
         }
     }
-}
 
-impl Client {
     /// Renews a lease repeatedly, in a task of its own, until the returned value is dropped. Must
     /// be called inside a tokio `LocalSet`.
     pub fn lease_keep_alive(&self, lease: &GrantedLease) -> KeepAlive {

@@ -46,6 +46,9 @@ pub(crate) const TRAILER_BYTES: u64 = 16;
 /// Length of the checksum.
 const CHECKSUM_BYTES: u64 = 32;
 
+/// Version of the cluster and of its data: the program's version with a zero as its last number.
+pub const CLUSTER_VERSION: &str = "3.5.0";
+
 /// Sends the newest snapshot. Reads the file on another thread, because a slow disk must not block
 /// the node.
 pub async fn send(
@@ -122,9 +125,6 @@ pub fn unwrap(file: &File) -> Result<Option<u64>, UnwrapError> {
     }
     Ok(Some(said))
 }
-
-/// Version of the cluster and of its data: the program's version with a zero as its last number.
-pub const CLUSTER_VERSION: &str = "3.5.0";
 
 impl SnapshotBytes {
     pub fn new(file: Arc<File>, bytes: u64) -> SnapshotBytes {

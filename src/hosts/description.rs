@@ -10,6 +10,9 @@ use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 /// Description of a host, or the reason why it gave none.
 pub type Answer = (HostPort, Result<Description, String>);
 
+/// Number of earlier generations that a cluster remembers.
+const MAX_ANCESTORS: usize = 100;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
     pub host: HostPort,
@@ -110,6 +113,3 @@ impl Generation {
         }
     }
 }
-
-/// Number of earlier generations that a cluster remembers.
-const MAX_ANCESTORS: usize = 100;

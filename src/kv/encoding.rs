@@ -14,11 +14,8 @@ pub(super) const FORMAT_WITH_HISTORY: u16 = 2;
 
 /// Kinds of responses in a transaction.
 pub const RANGE_RESPONSE: u8 = 1;
-
 pub const PUT_RESPONSE: u8 = 2;
-
 pub const DELETE_RESPONSE: u8 = 3;
-
 pub const TRANSACTION_RESPONSE: u8 = 4;
 
 pub fn put_item(body: &mut Vec<u8>, item: &KeyValue, format: u16) {

@@ -54,6 +54,9 @@ const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(60);
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Interval between requests for alerts. Prometheus evaluates its rules once per second.
+const ALERT_INTERVAL: Duration = Duration::from_secs(2);
+
 /// State of a program that is not in the state file.
 #[derive(Clone, Debug)]
 struct SidecarRuntime {
@@ -66,9 +69,6 @@ enum WatchOutcome {
     Exited(String),
     Unwanted,
 }
-
-/// Interval between requests for alerts. Prometheus evaluates its rules once per second.
-const ALERT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Cluster beside which the programs run.
 pub trait MonitoredCluster {

@@ -11,6 +11,10 @@ use kvraft_consensus::types::NodeId;
 use kvraft_observe::VERSION;
 use kvraft_observe::log::{self, LogContext};
 
+/// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
+#[cfg(feature = "otel")]
+const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// Runs the node that `config` describes until it is asked to stop or fails.
 pub fn run(config: NodeConfig) -> Result<(), NodeError> {
     run_after(config, None, |_| {})
@@ -96,7 +100,3 @@ where
     super::panic_report::install();
     context
 }
-
-/// Time for sending the remaining traces to a collector at the end. It delays the exit of the node.
-#[cfg(feature = "otel")]
-const EXPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);

@@ -7,6 +7,9 @@ use kvraft_storage::WriteTimings;
 /// Returns the time that has passed since an arbitrary fixed moment.
 pub type Stopwatch = fn() -> Duration;
 
+/// Maximum number of samples of each kind between two collections.
+pub(super) const MAX_SAMPLES: usize = 4096;
+
 /// Latencies measured since the last collection: the first few thousand of each kind.
 #[derive(Clone, Debug, Default)]
 pub struct Samples {
@@ -17,6 +20,3 @@ pub struct Samples {
     /// Times of the disk's write groups.
     pub writes: Vec<WriteTimings>,
 }
-
-/// Maximum number of samples of each kind between two collections.
-pub(super) const MAX_SAMPLES: usize = 4096;

@@ -61,6 +61,9 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of damaged entries requested at once.
 const REQUEST_BATCH: usize = 32;
 
+/// Index of the founding entry, which no block contains and no repair removes.
+pub(super) const FOUNDING: LogIndex = LogIndex(1);
+
 /// Replica with a damaged log, which takes no part in the cluster.
 pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) id: NodeId,
@@ -465,6 +468,3 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         }
     }
 }
-
-/// Index of the founding entry, which no block contains and no repair removes.
-pub(super) const FOUNDING: LogIndex = LogIndex(1);

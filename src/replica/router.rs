@@ -13,7 +13,6 @@ use super::quota::QuotaGuard;
 use super::relay::Relays;
 use super::start_barrier::StartBarrier;
 use super::{Options, PeerMessage};
-use RefusalReason::{NoLeader, Repairing, Stopping};
 use kvraft_consensus::known_bugs::AccessBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Consensus, Entry, Input, Payload, Proposal, Refusal};
@@ -83,6 +82,7 @@ impl Router {
         response: Response,
     ) {
         let Some(pending) = cx.pending.get(request_id) else { return };
+        use RefusalReason::{NoLeader, Repairing, Stopping};
         // That node certainly did not accept the request, so it may go to the next known leader.
         if let Response::Refused { why: NoLeader { .. } | Stopping | Repairing, .. } = response
             && cx.handler_of(&pending.request) != Some(from)

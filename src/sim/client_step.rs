@@ -10,6 +10,9 @@ use kvraft_kv::auth::Caller;
 use kvraft_kv::version::AUTH_VERSION;
 use kvraft_protocol::{RefusalReason, Request, Response};
 
+/// Time that a client waits beyond the timeout it gives the node.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);
+
 /// Client events of the simulation.
 impl<C: SimulatedCore> Simulation<C> {
     /// Sends a client's next request, if it has one.
@@ -84,6 +87,3 @@ fn node_down() -> Response {
     let why = RefusalReason::NoLeader { leader: None };
     Response::Refused { why, message: "the node is down".into() }
 }
-
-/// Time that a client waits beyond the timeout it gives the node.
-const TIMEOUT_MARGIN: Duration = Duration::from_millis(100);

@@ -45,6 +45,9 @@ const MIN_CHUNK: usize = 64 << 10;
 /// Maximum number of bytes read at a time, unless one entry is larger.
 const MAX_CHUNK: usize = 1 << 20;
 
+/// Maximum number of waiting reads. A core has only a few outstanding.
+pub(super) const MAX_READS: usize = 1024;
+
 /// Entries requested by the core.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
@@ -280,6 +283,3 @@ fn decode_payload(kind: EntryKind, payload: &[u8]) -> Result<Payload, String> {
         ),
     })
 }
-
-/// Maximum number of waiting reads. A core has only a few outstanding.
-pub(super) const MAX_READS: usize = 1024;

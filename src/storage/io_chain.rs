@@ -13,6 +13,9 @@ use super::snapshot_format::SnapshotDecoder;
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
 
+/// Delay before an operation that failed for lack of space is retried.
+pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);
+
 /// Disk and clock that the parts of a log share, and the events that they have produced.
 pub struct LogIo<D> {
     pub disk: D,
@@ -166,6 +169,3 @@ impl IoChain {
         }
     }
 }
-
-/// Delay before an operation that failed for lack of space is retried.
-pub(super) const RETRY_AFTER: Duration = Duration::from_secs(1);

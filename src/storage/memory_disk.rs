@@ -117,7 +117,7 @@ impl MemoryDisk {
         MemoryDisk(Rc::new(RefCell::new(self.0.borrow().clone())))
     }
 
-    /// Sets step mode, in which operations wait for [`effects`](Self::step).
+    /// Sets step mode, in which operations wait for [`step`](Self::step).
     pub fn set_stepped(&self, stepped: bool) {
         self.0.borrow_mut().stepped = stepped;
     }

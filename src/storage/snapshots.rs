@@ -44,6 +44,9 @@ use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
 /// Maximum number of background jobs at which a read is still accepted.
 const MAX_JOBS: usize = 1024;
 
+/// Maximum number of bytes of a snapshot read at a time.
+pub const READ_CHUNK: usize = 1 << 20;
+
 /// Snapshot that is being taken.
 struct SnapshotInProgress {
     owner: JobOwner,
@@ -316,6 +319,3 @@ impl SnapshotFiles {
         }
     }
 }
-
-/// Maximum number of bytes of a snapshot read at a time.
-pub const READ_CHUNK: usize = 1 << 20;

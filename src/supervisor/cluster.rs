@@ -22,6 +22,11 @@ use kvraft_monitoring::{MonitoredCluster, MonitoringSettings};
 use kvraft_process::Notifier;
 use kvraft_text::unix_millis;
 
+const LOG_TARGET: &str = "kvraft::supervisor::daemon";
+
+/// Maximum number of a trial's violations that are named in the history.
+const MAX_VIOLATIONS: usize = 8;
+
 /// Phase of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -29,8 +34,6 @@ pub(super) enum Phase {
     GoingDown,
     Down(Vec<Stopped>),
 }
-
-const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 
 pub struct Cluster {
     pub directory: ClusterDirectory,
@@ -196,9 +199,6 @@ impl Cluster {
         Ok(())
     }
 }
-
-/// Maximum number of a trial's violations that are named in the history.
-const MAX_VIOLATIONS: usize = 8;
 
 impl MonitoredCluster for Cluster {
     fn settings(&self) -> RefMut<'_, Option<MonitoringSettings>> {

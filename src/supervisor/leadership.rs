@@ -12,7 +12,7 @@ use kvraft_control::{MembershipIntent, NodeStatus, Role, State};
 use kvraft_text::unix_millis;
 
 /// Maximum wait for a leader if an action names "the leader". An election may be under way.
-pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub struct Leadership {
     pub cluster: Rc<Cluster>,

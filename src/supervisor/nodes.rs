@@ -20,6 +20,8 @@ use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
 use kvraft_process::{Notifier, Process};
 use kvraft_text::unix_millis;
 
+const LOG_TARGET: &str = "kvraft::supervisor::daemon";
+
 /// State of one node.
 pub(super) struct SupervisedNode {
     pub lifecycle: Lifecycle,
@@ -56,8 +58,6 @@ impl SupervisedNode {
         }
     }
 }
-
-const LOG_TARGET: &str = "kvraft::supervisor::daemon";
 
 /// Node to start, the number of this start, and its reason.
 pub type Start = (NodeId, u64, StartReason);

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Maximum bytes of the name of a user or role.
+pub const MAX_NAME_BYTES: usize = 256;
+
 /// Reason why a request certainly had no effect. The texts are etcd's where it has one, because
 /// clients match on them. Nodes exchange the positions of the variants, so the list only grows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
@@ -50,6 +53,3 @@ impl AuthError {
         matches!(self, AuthError::NoUser | AuthError::InvalidToken)
     }
 }
-
-/// Maximum bytes of the name of a user or role.
-pub const MAX_NAME_BYTES: usize = 256;

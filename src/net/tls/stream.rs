@@ -11,6 +11,8 @@ use tokio_rustls::TlsStream;
 
 use super::{RemoteCertificate, explain};
 
+pub(super) const TLS_REQUIRED: &str = "this port requires TLS";
+
 /// TCP connection with or without TLS. Writes must be flushed.
 #[derive(Debug)]
 pub struct MaybeTlsStream {
@@ -178,8 +180,6 @@ impl Protocol {
         }
     }
 }
-
-pub(super) const TLS_REQUIRED: &str = "this port requires TLS";
 
 /// True if a connection with these first bytes uses Cap'n Proto. Its first message has one segment,
 /// which is encoded as zero. HTTP begins with a letter.

@@ -52,10 +52,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         let peers = Peers { voters, quorum, possible_leaders, ahead: &self.ahead };
         gap.decide(&peers, &self.replies)
     }
-}
 
-/// Snapshot transfer during a repair.
-impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Returns the entry that a snapshot must cover to advance the repair: the first damaged one.
     /// If its term is unknown, the entry before it is enough, because this log and the peers' logs
     /// then agree up to the damage.

@@ -10,6 +10,10 @@ use kvraft_config::{Endpoint, HostPort};
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_control::{ControlError, NodeClient};
 
+/// Refusal of a request that needs a node's process.
+pub(crate) const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it \
+                                       reaches through --endpoints: use systemctl or kubectl";
+
 /// The supervisor's view of a cluster on other machines.
 pub(crate) struct RemoteCluster {
     pub(crate) options: Rc<RemoteOptions>,
@@ -40,13 +44,7 @@ impl RemoteCluster {
     pub fn problem(&self, node: NodeId) -> Option<String> {
         self.place(node).map_or_else(Some, |place| place.problem())
     }
-}
 
-/// Refusal of a request that needs a node's process.
-pub(crate) const NO_PROCESSES: &str = "kvctl does not manage the processes of a cluster that it \
-                                       reaches through --endpoints: use systemctl or kubectl";
-
-impl RemoteCluster {
     /// Returns the place of `endpoint`, and creates it if it is new.
     pub(super) fn add(&self, endpoint: &Endpoint) -> Rc<Place> {
         let mut places = self.places.borrow_mut();
