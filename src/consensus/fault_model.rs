@@ -9,7 +9,7 @@ pub enum FaultModel {
     Byzantine,
 }
 
-/// What a cluster can rely on and offer under a fault model. Code above the core asks for the
+/// Guarantees and features of a cluster under a fault model. Code above the core asks for the
 /// capability that it needs, instead of asking which core runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

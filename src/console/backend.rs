@@ -1,4 +1,4 @@
-//! What the console needs from a supervisor.
+//! The console's interface to a supervisor.
 
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;

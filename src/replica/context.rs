@@ -1,4 +1,4 @@
-//! What the parts of a replica share: facts that they read, and queues for their decisions.
+//! Shared context of a replica's parts: facts that they read, and queues for their decisions.
 //!
 //! A part never calls the core. It queues an input here, so it can be tested without one.
 

@@ -1,4 +1,4 @@
-//! What a log contains, and where.
+//! Positions of a log's entries, in its segments and in memory.
 
 use std::collections::BTreeMap;
 

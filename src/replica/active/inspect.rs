@@ -1,4 +1,4 @@
-//! What the driver of a replica can read.
+//! Status of an active replica, for its driver.
 
 use super::ActiveReplica;
 use crate::latency_samples::Samples;
