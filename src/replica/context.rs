@@ -1,6 +1,6 @@
 //! Shared context of a replica's parts: facts that they read, and queues for their decisions.
 //!
-//! A part never calls the core. It queues an input here, so it can be tested without one.
+//! Parts queue their inputs for the core here, so they can be tested without a core.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -175,6 +175,8 @@ fn node_faults_are_injected_listed_and_healed() {
         ("disk read-errors 1 --share 0%", 1, "no disk fault is specified"),
         ("disk write-errors 1 --share 200%", 2, "from 0 to 1"),
         ("disk slow 1 2h", 1, "too long"),
+        ("disk slow 1 -otable 2h", 1, "too long"),
+        ("clock strobe 7 -otable 1s", 2, "there is no node 7"),
         ("slow-cpu 1 --to 0%", 1, "1 % to 99 %"),
         ("crash-loop 1 --flap 1s/1s", 1, "cannot flap"),
         ("corrupt all", 1, "one node at a time"),

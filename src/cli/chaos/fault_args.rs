@@ -35,7 +35,8 @@ pub struct FaultArgs {
 }
 
 fn command(fault: &FaultCommand) -> Command {
-    let command = Command::new(fault.name).args(fault.arguments.iter().copied().map(arg));
+    let command =
+        Command::new(fault.name).args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
     let command = match fault.body {
         Body::Fault(_) => FaultOptions::augment_args(command),
         Body::Group(faults) => command
@@ -50,7 +51,7 @@ fn command(fault: &FaultCommand) -> Command {
     command.after_help(format!("Examples:\n  {}", fault.examples))
 }
 
-fn arg(argument: Argument) -> Arg {
+fn arg(fault: &str, argument: Argument) -> Arg {
     let (name, Argument(usage, help)) = (argument.name(), argument);
     let arg = Arg::new(name).long(name.strip_prefix("--")).help(help);
     let arg = arg.required(argument.is_required()).default_value(argument.default());
@@ -61,8 +62,11 @@ fn arg(argument: Argument) -> Arg {
             .default_missing_value("")
             .help_heading("Lies (any number; default: --equivocate)"),
         Some(value) if usage.ends_with("...") => arg.value_name(value).action(ArgAction::Append),
-        // A negative time is a jump back, or gets a better error than an unknown option does.
-        Some(value) => arg.value_name(value).allow_hyphen_values(name == "TIME"),
+        // A jump may be negative, and a negative delay gets a clear error. Elsewhere, this would
+        // take an option such as `-ojson` for the time.
+        Some(value) => arg
+            .value_name(value)
+            .allow_hyphen_values(matches!((fault, name), ("jump" | "delay", "TIME"))),
     }
 }
 
