@@ -8,7 +8,7 @@ ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
 .PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
-.PHONY: bench-links
+.PHONY: bench-links recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
@@ -50,7 +50,7 @@ hosts: ## Test standalone nodes on hosts that are network namespaces (TESTS="-k 
 kubernetes: ## Run a real Kubernetes on kvraft, and the Helm chart on it (needs root)
 	@bash ops/kubernetes.sh
 
-packages: ## Build and test a .deb, a tarball, an image and the crates (TESTS=none only builds)
+packages: ## Build and test the packages, the wheel and the crates (TESTS=none only builds)
 	@bash ops/packages.sh
 
 schemas: ## Compile schema/ again after a change
@@ -64,6 +64,9 @@ watch-tests: ## Run the tests again on every change
 
 clients: ## Run other languages' etcd clients, from their registries, against a cluster
 	@bash ops/clients.sh
+
+recipes: ## Run the recipes and examples for testing an application (ROUNDS=20)
+	@bash ops/recipes.sh
 
 otel: ## Test the export of traces to OpenTelemetry
 	@bash ops/otel.sh

@@ -1,5 +1,6 @@
 //! `kvsupd`: the supervisor of one cluster. The implementation is in [`kvraft::supervisor`].
 
+use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,6 +11,7 @@ use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
 use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
 use kvraft_observe::build_info;
+use kvraft_process::reaper;
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -54,6 +56,14 @@ struct Arguments {
     /// …and until then let it run for this share of the time, from 0 to 1
     #[arg(long, hide = true, value_name = "SHARE", requires = "guard")]
     share: Option<f64>,
+    /// Run as the relay of named clients, which takes its configuration at this socket
+    #[arg(long, hide = true, value_name = "SOCKET")]
+    relay: Option<PathBuf>,
+
+    /// Run this command, and end all its descendants with it
+    #[arg(long, hide = true, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    reap: Vec<OsString>,
+
     /// Log filter, for example `debug` or `kvraft::supervisor=trace`
     #[arg(long, env = "KVRAFT_LOG", default_value = "info", value_name = "FILTER")]
     log: String,
@@ -76,26 +86,33 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(process) = &arguments.guard {
         return Ok(guard(process, arguments.until, arguments.share)?);
     }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let local = tokio::task::LocalSet::new();
+    if let Some((program, rest)) = arguments.reap.split_first() {
+        std::process::exit(runtime.block_on(reaper::run(program, rest))?.into());
+    }
     let filter = tracing_subscriber::EnvFilter::try_new(&arguments.log)?;
     // Only the owner may access the cluster's files and sockets, including those that nodes create.
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-    let directory = match arguments.directory {
-        Some(path) => ClusterDirectory::at(path)?,
-        None => Home::from_environment()?.cluster(&arguments.name),
-    };
+    let directory =
+        match arguments.directory.as_deref().or_else(|| arguments.relay.as_ref()?.parent()) {
+            Some(path) => ClusterDirectory::at(path)?,
+            None => Home::from_environment()?.cluster(&arguments.name),
+        };
     // `run` reads the configuration again and reports its errors.
     let config = ClusterConfig::read(&directory.cluster_toml());
     let format = config.map(|config| config.log_format).unwrap_or_default();
     let (context, colours) = (log::LogContext::nowhere(), std::io::stderr().is_terminal());
     let subscriber = log::subscriber(format, filter, context, std::io::stderr, colours);
     tracing::subscriber::set_global_default(subscriber)?;
+    if let Some(socket) = &arguments.relay {
+        return Ok(local.block_on(&runtime, kvraft_relay::run(socket))?);
+    }
     let options = Options {
         directory: directory.clone(),
         foreground: arguments.foreground,
         until_exit_of: arguments.until_exit_of,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let local = tokio::task::LocalSet::new();
     let ended = local.block_on(&runtime, run(options))?;
     tracing::info!(
         "{}",

@@ -46,6 +46,9 @@ say "container image"
 install -D -t "$stage/root/usr/bin" "$stage/$name"/bin/*
 bash ops/image.sh "$stage/root" "$version" "$out/$name.oci.tar" kvnode run
 
+say "Python wheel"
+bash ops/wheel.sh "$stage/$name/bin" "$out"
+
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
     --exclude kvraft-bench --exclude kvraft-fuzz --exclude kvraft-protogen
@@ -55,6 +58,9 @@ ls "$out"
 
 [ "${TESTS:-}" != none ] || exit 0
 [ "$(id -u)" = 0 ] || die "the tests install the Debian package in a namespace, and need root"
+
+say "the recipes, with the wheel"
+WHEEL=$(echo "$out"/*.whl) bash ops/recipes.sh
 
 say "cargo install, with a capnp tool that fails"
 mkdir "$stage/tools" "$stage/sources"

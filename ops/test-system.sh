@@ -42,5 +42,6 @@ step "etcd, Prometheus, browser and terminal" run_tests --test live -- --ignored
 step "several hosts" bash ops/hosts.sh
 step "dashboards" bash ops/dashboards.sh
 step "other languages' clients" bash ops/clients.sh
+step "recipes for applications" bash ops/recipes.sh
 # This step is last because it leaves programs with other features behind.
 step "OpenTelemetry" bash ops/otel.sh

@@ -209,6 +209,10 @@ interface Supervisor {
   # `afterMillis` (Unix time).
   throughput @14 (afterMillis :UInt64) -> (moments :Text, typedMoments :List(Throughput));
 
+  # Named clients and their faults. Both texts are JSON, in a format that is internal to kvraft:
+  # other programs use `kvctl chaos client -o json`.
+  clients    @15 (request :Text) -> (response :Text, refused :Text, guarded :Bool);
+
   enum Action {
     start   @0;                   # also retries a crash-looping node
     stop    @1;                   # SIGTERM, then SIGKILL after a grace period; the node stays down

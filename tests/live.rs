@@ -22,6 +22,7 @@ mod etcd_api;
 mod etcd_gateway;
 mod etcd_members;
 mod kvctl_etcd;
+mod named_clients;
 mod node;
 mod released;
 mod tls;

@@ -48,7 +48,7 @@ impl Drop for KvraftCluster {
 }
 
 /// Runs kvctl on the cluster under `home`. An error includes its standard error.
-fn kvctl(home: &Path, arguments: &[&str]) -> Result<()> {
+fn kvctl(home: &Path, arguments: &[&str]) -> Result<String> {
     let output = Command::new(binary())
         .args(arguments)
         .args(["--name", NAME])
@@ -58,7 +58,7 @@ fn kvctl(home: &Path, arguments: &[&str]) -> Result<()> {
         .with_context(|| format!("running {}", binary().display()))?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "kvctl {} failed:\n{stderr}", arguments.join(" "));
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 impl System for KvraftCluster {
@@ -131,13 +131,19 @@ impl System for KvraftCluster {
 
     async fn stop(mut self) -> Result<()> {
         self.running = false;
-        kvctl(self.home.path(), &["cluster", "down", "--purge"])
+        kvctl(self.home.path(), &["cluster", "down", "--purge"]).map(drop)
     }
 }
 
 impl KvraftCluster {
     fn home_text(&self) -> String {
         self.home.path().display().to_string()
+    }
+
+    /// Returns the addresses of a named client.
+    pub fn named_client(&self) -> Result<Vec<String>> {
+        let urls = kvctl(self.home.path(), &["env", "--client", NAME, "-o", "name"])?;
+        Ok(urls.lines().map(|url| url.replace("https://", "")).collect())
     }
 
     pub async fn status(&self) -> Result<ClusterStatus> {

@@ -27,6 +27,7 @@ mod many_keys;
 mod network;
 mod noop_server;
 mod over_grpc;
+mod relay;
 mod report;
 mod retention_memory;
 mod sample;
@@ -115,6 +116,10 @@ pub struct Options {
     /// Measure memory and restart time with this many keys (gRPC only); 0 to skip.
     #[arg(long, default_value_t = 0)]
     many_keys: u64,
+    /// Measure only the cost of the relay for named clients.
+    #[arg(long)]
+    relay: bool,
+
     /// Also write everything, round by round, to this file.
     #[arg(long)]
     json: Option<PathBuf>,
@@ -214,6 +219,9 @@ async fn run_all(options: &Options) -> Result<()> {
         .tempdir_in(std::env::current_exe()?.with_file_name(""))
         .context("creating a temporary directory in the build directory")?;
     network::configure(options, directory.path())?;
+    if options.relay {
+        return relay::run(options, &directory).await;
+    }
     let mut report = Report::new(options, Machine::describe(directory.path())?, etcd::version()?);
     report.print_header();
     match options.over {

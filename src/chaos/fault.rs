@@ -325,6 +325,30 @@ impl FaultSpec {
     }
 }
 
+pub(crate) fn check_options(
+    by: &str,
+    flap: Option<Flap>,
+    duration_millis: Option<u64>,
+) -> Result<(), String> {
+    if by.len() > MAX_OWNER {
+        return Err(format!("the owner's name can have at most {MAX_OWNER} bytes"));
+    }
+    if let Some(Flap { on_millis, off_millis }) = flap {
+        let longest = MAX_DELAY.as_millis() as u64;
+        if ![on_millis, off_millis].iter().all(|millis| (1..=longest).contains(millis)) {
+            return Err("each phase of a flapping fault must last 1 ms to 1 h".to_owned());
+        }
+    }
+    match duration_millis {
+        Some(0) => return Err("a fault must last longer than 0 ms".to_owned()),
+        Some(millis) if Duration::from_millis(millis) > MAX_DURATION => {
+            return Err("a fault lasts a year at most; omit the duration for no limit".into());
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
 impl Injection {
     /// Returns the fault, which starts now. The error explains why it cannot.
     pub fn start(
@@ -335,22 +359,7 @@ impl Injection {
         now_millis: u64,
     ) -> Result<Fault, String> {
         let Injection { wish, flap, duration_millis, by, blind } = self;
-        if by.len() > MAX_OWNER {
-            return Err(format!("the owner's name can have at most {MAX_OWNER} bytes"));
-        }
-        if let Some(Flap { on_millis, off_millis }) = flap {
-            let longest = MAX_DELAY.as_millis() as u64;
-            if ![on_millis, off_millis].iter().all(|millis| (1..=longest).contains(millis)) {
-                return Err("each phase of a flapping fault must last 1 ms to 1 h".to_owned());
-            }
-        }
-        match duration_millis {
-            Some(0) => return Err("a fault must last longer than 0 ms".to_owned()),
-            Some(millis) if Duration::from_millis(millis) > MAX_DURATION => {
-                return Err("a fault lasts a year at most; omit the duration for no limit".into());
-            }
-            _ => {}
-        }
+        check_options(&by, flap, duration_millis)?;
         let Resolved { links, policy, nodes } = wish.resolve(view, model)?;
         if links.is_empty() && nodes.is_empty() {
             return Err("the fault would affect no link or node".to_owned());

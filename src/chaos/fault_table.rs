@@ -50,7 +50,7 @@ pub struct FaultTableEntry {
 impl Flap {
     /// Returns true if the fault is in its active phase, and the time of the next change. Both
     /// times are measured from the start of the fault.
-    fn at(self, after_millis: u64) -> (bool, u64) {
+    pub(crate) fn at(self, after_millis: u64) -> (bool, u64) {
         let Flap { on_millis, off_millis } = self;
         let period = (on_millis + off_millis).max(1);
         let (round, within) = (after_millis / period * period, after_millis % period);

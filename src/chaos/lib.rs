@@ -35,6 +35,7 @@
 //! This module uses neither a clock nor a socket. Times are Unix milliseconds, because faults
 //! outlive processes.
 
+pub mod client;
 mod clock_fault;
 mod deprecated;
 mod fault;

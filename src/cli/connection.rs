@@ -38,6 +38,13 @@ pub struct ReadOptions {
     pub node: Option<NodeId>,
 }
 
+/// Variable with the name of the client to which `KVRAFT_ENDPOINTS` belongs.
+pub const CLIENT_VARIABLE: &str = "KVRAFT_CLIENT";
+
+pub fn is_named_client() -> bool {
+    std::env::var_os(CLIENT_VARIABLE).is_some_and(|name| !name.is_empty())
+}
+
 /// Parses a node ID.
 pub fn parse_node(text: &str) -> Result<NodeId, String> {
     match text.parse() {

@@ -1,12 +1,17 @@
 //! `kvctl env`: environment variables through which other programs find the cluster.
 
+use std::net::SocketAddr;
+
 use serde::Serialize;
 
 use super::Global;
+use super::connection::{CLIENT_VARIABLE, is_named_client};
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
-use kvraft_config::ClusterDirectory;
-use kvraft_control::ClusterStatus;
+use super::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
+use kvraft_chaos::client::check_client_name;
+use kvraft_config::{Address, ClusterDirectory};
+use kvraft_control::{ClusterStatus, named_clients};
 use kvraft_net::tls::{TlsFiles, cluster_credentials};
 
 /// Print the environment variables that point etcd's tools to this cluster
@@ -17,11 +22,16 @@ use kvraft_net::tls::{TlsFiles, cluster_credentials};
 #[command(after_help = "\
 Examples:
   eval \"$(kvctl env)\"          then: etcdctl put a 1; etcdctl get a
+  kvctl env --client worker-a  also for kvctl itself, until you apply a plain `kvctl env`
   kvctl env -o name            only the addresses, one per line
   kvctl env -o json
 
 JSON fields: schema_version, variables: name, value")]
-pub struct Env {}
+pub struct Env {
+    /// Print endpoints that belong to this client, so that `kvctl chaos client` can single it out
+    #[arg(long, value_name = "NAME", value_parser = check_client_name)]
+    pub client: Option<String>,
+}
 
 #[derive(Serialize)]
 struct EnvOutput {
@@ -35,8 +45,20 @@ pub struct Variable {
     pub value: String,
 }
 
-pub async fn run(global: &Global, _: Env) -> CommandResult {
-    let (endpoints, tls) = if global.remote.replaces_local_cluster() {
+pub async fn run(global: &Global, command: Env) -> CommandResult {
+    let mut native = Vec::new();
+    let (endpoints, tls) = if let Some(name) = &command.client {
+        if global.remote.replaces_local_cluster() {
+            return Err(Failure::usage(
+                "--client needs a cluster on this machine: omit the endpoints",
+            ));
+        }
+        let supervisor = super::cluster::supervisor(global).await?;
+        let ports = named_clients::add(&supervisor, name).await?;
+        let tls = tls_files(&supervisor.status().await?)?;
+        native = client_variables(name, &ports, tls.as_ref());
+        (urls(ports.iter(), tls.is_some()), tls)
+    } else if global.remote.replaces_local_cluster() {
         let tls = global.tls.credentials(None)?;
         global.remote.check_schemes(tls.as_ref())?;
         let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
@@ -46,12 +68,17 @@ pub async fn run(global: &Global, _: Env) -> CommandResult {
         let tls = tls_files(&status)?;
         (endpoints(&status, tls.is_some()), tls)
     };
-    let variables = variables_for(&endpoints, tls.as_ref());
+    let mut variables = variables_for(&endpoints, tls.as_ref());
+    variables.extend(native);
     if variables.is_empty() {
         let failure = Failure::new(Exit::Failed, "no node of this cluster serves etcd's API yet");
         let flag = global.flag();
         let next = format!("restart it: kvctl{flag} cluster down, kvctl{flag} cluster up");
         return Err(failure.next(next));
+    }
+    if global.output == Format::Table && command.client.is_none() && is_named_client() {
+        let tls = TLS_VARIABLES.join(" ");
+        output::line(format!("unset {CLIENT_VARIABLE} KVRAFT_ENDPOINTS {tls}"))?;
     }
     match global.output {
         Format::Json => output::json(&EnvOutput { variables })?,
@@ -73,9 +100,41 @@ pub fn tls_files(status: &ClusterStatus) -> Result<Option<TlsFiles>, Failure> {
     Ok(credentials.map(|it| it.files()))
 }
 
-/// Returns the variables read by etcd's tools, or nothing if no node serves etcd's API.
-pub fn variables(status: &ClusterStatus, tls: Option<&TlsFiles>) -> Vec<Variable> {
-    variables_for(&endpoints(status, tls.is_some()), tls)
+const TLS_VARIABLES: [&str; 3] = [CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE];
+
+/// Returns the variables with which a command finds a temporary cluster. `client` has the name and
+/// the ports of a named client.
+pub fn variables(
+    status: &ClusterStatus,
+    client: Option<(&str, &[SocketAddr])>,
+) -> Result<Vec<(&'static str, String)>, Failure> {
+    let tls = tls_files(status)?;
+    let (tls, sockets) = (tls.as_ref(), status.nodes.iter().map(|node| node.client.clone()));
+    let (urls, native) = match client {
+        Some((name, ports)) => {
+            (urls(ports.iter(), tls.is_some()), client_variables(name, ports, tls))
+        }
+        None => (endpoints(status, tls.is_some()), native_variables("", sockets, tls)),
+    };
+    let all = variables_for(&urls, tls).into_iter().chain(native).map(|it| (it.name, it.value));
+    Ok(all.chain([("KVRAFT_NAME", status.name.clone())]).collect())
+}
+
+fn client_variables(name: &str, ports: &[SocketAddr], tls: Option<&TlsFiles>) -> Vec<Variable> {
+    native_variables(name, ports.iter().copied().map(Address::Tcp), tls)
+}
+
+/// Returns the variables for kvctl and the native client.
+fn native_variables(
+    client: &str,
+    addresses: impl Iterator<Item = Address>,
+    tls: Option<&TlsFiles>,
+) -> Vec<Variable> {
+    let value = Vec::from_iter(addresses.map(|it| it.to_string())).join(",");
+    let mut variables = file_variables(tls, TLS_VARIABLES);
+    variables.push(Variable { name: "KVRAFT_ENDPOINTS", value });
+    variables.push(Variable { name: CLIENT_VARIABLE, value: client.to_owned() });
+    variables
 }
 
 fn variables_for(endpoints: &[String], tls: Option<&TlsFiles>) -> Vec<Variable> {

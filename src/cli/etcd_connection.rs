@@ -35,7 +35,8 @@ pub fn client<'a>(
     global: &'a Global,
     reach: &EtcdConnectOptions,
 ) -> Result<EtcdConnection<'a>, Failure> {
-    let (endpoints, id, directory) = match global.remote.replaces_local_cluster() {
+    let is_named = connection::is_named_client() && !global.remote.endpoints.is_empty();
+    let (endpoints, id, directory) = match is_named || global.remote.replaces_local_cluster() {
         true => {
             let endpoints = global.remote.endpoints.iter().map(etcd_endpoint);
             (endpoints.collect::<Result<_, _>>()?, None, None)

@@ -136,7 +136,7 @@ fn use_of(command: &Command) -> Use {
     match command {
         C::Cluster(Cluster::Wait(wait)) => Use::Supervisor(wait.timeout),
         C::Chaos(Chaos::Run(run)) if run.up => Use::Local,
-        C::Chaos(Chaos::Lint(_) | Chaos::Drill(_)) => Use::Local,
+        C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => Use::Local,
         C::Top(_) | C::Verify(_) | C::Console(_) | C::Chaos(Chaos::Run(_)) => Use::Session,
         C::Cluster(Cluster::Status(_) | Cluster::Events(_))
         | C::Snapshot(Snapshot::Now(_) | Snapshot::Save(_))

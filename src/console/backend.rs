@@ -3,6 +3,7 @@
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
+use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;
 use kvraft_consensus::types::NodeId;
@@ -17,6 +18,8 @@ pub trait Backend {
     fn status(&self) -> ClusterStatus;
     /// Returns the active faults, and those that ended recently.
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
+    /// Returns the active faults of named clients.
+    fn client_faults(&self) -> Vec<ClientFault>;
     fn throughput(&self) -> Vec<Throughput>;
     fn events_before(&self, sequence: u64, limit: usize) -> Vec<Event>;
     fn events_after(&self, sequence: u64, limit: usize) -> Vec<Event>;

@@ -24,6 +24,7 @@ use super::Backend;
 use super::actions::WithText;
 use super::response::{error_response, json, with_headers};
 use kvraft_chaos::Fault;
+use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
@@ -59,6 +60,7 @@ struct StateUpdate {
     quorums: Vec<usize>,
     /// Active faults.
     faults: Vec<WithText<Fault>>,
+    client_faults: Vec<WithText<ClientFault>>,
     /// Recently ended faults.
     ended: Vec<WithText<EndedFault>>,
 }
@@ -157,7 +159,9 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let most = voters.fold(cluster.nodes.len(), usize::max);
     let (consensus, convicted) = (supervisor.config().consensus, cluster.convicted());
     let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
-    StateUpdate { now: unix_millis(), cluster, consensus, convicted, quorums, faults, ended }
+    let client_faults = supervisor.client_faults().into_iter().map(WithText::from).collect();
+    let now = unix_millis();
+    StateUpdate { now, cluster, consensus, convicted, quorums, faults, client_faults, ended }
 }
 
 fn frame(name: &str, data: &impl Serialize) -> Bytes {

@@ -17,15 +17,18 @@
 //! for clients offers a part of the calls, and checks the rights of users.
 
 mod admin;
+pub mod call_record;
 mod client;
 mod convert;
 mod error;
 mod faults;
 mod hold;
 mod monitoring;
+pub mod named_clients;
 #[doc(hidden)]
 pub mod payload;
 mod refusal;
+pub mod relay;
 mod remote;
 mod traffic;
 mod types;

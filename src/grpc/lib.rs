@@ -46,6 +46,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod member;
+pub mod proxy;
 mod query_offload;
 mod reflection;
 mod routes;

@@ -57,8 +57,8 @@ const SEND_BUFFER: usize = 64 << 10;
 /// The window of the connection is that large for another reason: the library closes a connection
 /// when its unread small frames, counted at 256 bytes each, exceed half of the window. The smallest
 /// messages that fill a stream, such as lease keep-alives, stay below that.
-const STREAM_WINDOW: u32 = 512 << 10;
-const CONNECTION_WINDOW: u32 = 64 << 20;
+pub const STREAM_WINDOW: u32 = 512 << 10;
+pub const CONNECTION_WINDOW: u32 = 64 << 20;
 
 /// Maximum number of streams reset before their call began: more than [`FrameFilter`] passes in one
 /// turn.
@@ -328,20 +328,7 @@ impl Server {
             // The future is large, and the library moves it.
             .boxed_local()
         });
-        let served = hyper::server::conn::http2::Builder::new(LocalExecutor)
-            .timer(TokioTimer::new())
-            .max_concurrent_streams(self.limits.streams)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
-            .max_local_error_reset_streams(MAX_LOCAL_RESETS)
-            .keep_alive_interval(self.limits.ping)
-            .keep_alive_timeout(self.limits.pong)
-            .max_header_list_size(16 << 10)
-            .max_send_buf_size(SEND_BUFFER)
-            // gRPC clients ignore this header.
-            .auto_date_header(false)
-            .serve_connection(TokioIo::new(stream), service);
+        let served = http2_builder(&self.limits).serve_connection(TokioIo::new(stream), service);
         let mut served = pin!(served);
         tokio::select! {
             biased;
@@ -449,8 +436,28 @@ impl ExtraRoutes for Server {
     }
 }
 
+pub(crate) fn http2_builder(
+    limits: &GrpcLimits,
+) -> hyper::server::conn::http2::Builder<LocalExecutor> {
+    let mut builder = hyper::server::conn::http2::Builder::new(LocalExecutor);
+    builder
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(limits.streams)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
+        .max_local_error_reset_streams(MAX_LOCAL_RESETS)
+        .keep_alive_interval(limits.ping)
+        .keep_alive_timeout(limits.pong)
+        .max_header_list_size(16 << 10)
+        .max_send_buf_size(SEND_BUFFER)
+        // gRPC clients ignore this header.
+        .auto_date_header(false);
+    builder
+}
+
 /// Reads into `preface` until the protocol is clear. Returns true if it is HTTP/2.
-async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io::Result<bool> {
+pub async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io::Result<bool> {
     // Such a client may wait for the server's settings before it sends anything.
     if stream.is_http2() {
         return Ok(true);
@@ -466,7 +473,7 @@ async fn speaks_http2(stream: &mut MaybeTlsStream, preface: &mut Vec<u8>) -> io:
 
 /// Runs the tasks that a connection spawns on the connection's thread.
 #[derive(Clone, Copy)]
-struct LocalExecutor;
+pub struct LocalExecutor;
 
 impl<F> hyper::rt::Executor<F> for LocalExecutor
 where

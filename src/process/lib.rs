@@ -25,6 +25,7 @@ pub mod guard;
 pub mod lifecycle;
 mod notifier;
 pub mod port_holder;
+pub mod reaper;
 pub mod spawn;
 
 pub use notifier::Notifier;

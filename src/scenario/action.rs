@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 
 use super::command_line::{CommandLine, SelectorParser};
 use super::diagnostic::Diagnostic;
-use super::fault_commands::{self, Body, FaultCommand, Values};
+use super::fault_commands::{self, Body, Build, FaultCommand, ParsedFault, Values};
 use super::spanned::SpannedText;
+use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{FaultSpec, NodeSelector};
 
 /// Action of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepAction {
-    /// Does nothing. The step only marks a moment from which something is expected.
+    /// The step only marks a moment from which something is expected, or its text is a fault of
+    /// named clients.
     Nothing,
     /// Injects a fault.
     Fault(FaultSpec),
@@ -69,7 +71,10 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "member" => order(member(line, reader)?),
         "snapshot" => order(snapshot(line)?),
         name if let Some(command) = fault_commands::all().find(|it| it.name == name) => {
-            fault(command, line, reader).map(StepAction::Fault)
+            Ok(match fault(command, line, reader)? {
+                ParsedFault::Nodes(spec) => StepAction::Fault(spec),
+                ParsedFault::Clients(_) => StepAction::Nothing,
+            })
         }
         unknown => {
             let others = ["heal", "node", "leader", "member", "snapshot"];
@@ -82,14 +87,27 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
     }
 }
 
+/// Returns the fault of named clients in the text of a step, if it has one. [`StepAction`] is
+/// released, and cannot gain a variant for it.
+pub fn client_fault(text: &str) -> Option<ClientInjection> {
+    let mut line = CommandLine::new(SpannedText { text, at: 0 });
+    let verb = line.next()?.text;
+    let command = fault_commands::all().find(|it| it.name == verb)?;
+    match fault(command, line, &mut SelectorParser::default()).ok()? {
+        ParsedFault::Clients(injection) => Some(injection),
+        ParsedFault::Nodes(_) => None,
+    }
+}
+
 /// Assigns the words of `line` to the arguments of `command`.
 fn fault(
     command: &FaultCommand,
     mut line: CommandLine<'_>,
     selectors: &mut SelectorParser,
-) -> Result<FaultSpec, Diagnostic> {
-    let build = match command.body {
-        Body::Fault(build) => build,
+) -> Result<ParsedFault, Diagnostic> {
+    let build: Build<'_> = match command.body {
+        Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
+        Body::Clients(ref build) => build,
         Body::Group(commands) => {
             let names: Vec<_> = commands.iter().map(|it| it.name).collect();
             let name = line.subcommand(command.name, &names)?.text;

@@ -152,6 +152,8 @@ pub type Mentions = Vec<(NodeId, std::ops::Range<usize>)>;
 #[derive(Debug, Default)]
 pub struct SelectorParser {
     pub mentions: Mentions,
+    /// Named clients, with their positions.
+    pub clients: Vec<(String, std::ops::Range<usize>)>,
 }
 
 impl SelectorParser {

@@ -41,6 +41,7 @@ mod spanned;
 mod table_reader;
 pub mod timeline;
 pub mod trigger;
+pub mod write;
 
 pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::action::{AdminStep, StepAction};
+use super::action::{AdminStep, StepAction, client_fault};
 use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
 use super::trigger::Condition;
+use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{ClusterView, FaultId, Injection};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
@@ -82,20 +83,19 @@ fn check_nodes(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
 
 /// Reports a fault that would be refused whichever node leads.
 fn check_fault(scenario: &Scenario, step: &Step, errors: &mut Vec<Diagnostic>) {
-    let StepAction::Fault(spec) = &step.deed else { return };
     let all: BTreeSet<NodeId> = (1..=scenario.nodes + scenario.joins()).map(NodeId).collect();
-    let injection = Injection {
-        wish: spec.clone(),
-        flap: step.flap,
-        duration_millis: step.lasts.map(|lasts| lasts.as_millis() as u64),
-        by: String::new(),
-        blind: false,
-    };
+    let (flap, duration_millis) = (step.flap, step.lasts.map(|lasts| lasts.as_millis() as u64));
     let refusal = |leader: &NodeId| {
         let (all, leader) = (all.clone(), Some(*leader));
         let view = ClusterView { voters: all.clone(), all, leader, ..ClusterView::default() };
         // A scenario names no core. The run checks the step again, with its core's quorum.
-        injection.clone().start(FaultId(0), &view, FaultModel::Crash, 0).err()
+        let (id, model) = (FaultId(0), FaultModel::Crash);
+        let StepAction::Fault(wish) = step.deed.clone() else {
+            let injection = ClientInjection { flap, duration_millis, ..client_fault(&step.text)? };
+            return client::start(injection, id, &view, model, 0).err();
+        };
+        let injection = Injection { wish, flap, duration_millis, by: String::new(), blind: false };
+        injection.start(id, &view, model, 0).err()
     };
     let refusals: Option<Vec<String>> = all.iter().map(refusal).collect();
     let is_named = |(node, at): &(NodeId, _)| !all.contains(node) && within(at, &step.at);
@@ -115,13 +115,13 @@ fn check_end(scenario: &Scenario, index: usize, step: &Step, errors: &mut Vec<Di
     let starts = |step: &Step| matches!(step.deed, StepAction::Order(AdminStep::Start { .. }));
     let later = |is: &dyn Fn(&Step) -> bool| scenario.steps[index + 1..].iter().any(is);
     let heals = |step: &Step| step.deed == StepAction::Heal;
+    let has_count = |it: ClientInjection| it.clients.iter().all(|spec| spec.count.is_some());
+    let ends_by_itself = step.is_momentary() || client_fault(&step.text).is_some_and(has_count);
     let (what, help) = match &step.deed {
         StepAction::Fault(_) if step.lasts.is_some() && step.is_momentary() => {
             ("a jump has no duration", "leave out its `for`")
         }
-        StepAction::Fault(spec)
-            if step.lasts.is_none() && !spec.is_momentary() && !later(&heals) =>
-        {
+        _ if step.is_fault() && step.lasts.is_none() && !ends_by_itself && !later(&heals) => {
             ("this fault has no end", "give it `for = \"5s\"`, or a later step `do = \"heal\"`")
         }
         StepAction::Order(AdminStep::Stop { .. }) if !later(&starts) => {
@@ -134,7 +134,7 @@ fn check_end(scenario: &Scenario, index: usize, step: &Step, errors: &mut Vec<Di
 
 /// Checks that `then` belongs to a fault that lasts.
 fn check_then(step: &Step, errors: &mut Vec<Diagnostic>) {
-    let lasts = matches!(step.deed, StepAction::Fault(_)) && !step.is_momentary();
+    let lasts = step.is_fault() && !step.is_momentary();
     if let (Some(first), false) = (step.then.first(), lasts) {
         let what = "`then` needs a fault with a duration, but this step is not one";
         errors.push(Diagnostic::new(first.at.clone(), what).help("move it to `expect`"));
@@ -171,7 +171,7 @@ fn check_order(scenario: &Scenario, errors: &mut Vec<Diagnostic>) {
             let what = "no earlier step is a fault, so there is nothing to wait for";
             errors.push(Diagnostic::new(step.at.clone(), what));
         }
-        faults |= matches!(step.deed, StepAction::Fault(_));
+        faults |= step.is_fault();
     }
 }
 

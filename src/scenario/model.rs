@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::action::{AdminStep, StepAction};
+use super::action::{AdminStep, StepAction, client_fault};
 use super::command_line::Mentions;
 use super::expectation::Expectation;
 use super::trigger::Trigger;
@@ -69,6 +69,10 @@ pub struct Step {
 }
 
 impl Step {
+    pub(crate) fn is_fault(&self) -> bool {
+        matches!(self.deed, StepAction::Fault(_)) || client_fault(&self.text).is_some()
+    }
+
     /// Returns true if the step is a fault that happens in one moment, such as a clock's jump.
     pub fn is_momentary(&self) -> bool {
         matches!(&self.deed, StepAction::Fault(wish) if wish.is_momentary())

@@ -77,6 +77,12 @@ fn parse_scenario<'t>(
         .into_iter()
         .map(|(table, at)| step(source, (table, at), &mut reader, &mut nested));
     let steps = steps.collect();
+    // Without this list, a misspelt role in a partition would pass for a client.
+    let listed = fields.texts("clients");
+    for (name, at) in reader.clients.iter().filter(|it| listed.iter().all(|own| own.text != it.0)) {
+        let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
+        fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));
+    }
     fields.finish();
     diagnostics.append(&mut nested);
     Scenario {
@@ -156,7 +162,7 @@ fn step<'t>(
     let texts = fields.texts("then");
     let then = expected(source, texts, &mut nested);
     let step_action = step_action.unwrap_or(StepAction::Nothing);
-    if nested.is_empty() {
+    if nested.is_empty() && text.as_ref().and_then(|it| action::client_fault(&it.text)).is_none() {
         check_fault_only_keys(
             &mut fields,
             &step_action,

@@ -39,11 +39,15 @@ use super::byzantine::check_lies;
 use super::cluster::Cluster;
 use super::fault_distribution::FaultDistributor;
 use super::leadership::Leadership;
+use super::named_clients::NamedClients;
 use super::nodes::Nodes;
 use super::process_faults::ProcessFaults;
+use super::state::StateFile;
+use kvraft_chaos::client::{self, ClientInjection};
 use kvraft_chaos::{DirectedLink, Fault, FaultId, FaultSpec, Healed, Injection, NodeFault};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::named_clients::{ClientInjectionResult, check_known};
 use kvraft_control::{Action, EndedFault, HealResult, InjectionResult, Refused, State};
 use kvraft_text::unix_millis;
 
@@ -65,6 +69,7 @@ pub struct Faults {
     pub leadership: Rc<Leadership>,
     pub distributor: Rc<FaultDistributor>,
     pub effects: Rc<ProcessFaults>,
+    pub clients: Rc<NamedClients>,
     /// Recently ended faults for the console, oldest first.
     pub ended: RefCell<VecDeque<EndedFault>>,
 }
@@ -77,7 +82,52 @@ impl Faults {
         yes: bool,
     ) -> Result<InjectionResult, Refused> {
         self.distributor.check_remote_faults(Some(&injection.wish)).await?;
-        let (fault, warning) = self.prepare(injection, yes)?;
+        let (view, model) = (self.leadership.view(), self.cluster.config.fault_model());
+        let fault = injection.start(self.next_id()?, &view, model, unix_millis())?;
+        let warning = self.prepare(&fault, yes)?;
+        self.enforce(fault, warning).await
+    }
+
+    /// Injects a fault of named clients, which may be part of a partition of the nodes.
+    pub async fn inject_into_clients(
+        self: &Rc<Self>,
+        injection: ClientInjection,
+        yes: bool,
+    ) -> Result<ClientInjectionResult, Refused> {
+        let names = injection.clients.iter().map(|spec| &spec.client);
+        check_known(names, &self.cluster.state().clients.ports)?;
+        let (view, model) = (self.leadership.view(), self.cluster.config.fault_model());
+        let id = self.next_id()?;
+        let (fault, client_faults) = client::start(injection, id, &view, model, unix_millis())?;
+        let warning = fault.as_ref().map_or(Ok(None), |fault| self.prepare(fault, yes))?;
+        self.cluster.state_mut().chaos.last = id;
+        self.clients.begin(&client_faults);
+        let mut unheard = Vec::new();
+        if let Some(fault) = &fault {
+            unheard = self.enforce(fault.clone(), None).await?.unheard;
+        }
+        self.cluster.wait_until_saved().await;
+        if let Err(why) = self.clients.sync().await {
+            let _ = self.heal(&[id]).await;
+            return Err(why.into());
+        }
+        Ok(ClientInjectionResult { id, client_faults, fault, warning, unheard })
+    }
+
+    fn next_id(&self) -> Result<FaultId, String> {
+        self.cluster.check_up()?;
+        let state = self.cluster.state();
+        match state.chaos.faults.len() + state.clients.active().count() < MAX_FAULTS {
+            true => Ok(FaultId(state.chaos.last.0 + 1)),
+            false => Err(format!("{MAX_FAULTS} faults are already active: heal some of them")),
+        }
+    }
+
+    async fn enforce(
+        &self,
+        fault: Fault,
+        warning: Option<String>,
+    ) -> Result<InjectionResult, Refused> {
         self.cluster.save().await;
         let applied = self.effects.apply_fault(&fault).await;
         self.effects.pending_faults.borrow_mut().remove(&fault.id);
@@ -94,21 +144,14 @@ impl Faults {
         Ok(InjectionResult { fault, warning, unheard })
     }
 
-    /// Adds the requested fault to the state. Returns it with a warning for the operator.
-    fn prepare(&self, injection: Injection, yes: bool) -> Result<(Fault, Option<String>), Refused> {
+    /// Adds a fault to the state. Returns a warning for the operator.
+    fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refused> {
         let (view, runs) = (self.leadership.view(), self.nodes.in_state(State::Running));
-        self.cluster.check_up()?;
         let chaos = &mut self.cluster.state_mut().chaos;
-        if chaos.faults.len() >= MAX_FAULTS {
-            let why = format!("{MAX_FAULTS} faults are already active: heal some of them");
-            return Err(why.into());
-        }
-        let id = FaultId(chaos.last.0 + 1);
-        let model = self.cluster.config.fault_model();
-        let fault = injection.start(id, &view, model, unix_millis())?;
-        let danger = check_lies(&self.cluster, &fault, &chaos.faults, yes)?;
+        let (id, model) = (fault.id, self.cluster.config.fault_model());
+        let danger = check_lies(&self.cluster, fault, &chaos.faults, yes)?;
         let before = cut(&chaos.faults);
-        let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([&fault])).collect();
+        let after: BTreeSet<DirectedLink> = before.iter().copied().chain(cut([fault])).collect();
         let remaining: BTreeSet<NodeId> = runs.difference(&fault.taken_away()).copied().collect();
         let loses = view.reaches_quorum(&runs, &before, model)
             && !view.reaches_quorum(&remaining, &after, model);
@@ -120,7 +163,7 @@ impl Faults {
         chaos.version += 1;
         chaos.faults.push(fault.clone());
         self.effects.pending_faults.borrow_mut().insert(id, BTreeSet::new());
-        Ok((fault, warning))
+        Ok(warning)
     }
 
     /// Checks whether an operator may perform `action` on a node. On a protected
@@ -191,8 +234,11 @@ impl Faults {
         }
         let now = unix_millis();
         let ended: Vec<Fault> = {
-            let chaos = &mut self.cluster.state_mut().chaos;
-            let there = |id: &FaultId| chaos.faults.iter().any(|fault| fault.id == *id);
+            let StateFile { chaos, clients, .. } = &mut *self.cluster.state_mut();
+            let there = |id: &FaultId| {
+                chaos.faults.iter().any(|fault| fault.id == *id)
+                    || clients.active().any(|fault| fault.id == *id)
+            };
             if let Some(missing) = ids.iter().find(|id| !there(id)) {
                 return Err(match *missing <= chaos.last && missing.0 > 0 {
                     true => format!("fault {missing} is over"),
@@ -203,7 +249,8 @@ impl Faults {
             chaos.faults.extract_if(.., |fault| is_meant(&fault.id)).collect()
         };
         let progress = self.leadership.progress();
-        let healed: Vec<Healed> = ended.iter().map(|fault| fault.healed(now, progress)).collect();
+        let mut healed: Vec<Healed> =
+            ended.iter().map(|fault| fault.healed(now, progress)).collect();
         for (it, fault) in healed.iter().zip(&ended) {
             self.record_ended_fault(EndedFault { healed: it.clone(), why: None });
             let lasted = Duration::from_millis(it.lasted_millis);
@@ -214,7 +261,16 @@ impl Faults {
         }
         self.effects.undo_faults(&ended).await;
         let unheard = self.distributor.broadcast_faults().await;
+        let of_clients = self.clients.end(is_meant, "healed").await;
         self.cluster.save().await;
+        for fault in of_clients? {
+            let (id, what, at_begin) = (fault.id, fault.to_string(), fault.at_begin);
+            let lasted_millis = now.saturating_sub(fault.since_millis);
+            match healed.iter_mut().find(|it| it.id == id) {
+                Some(other_part) => other_part.what += &format!("; {what}"),
+                None => healed.push(Healed { id, what, lasted_millis, at_begin, at_end: progress }),
+            }
+        }
         Ok(HealResult { healed, unheard, resumed: Vec::new() })
     }
 

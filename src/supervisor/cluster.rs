@@ -9,7 +9,7 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
-use crate::events::{EventLog, KINDS, LIAR_CONVICTED};
+use crate::events::{EventLog, FAULT_FIRED, KINDS, LIAR_CONVICTED};
 use crate::metrics::Metrics;
 use crate::remote::cluster::RemoteCluster;
 use crate::state::{NodeRecord, StateFile};
@@ -114,7 +114,10 @@ impl Cluster {
     }
 
     fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
-        debug_assert!(KINDS.contains(&kind) || kind == LIAR_CONVICTED, "unknown event kind {kind}");
+        debug_assert!(
+            KINDS.contains(&kind) || [LIAR_CONVICTED, FAULT_FIRED].contains(&kind),
+            "unknown event kind {kind}"
+        );
         tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");
         self.events.borrow_mut().record(unix_millis(), node, kind, detail, fault);
         self.metrics.event(kind);

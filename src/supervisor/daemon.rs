@@ -6,6 +6,7 @@
 //!   Poller   Launcher   RemotePoller          start `kvnode`, and ask for its status
 //!   Membership   Faults                       carry out an operator's requests
 //!   AdminClient   FaultDistributor            talk to the nodes
+//!   NamedClients                              talks to the relay
 //!   Leadership   ProcessFaults                who leads; pauses, kills and limits
 //!   Nodes   ClusterTls   Monitoring           processes, whatever program they run
 //!   Cluster                                   settings, supervisor.json, history
@@ -18,6 +19,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::admin_client::AdminClient;
@@ -27,6 +29,7 @@ use super::fault_distribution::FaultDistributor;
 use super::launcher::clean_up;
 use super::leadership::Leadership;
 use super::membership::Membership;
+use super::named_clients::NamedClients;
 use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::remote::cluster::NO_PROCESSES;
@@ -34,6 +37,7 @@ use super::state::Mode;
 use super::throughput::ThroughputHistory;
 use super::tls::ClusterTls;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::named_clients::ClientsRequest;
 use kvraft_control::{Action, Refused, Stopped};
 use kvraft_monitoring::Monitoring;
 use kvraft_net::tls::{Acceptor, Protocol};
@@ -75,12 +79,21 @@ impl Supervisor {
             nodes: nodes.clone(),
             pending_faults,
         });
+        let (token, exchange) = Default::default();
+        let clients = Rc::new(NamedClients {
+            cluster: cluster.clone(),
+            nodes: nodes.clone(),
+            tls: tls.clone(),
+            token,
+            exchange,
+        });
         let faults = Rc::new(Faults {
             cluster: cluster.clone(),
             nodes: nodes.clone(),
             leadership: leadership.clone(),
             distributor: distributor.clone(),
             effects: effects.clone(),
+            clients,
             ended,
         });
         let membership = Rc::new(Membership {
@@ -131,6 +144,27 @@ impl Supervisor {
         Ok(node)
     }
 
+    /// Answers a request about named clients.
+    pub async fn handle_clients(&self, request: ClientsRequest) -> Result<Value, Refused> {
+        let clients = &self.faults.clients;
+        Ok(match request {
+            ClientsRequest::Status => json!(clients.status().await?),
+            _ if self.cluster.remote.is_some() => {
+                return Err("named clients need a cluster on this machine".to_owned().into());
+            }
+            _ if let Err(why) = self.cluster.check_up() => return Err(why.into()),
+            ClientsRequest::Add(name) => json!(clients.add(&name).await?),
+            ClientsRequest::Record(recording) => {
+                self.cluster.state_mut().clients.recording = recording;
+                json!(clients.sync().await.map(drop)?)
+            }
+            ClientsRequest::Inject { injection, yes, token } => {
+                clients.token.replace(token);
+                json!(self.faults.inject_into_clients(injection, yes).await?)
+            }
+        })
+    }
+
     /// Stops every node and returns when all have exited. Followers stop first: the leader stays up
     /// longest, and no election starts in between.
     pub async fn down(self: &Rc<Self>, grace: Option<Duration>) -> Vec<Stopped> {
@@ -154,6 +188,7 @@ impl Supervisor {
         }
         self.nodes.wait_for_pending_starts().await;
         self.monitoring.stop().await;
+        self.faults.clients.stop().await;
         stopped.sort_by_key(|stopped| stopped.node);
         clean_up(&self.nodes);
         self.faults.clear_faults();

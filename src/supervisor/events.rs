@@ -33,7 +33,10 @@ const DETAIL_BYTES: usize = 2048;
 /// Kind of the event that names a node which has provably lied.
 pub const LIAR_CONVICTED: &str = "liar-convicted";
 
-/// All kinds of events that a cluster with Raft can have.
+/// Kind of the event for the first effect of a named client's fault.
+pub(crate) const FAULT_FIRED: &str = "fault-fired";
+
+/// All kinds of events that a cluster with Raft and without named clients can have.
 pub const KINDS: [&str; 37] = [
     "alert-fires",
     "alert-over",

@@ -1,9 +1,13 @@
 //! The faults in the state file.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
+use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, FaultTable, NodeFault};
 use kvraft_consensus::types::NodeId;
+use kvraft_control::relay::{Ports, Recording};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 
@@ -97,5 +101,25 @@ impl ChaosState {
         if ledger.version > self.version {
             *self = ledger;
         }
+    }
+}
+
+/// Named clients and their faults in the state file. The ids come from [`ChaosState::last`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ClientState {
+    pub ports: BTreeMap<String, Ports>,
+    /// Active faults, and recently ended ones, for which a test may still wait.
+    pub faults: Vec<ClientFault>,
+    pub recording: Recording,
+}
+
+impl ClientState {
+    pub fn is_unused(&self) -> bool {
+        *self == ClientState::default()
+    }
+
+    pub fn active(&self) -> impl Iterator<Item = &ClientFault> {
+        self.faults.iter().filter(|fault| fault.ended_millis.is_none())
     }
 }

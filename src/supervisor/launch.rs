@@ -333,6 +333,22 @@ pub async fn wait(
     }
 }
 
+/// Repeats a refused request once there is a leader, because it may have named the leader during
+/// an election. Any other refusal repeats itself.
+pub async fn with_leader<T, F: Future<Output = Result<T, ControlError>>>(
+    client: &SupervisorClient,
+    request: impl Fn() -> F,
+) -> Result<T, ControlError> {
+    const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+    match request().await {
+        Err(ControlError::Refused(_)) => {
+            let _ = wait(client, Until::Leader, ELECTION_TIMEOUT, |_| {}).await;
+            request().await
+        }
+        other => other,
+    }
+}
+
 /// Describes which nodes keep a cluster from being ready, and why.
 pub fn describe_not_ready(status: &ClusterStatus) -> String {
     let mut missing = Vec::new();

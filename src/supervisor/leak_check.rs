@@ -14,6 +14,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::directory_lock::{SupervisorError, lock};
+use super::relay_process;
 use super::state::StateFile;
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
 use kvraft_monitoring::Sidecar;
@@ -52,6 +53,7 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
     for id in ids {
         found.extend(process::running("kvnode", &directory.node(id).node_toml())?);
     }
+    found.extend(relay_process::running(directory)?);
     for which in Sidecar::ALL {
         for program in which.programs() {
             found.extend(process::running(program, &MonitoringPaths::of(directory).mark(which))?);

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::events::{KINDS, LIAR_CONVICTED};
+use super::events::{FAULT_FIRED, KINDS, LIAR_CONVICTED};
+use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
 use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 use kvraft_checker::judge::Property;
 use kvraft_consensus::types::NodeId;
@@ -33,6 +34,7 @@ pub struct Metrics {
     injections: IntCounterVec,
     faults: IntGaugeVec,
     fault_active: IntGaugeVec,
+    fired: IntCounterVec,
     trials: IntCounterVec,
     violations: IntCounterVec,
 }
@@ -82,8 +84,13 @@ impl Metrics {
             )?,
             fault_active: registry.gauges(
                 "kvraft_chaos_fault_active",
-                "1 while a fault of this kind is active on the target: a node, or a link FROM:TO.",
+                "1 while a fault of this kind is active on a node, a client or a link FROM:TO.",
                 &["kind", "target"],
+            )?,
+            fired: registry.counters(
+                "kvraft_chaos_fired_total",
+                "Calls, watches and connections of named clients that a fault affected.",
+                &["kind"],
             )?,
             trials: registry.counters(
                 "kvraft_verify_trials_total",
@@ -101,8 +108,12 @@ impl Metrics {
     }
 
     fn initialise_series(&self) {
-        for kind in KINDS.iter().chain(&[LIAR_CONVICTED]) {
+        for kind in KINDS.iter().chain(&[LIAR_CONVICTED, FAULT_FIRED]) {
             self.events.with_label_values(&[kind]);
+        }
+        for kind in CLIENT_KINDS.map(client_label) {
+            self.injections.with_label_values(&[&kind]);
+            self.fired.with_label_values(&[&kind]);
         }
         VERDICTS.iter().for_each(|verdict| drop(self.trials.with_label_values(&[verdict])));
         let properties = Property::ALL.iter().map(|property| property.name());
@@ -134,6 +145,26 @@ impl Metrics {
     /// Counts an injected fault. A drill must be passed in its hidden form.
     pub fn injected(&self, fault: &Fault) {
         fault.kinds().iter().for_each(|kind| self.injections.with_label_values(&[kind]).inc());
+    }
+
+    pub(crate) fn client_fault_injected(&self, fault: &ClientFault) {
+        self.injections.with_label_values(&[client_label(fault.spec.kind.name())]).inc();
+    }
+
+    pub(crate) fn client_fault_fired(&self, fault: &ClientFault, times: u64) {
+        self.fired.with_label_values(&[client_label(fault.spec.kind.name())]).inc_by(times);
+    }
+
+    /// Adds the faults of clients to the gauges, after [`refresh`](Self::refresh).
+    pub(crate) fn refresh_clients<'f>(&self, active: impl Iterator<Item = &'f ClientFault>) {
+        CLIENT_KINDS
+            .iter()
+            .for_each(|it| self.faults.with_label_values(&[client_label(it)]).set(0));
+        for fault in active {
+            let kind = client_label(fault.spec.kind.name());
+            self.faults.with_label_values(&[&kind]).inc();
+            self.fault_active.with_label_values(&[&kind, &fault.spec.client]).set(1);
+        }
     }
 
     /// Counts a trial and its violations. Unknown names count as expectations.
@@ -200,4 +231,8 @@ impl Metrics {
             }
         }
     }
+}
+
+fn client_label(kind: &str) -> String {
+    format!("client-{kind}")
 }

@@ -154,6 +154,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     tasks.spawn_local(nodes.clone().run_timers());
     tasks.spawn_local(cluster.clone().persist_state());
     tasks.spawn_local(faults.clone().expire_faults());
+    tasks.spawn_local(faults.clients.clone().run());
     tasks.spawn_local(byzantine::collect_evidence(cluster.clone()));
     tasks.spawn_local(supervisor.monitoring.clone().run());
     tasks.spawn_local(sample_throughput(nodes.clone(), supervisor.throughput.clone()));

@@ -236,6 +236,25 @@ impl supervisor::Server for SupervisorService {
         Ok(())
     }
 
+    async fn clients(
+        self: Rc<Self>,
+        params: supervisor::ClientsParams,
+        mut results: supervisor::ClientsResults,
+    ) -> Result<(), capnp::Error> {
+        let request = serde_json::from_slice(params.get()?.get_request()?.as_bytes());
+        let request = request.map_err(|error| capnp::Error::failed(error.to_string()))?;
+        // Runs in its own task, so that it continues even if the client disconnects.
+        let task = tokio::task::spawn_local(async move { self.0.handle_clients(request).await });
+        match task.await.map_err(|error| capnp::Error::failed(error.to_string()))? {
+            Ok(response) => results.get().set_response(response.to_string()),
+            Err(why) => {
+                results.get().set_guarded(why.can_override());
+                results.get().set_refused(why.to_string());
+            }
+        }
+        Ok(())
+    }
+
     async fn judged(
         self: Rc<Self>,
         params: supervisor::JudgedParams,

@@ -12,7 +12,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::fault_ledger::ChaosState;
+use super::fault_ledger::{ChaosState, ClientState};
 use kvraft_ca as certificates;
 use kvraft_config::{
     Address, ClusterConfig, ClusterDirectory, Member, Members, NodeConfig, NodeDirectory, NodeTls,
@@ -58,6 +58,8 @@ pub struct StateFile {
     /// Injected faults.
     #[serde(default)]
     pub(super) chaos: ChaosState,
+    #[serde(default, skip_serializing_if = "ClientState::is_unused")]
+    pub(super) clients: ClientState,
     /// Settings of the sidecars.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ops: Option<MonitoringSettings>,
@@ -192,6 +194,7 @@ impl StateFile {
             http: ports.next()?,
             nodes,
             chaos: ChaosState::default(),
+            clients: ClientState::default(),
             ops: None,
         })
     }

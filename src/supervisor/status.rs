@@ -1,10 +1,12 @@
 //! Status of the cluster, as the supervisor reports it to clients, probes and the console.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::daemon::Supervisor;
 use super::nodes::SupervisedNode;
 use super::state::StateFile;
+use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig};
 use kvraft_consensus::types::NodeId;
@@ -18,10 +20,12 @@ use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
 impl Supervisor {
     /// Returns the status of the cluster.
     pub fn status(&self) -> ClusterStatus {
-        // Operators must notice a drill by its effects.
-        let faults = self.cluster.state().chaos.active().filter(|fault| !fault.blind).count();
         let ready = self.leadership.why_not_ready().is_none();
         let state = self.cluster.state();
+        // Operators must notice a drill by its effects.
+        let visible = state.chaos.active().filter(|fault| !fault.blind).map(|fault| fault.id);
+        let faults =
+            BTreeSet::from_iter(visible.chain(state.clients.active().map(|it| it.id))).len();
         let table = self.nodes.table.borrow();
         ClusterStatus {
             name: self.cluster.config.name.to_string(),
@@ -92,6 +96,7 @@ pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
         self.0.cluster.metrics.refresh(&self.0.status(), &self.0.cluster.state().chaos.shown());
+        self.0.cluster.metrics.refresh_clients(self.0.cluster.state().clients.active());
         self.1.refresh();
     }
 
@@ -111,6 +116,10 @@ impl kvraft_console::Backend for Supervisor {
 
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>) {
         (self.cluster.state().chaos.shown(), self.faults.ended.borrow().clone().into())
+    }
+
+    fn client_faults(&self) -> Vec<ClientFault> {
+        self.cluster.state().clients.active().cloned().collect()
     }
 
     fn throughput(&self) -> Vec<Throughput> {

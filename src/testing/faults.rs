@@ -4,11 +4,8 @@ use std::time::Duration;
 
 use super::{Cluster, TestError};
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
-use kvraft_control::{ControlError, HealResult, InjectionResult};
-use kvraft_supervisor::launch::{self, Until};
-
-/// Maximum wait for a leader that a fault names.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+use kvraft_control::{HealResult, InjectionResult};
+use kvraft_supervisor::launch;
 
 impl Cluster {
     /// Starts a fault that lasts until it is healed.
@@ -42,14 +39,7 @@ impl Cluster {
     pub fn inject_as(&self, injection: Injection) -> Result<InjectionResult, TestError> {
         self.block_on(async {
             let supervisor = self.supervisor().await?;
-            match supervisor.inject(&injection, true).await {
-                // Any refusal with another cause repeats itself.
-                Err(ControlError::Refused(_)) => {
-                    let _ = launch::wait(&supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
-                    Ok(supervisor.inject(&injection, true).await?)
-                }
-                other => Ok(other?),
-            }
+            Ok(launch::with_leader(&supervisor, || supervisor.inject(&injection, true)).await?)
         })
     }
 

@@ -22,6 +22,7 @@
 //! `PATH`.
 
 mod async_cluster;
+mod clients;
 mod faults;
 mod members;
 
@@ -44,6 +45,10 @@ use kvraft_supervisor::launch::{self, RequestedSettings, StartOptions, Until};
 use kvraft_supervisor::leak_check;
 
 pub use async_cluster::AsyncCluster;
+pub use clients::NamedClient;
+pub use kvraft_chaos::client::{
+    ClientFault, ClientFaultKind, ClientFaultSpec, Direction, TransientError,
+};
 pub use kvraft_chaos::link::Policy;
 pub use kvraft_chaos::{
     Fault, FaultId, FaultSpec, Injection, LinkSelector, Links, NodeFault, NodeSelector,

@@ -5,9 +5,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
+use kvraft_chaos::NodeSelector;
 use kvraft_config::Address;
 use kvraft_consensus::types::NodeId;
-use kvraft_control::{Action, ControlError, SupervisorClient};
+use kvraft_control::{Action, ClusterStatus, ControlError, SupervisorClient};
+use kvraft_scenario::action::AdminStep;
 
 /// Delay before a request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -103,5 +105,34 @@ async fn try_once(
             let taken = client.take_snapshot(None, timeout).await?;
             Ok(format!("{} nodes took a snapshot", taken.len()))
         }
+    }
+}
+
+/// Resolves the roles in an operator's request, with the current status.
+pub(crate) fn resolve(
+    request: &AdminStep,
+    status: &ClusterStatus,
+) -> Result<ResolvedAdminAction, String> {
+    let (leader, view, model) = (status.leader, status.view(), status.fault_model());
+    let act = |selectors: &[NodeSelector], action| {
+        let nodes = view.select(selectors, model)?.into_iter().collect();
+        Ok(ResolvedAdminAction::Act { nodes, action })
+    };
+    let one = |who: NodeSelector| -> Result<NodeId, String> {
+        let nodes = view.select(&[who], model)?;
+        nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
+    };
+    match request {
+        AdminStep::Kill { nodes } => act(nodes, Action::Kill),
+        AdminStep::Restart { nodes } => act(nodes, Action::Restart),
+        AdminStep::Stop { nodes } => act(nodes, Action::Stop),
+        AdminStep::Start { nodes } => act(nodes, Action::Start),
+        AdminStep::Transfer { to } => {
+            Ok(ResolvedAdminAction::Transfer { from: leader, to: to.map(one).transpose()? })
+        }
+        AdminStep::Add { learner } => Ok(ResolvedAdminAction::Add { learner: *learner }),
+        AdminStep::Promote { node } => Ok(ResolvedAdminAction::Promote { node: one(*node)? }),
+        AdminStep::Remove { node } => Ok(ResolvedAdminAction::Remove { node: one(*node)? }),
+        AdminStep::Snapshot => Ok(ResolvedAdminAction::Snapshot),
     }
 }

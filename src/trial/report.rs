@@ -23,6 +23,7 @@ use kvraft_checker::judge::{Subject, SubjectVerdict, Violation};
 use kvraft_observe::VERSION;
 
 const TEMPLATE: &str = include_str!("report.html");
+pub(crate) const STYLE: &str = include_str!("report.css");
 const SCRIPT: &str = include_str!("report.js");
 
 /// Maximum number of operations drawn.
@@ -95,7 +96,7 @@ pub fn html(
     let json = serde_json::to_string(&data).unwrap_or_default().replace('<', "\\u003c");
     let (before, after) = TEMPLATE.split_once("/*DATA*/").unwrap_or((TEMPLATE, ""));
     let (between, end) = after.split_once("/*SCRIPT*/").unwrap_or((after, ""));
-    [before, &json, between, SCRIPT, end].concat()
+    [&before.replace("/*STYLE*/", STYLE), json.as_str(), between, SCRIPT, end].concat()
 }
 
 fn data<'a>(

@@ -16,15 +16,19 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::admin_action::{ResolvedAdminAction, execute};
+use super::admin_action::{ResolvedAdminAction, execute, resolve};
+use super::check::{TrialCheck, Unmet};
 use super::history_handle::HistoryHandle;
 use super::nemesis::InjectedFault;
-use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeSelector};
+use kvraft_chaos::client::ClientInjection;
+use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
 use kvraft_checker::history::{Call, History, Operation, Outcome};
 use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Term};
-use kvraft_control::{Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient};
-use kvraft_scenario::action::{AdminStep, StepAction};
+use kvraft_control::{
+    Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient, named_clients,
+};
+use kvraft_scenario::action::{StepAction, client_fault};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
 
@@ -88,7 +92,8 @@ impl LiveScenarioRunner {
         let mut timeline = Timeline::new(scenario);
         timeline.leads(Duration::ZERO, status.leader);
         let observation = ClusterObservation {
-            writes: history_handle.progress().writes,
+            writes: history_handle.progress().writes
+                + named_clients::status(&client).await?.writes(),
             ..ClusterObservation::default()
         };
         Ok(LiveScenarioRunner {
@@ -147,14 +152,23 @@ impl LiveScenarioRunner {
         }
         let Some(client) = &self.client else { return Ok(()) };
         let status = client.status().await?;
+        let named = named_clients::status(client).await?;
         let now = self.elapsed();
+        // A fault with a count ends before its time.
+        for ended in named.client_faults.iter().filter(|it| it.ended_millis.is_some()) {
+            for fault in self.faults.iter_mut().filter(|it| it.id == ended.id) {
+                fault.ends = fault.ends.min(now);
+                let injected = self.injected_faults.iter_mut().filter(|it| it.id == Some(ended.id));
+                injected.for_each(|it| it.ended = it.ended.min(self.history_handle.now()));
+            }
+        }
         self.observe(&status, now, messages);
         self.end_faults(now, messages);
         let observation = ClusterObservation {
             now,
             ready: self.is_ready(&status, now),
             elections: self.elections,
-            writes: self.history_handle.progress().writes,
+            writes: self.history_handle.progress().writes + named.writes(),
             faults: self.faults.len(),
         };
         let scenario = Arc::clone(&self.scenario);
@@ -221,7 +235,11 @@ impl LiveScenarioRunner {
         messages: &mut Vec<TimedMessage>,
     ) -> Result<(), ControlError> {
         match &step.deed {
-            StepAction::Nothing => {}
+            StepAction::Nothing => {
+                if let Some(injection) = client_fault(&step.text) {
+                    self.inject_into_clients(index, step, injection, messages).await?;
+                }
+            }
             StepAction::Heal => {
                 self.heal().await?;
                 messages.push((self.elapsed(), "all faults are healed".to_owned()));
@@ -245,9 +263,7 @@ impl LiveScenarioRunner {
         messages: &mut Vec<TimedMessage>,
     ) -> Result<(), ControlError> {
         let Some(client) = &self.client else { return Ok(()) };
-        let left = self.scenario.lasts.saturating_sub(self.elapsed());
-        let lasts = step.lasts.map_or(left, |lasts| lasts.min(left));
-        let millis = (lasts.as_millis() as u64).max(1);
+        let millis = self.millis_of(step);
         let millis = spec.natural_millis().map_or(millis, |natural| natural.min(millis));
         let injection = Injection {
             wish: spec.clone(),
@@ -270,9 +286,46 @@ impl LiveScenarioRunner {
                 (injected.fault, injected.unheard)
             }
         };
-        let fault = &fault;
-        let lasts = fault.until_millis.map_or(millis, |until| until - fault.since_millis);
-        let what = fault.to_string();
+        self.track(index, (fault.id, fault.until_millis), fault.to_string(), &unheard, messages);
+        Ok(())
+    }
+
+    async fn inject_into_clients(
+        &mut self,
+        index: usize,
+        step: &Step,
+        mut injection: ClientInjection,
+        messages: &mut Vec<TimedMessage>,
+    ) -> Result<(), ControlError> {
+        let Some(client) = &self.client else { return Ok(()) };
+        injection.by = fault_owner(&self.scenario);
+        (injection.flap, injection.duration_millis) = (step.flap, Some(self.millis_of(step)));
+        // The program may ask for its endpoints only after this step.
+        for spec in &injection.clients {
+            named_clients::add(client, &spec.client).await?;
+        }
+        let begun = named_clients::inject(client, &injection, self.yes, None).await?;
+        let until_millis = begun.client_faults.first().and_then(|fault| fault.until_millis);
+        self.track(index, (begun.id, until_millis), begun.describe(), &begun.unheard, messages);
+        Ok(())
+    }
+
+    /// Returns the duration of a step's fault, which ends with the scenario at the latest.
+    fn millis_of(&self, step: &Step) -> u64 {
+        let left = self.scenario.lasts.saturating_sub(self.elapsed());
+        (step.lasts.map_or(left, |lasts| lasts.min(left)).as_millis() as u64).max(1)
+    }
+
+    /// Records the fault that step `index` has injected.
+    fn track(
+        &mut self,
+        index: usize,
+        (id, until_millis): (FaultId, Option<u64>),
+        what: String,
+        unheard: &[NodeId],
+        messages: &mut Vec<TimedMessage>,
+    ) {
+        let step = &self.scenario.steps[index];
         messages.push((self.elapsed(), what.clone()));
         let unheard = unheard.iter().map(|node| format!("node {node} does not answer yet"));
         messages.extend(unheard.map(|message| (self.elapsed(), message)));
@@ -280,18 +333,17 @@ impl LiveScenarioRunner {
         // that.
         let unix_millis =
             self.history_handle.began_unix_millis() + self.history_handle.now() / 1_000_000;
-        let left = fault.until_millis.map_or(lasts, |until| until.saturating_sub(unix_millis));
+        let left = until_millis.map_or(0, |until| until.saturating_sub(unix_millis));
         let ends = self.elapsed() + Duration::from_millis(left);
         self.injected_faults.push(InjectedFault {
             kind: step.text.split(' ').next().unwrap_or_default().to_owned(),
             what: what.clone(),
-            id: Some(fault.id),
+            id: Some(id),
             begun: self.history_handle.now(),
-            ended: self.history_handle.now() + lasts * 1_000_000,
+            ended: self.history_handle.now() + left * 1_000_000,
             refused: None,
         });
-        self.faults.push(ActiveStepFault { step: index, id: fault.id, ends, what });
-        Ok(())
+        self.faults.push(ActiveStepFault { step: index, id, ends, what });
     }
 
     /// Returns the fault that this step has already injected, if the response was lost.
@@ -372,6 +424,11 @@ impl LiveScenarioRunner {
         Ok(refused)
     }
 
+    /// Returns the index of the next step, with the reason why it has not begun.
+    pub(crate) fn waits_for(&self) -> Option<(usize, String)> {
+        self.scheduler.waits_for(&self.scenario)
+    }
+
     /// Returns the injected faults.
     pub fn injected_faults(&self) -> Vec<InjectedFault> {
         self.injected_faults.clone()
@@ -408,28 +465,10 @@ fn leader_of(status: &ClusterStatus) -> Option<&NodeStatus> {
     leader.report.as_ref()
 }
 
-/// Resolves the roles in an operator's request, with the current status.
-fn resolve(request: &AdminStep, status: &ClusterStatus) -> Result<ResolvedAdminAction, String> {
-    let (leader, view, model) = (status.leader, status.view(), status.fault_model());
-    let act = |selectors: &[NodeSelector], action| {
-        let nodes = view.select(selectors, model)?.into_iter().collect();
-        Ok(ResolvedAdminAction::Act { nodes, action })
-    };
-    let one = |who: NodeSelector| -> Result<NodeId, String> {
-        let nodes = view.select(&[who], model)?;
-        nodes.into_iter().next().ok_or_else(|| format!("no node matches {who}"))
-    };
-    match request {
-        AdminStep::Kill { nodes } => act(nodes, Action::Kill),
-        AdminStep::Restart { nodes } => act(nodes, Action::Restart),
-        AdminStep::Stop { nodes } => act(nodes, Action::Stop),
-        AdminStep::Start { nodes } => act(nodes, Action::Start),
-        AdminStep::Transfer { to } => {
-            Ok(ResolvedAdminAction::Transfer { from: leader, to: to.map(one).transpose()? })
-        }
-        AdminStep::Add { learner } => Ok(ResolvedAdminAction::Add { learner: *learner }),
-        AdminStep::Promote { node } => Ok(ResolvedAdminAction::Promote { node: one(*node)? }),
-        AdminStep::Remove { node } => Ok(ResolvedAdminAction::Remove { node: one(*node)? }),
-        AdminStep::Snapshot => Ok(ResolvedAdminAction::Snapshot),
-    }
+/// Returns an undecided check if one of the scenario's faults never met its named client.
+pub async fn check_fired(runner: &LiveScenarioRunner) -> Option<TrialCheck> {
+    let faults = named_clients::status(runner.client.as_ref()?).await.ok()?.client_faults;
+    let is_own = |id| runner.injected_faults.iter().any(|it| it.id == Some(id));
+    let missed = faults.iter().find(|fault| fault.fired == 0 && is_own(fault.id))?;
+    Some(TrialCheck::new("faults of clients", Err(Unmet::Unseen(missed.to_string()))))
 }

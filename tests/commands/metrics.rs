@@ -206,6 +206,13 @@ fn fault_and_lag_metrics_name_the_affected_node() {
     let text = scrape(supervisor);
     assert_eq!(value(&text, &active), 0.0);
     assert_eq!(value(&text, "kvraft_chaos_injections_total{kind=\"pause\"}"), 1.0);
+
+    home.ok(&["env", "--client", "app"]);
+    home.ok(&["chaos", "client", "refuse", "app"]);
+    let text = scrape(supervisor);
+    for name in ["faults", "injections_total", "fired_total"] {
+        assert_eq!(value(&text, &format!("kvraft_chaos_{name}{{kind=\"client-refuse\"}}")), 1.0);
+    }
 }
 
 #[test]

@@ -116,6 +116,19 @@ fn a_fault_is_drawn_and_summarised_when_it_ends() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn a_clients_fault_is_shown_and_healed() {
+    let home = Home::with(1);
+    home.ok(&["env", "--client", "app"]);
+    home.ok(&["chaos", "client", "refuse", "app"]);
+    let mut page = Browser::open(&url(&home), (1400, 900));
+    page.until("document.querySelector('#faults')?.textContent.includes('app (fired once)')");
+    page.click("#faults button");
+    page.until("document.querySelector('#receipt').textContent.includes('client refuse app')");
+    assert_eq!(home.ok(&["chaos", "status", "-o", "name"]), "");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn a_flapping_fault_is_drawn_in_its_current_state() {
     let home = Home::with(3);
     let mut page = Browser::open(&url(&home), (1400, 900));

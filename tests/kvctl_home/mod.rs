@@ -85,6 +85,7 @@ impl Home {
             let is_ours = [
                 "KVRAFT_NAME",
                 "KVRAFT_ENDPOINTS",
+                "KVRAFT_CLIENT",
                 "KVRAFT_LOG",
                 "KVRAFT_CACERT",
                 "KVRAFT_CERT",

@@ -6,8 +6,10 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
 use crate::units::parse_positive_duration;
-use kvraft_chaos::{FaultSpec, Flap, NodeSelector, ParseError, SpannedSelector};
-use kvraft_scenario::fault_commands::{self, Argument, Body, FaultCommand, SpannedText, Values};
+use kvraft_chaos::{Flap, NodeSelector, ParseError, SpannedSelector};
+use kvraft_scenario::fault_commands::{
+    self, Argument, Body, Build, FaultCommand, ParsedFault, SpannedText, Values,
+};
 
 /// Duration and origin of a fault.
 #[derive(Clone, Debug, clap::Args)]
@@ -28,7 +30,7 @@ pub struct FaultOptions {
 
 #[derive(Debug)]
 pub struct FaultArgs {
-    pub spec: FaultSpec,
+    pub spec: ParsedFault,
     pub options: FaultOptions,
     /// Nodes that must be members, each with the argument that names it.
     pub mentions: Vec<(SpannedSelector, String)>,
@@ -38,7 +40,7 @@ fn command(fault: &FaultCommand) -> Command {
     let command =
         Command::new(fault.name).args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
     let command = match fault.body {
-        Body::Fault(_) => FaultOptions::augment_args(command),
+        Body::Fault(_) | Body::Clients(_) => FaultOptions::augment_args(command),
         Body::Group(faults) => command
             .subcommands(faults.iter().map(self::command))
             .subcommand_required(true)
@@ -56,11 +58,11 @@ fn arg(fault: &str, argument: Argument) -> Arg {
     let arg = Arg::new(name).long(name.strip_prefix("--")).help(help);
     let arg = arg.required(argument.is_required()).default_value(argument.default());
     match argument.value_name() {
-        None => arg
-            .action(ArgAction::Set)
-            .num_args(0)
-            .default_missing_value("")
-            .help_heading("Lies (any number; default: --equivocate)"),
+        None => {
+            arg.action(ArgAction::Set).num_args(0).default_missing_value("").help_heading(
+                (fault == "liar").then_some("Lies (any number; default: --equivocate)"),
+            )
+        }
         Some(value) if usage.ends_with("...") => arg.value_name(value).action(ArgAction::Append),
         // A jump may be negative, and a negative delay gets a clear error. Elsewhere, this would
         // take an option such as `-ojson` for the time.
@@ -78,8 +80,9 @@ fn parse(
     let mut found = faults.filter_map(|it| Some((it, matches.subcommand_matches(it.name)?)));
     let (fault, matches) = found.next().ok_or(clap::Error::new(ErrorKind::MissingSubcommand))?;
     let path = format!("{path} {}", fault.name);
-    let build = match fault.body {
-        Body::Fault(build) => build,
+    let build: Build<'_> = match fault.body {
+        Body::Fault(build) => &move |values| build(values).map(ParsedFault::Nodes),
+        Body::Clients(ref build) => build,
         Body::Group(faults) => return parse(&path, &mut faults.iter(), matches),
     };
     // Positions count as if the values were on one line.

@@ -3,16 +3,20 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use super::fault_args::FaultArgs;
+use super::fault_args::{FaultArgs, FaultOptions};
+use crate::etcd_connection::{self, EtcdConnectOptions};
 use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format};
 use crate::{Global, cluster};
+use kvraft_chaos::client::{ClientFaultKind, ClientInjection};
 use kvraft_chaos::{FaultSpec, Injection};
-use kvraft_control::{ControlError, InjectionResult};
-use kvraft_supervisor::launch::{self, Until};
+use kvraft_consensus::types::NodeId;
+use kvraft_control::named_clients::{self, check_known};
+use kvraft_control::{InjectionResult, SupervisorClient};
+use kvraft_scenario::fault_commands::ParsedFault;
+use kvraft_supervisor::launch::with_leader;
 
-/// Time allowed for an election to finish.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let supervisor = cluster::supervisor(global).await?;
@@ -21,24 +25,70 @@ pub async fn run(global: &Global, command: FaultArgs) -> CommandResult {
     let FaultArgs { spec, options, mentions } = command;
     let known = mentions.iter().try_for_each(|(node, text)| node.check(text, &members));
     known.map_err(|error| Failure::usage(error.to_string()))?;
-    let injection = Injection {
-        wish: spec,
-        flap: options.flap,
-        duration_millis: options.lasts.map(|lasts| (lasts.as_millis() as u64).max(1)),
-        by: options.by.unwrap_or_else(current_user),
-        blind: false,
-    };
-    let injected = match supervisor.inject(&injection, options.yes).await {
-        // The leader may be missing because an election is in progress. As in `node kill leader`,
-        // wait for a leader and retry. Any other refusal will repeat itself.
-        Err(ControlError::Refused(_)) => {
-            let _ = launch::wait(&supervisor, Until::Leader, LEADER_TIMEOUT, |_| {}).await;
-            supervisor.inject(&injection, options.yes).await?
+    let FaultOptions { lasts, flap, by, yes } = options;
+    let duration_millis = lasts.map(|lasts| (lasts.as_millis() as u64).max(1));
+    let by = by.unwrap_or_else(current_user);
+    match spec {
+        ParsedFault::Nodes(wish) => {
+            let injection = Injection { wish, flap, duration_millis, by, blind: false };
+            report(
+                global,
+                &with_leader(&supervisor, || supervisor.inject(&injection, yes)).await?,
+            )?;
         }
-        other => other?,
-    };
-    report(global, &injected)?;
+        ParsedFault::Clients(parts) => {
+            let injection = ClientInjection { flap, duration_millis, by, ..parts };
+            inject_into_clients(global, &supervisor, &injection, yes).await?;
+        }
+    }
     Ok(0)
+}
+
+async fn inject_into_clients(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    injection: &ClientInjection,
+    yes: bool,
+) -> Result<(), Failure> {
+    let known = named_clients::status(supervisor).await?.clients;
+    check_known(injection.clients.iter().map(|spec| &spec.client), &known).map_err(|why| {
+        let mut failure = Failure::usage(why);
+        let roles = "select a node by number, or as leader, followers, majority, minority or all";
+        failure.hints.extend((!injection.partition.is_empty()).then(|| roles.to_owned()));
+        failure
+    })?;
+    let mut token = None;
+    if injection.clients.iter().any(|spec| spec.kind == ClientFaultKind::CompactWatch)
+        && let Some(login) = global.login.get()?
+    {
+        // The login must not suffer the faults of the client that the environment names.
+        let direct = Global { remote: Default::default(), ..global.clone() };
+        let etcd =
+            etcd_connection::client(&direct, &EtcdConnectOptions { timeout: LOGIN_TIMEOUT })?;
+        token = Some(etcd.run(etcd.client.authenticate(&login)).await?);
+    }
+    let inject = || named_clients::inject(supervisor, injection, yes, token.clone());
+    let injected = with_leader(supervisor, inject).await?;
+    warn(&injected.warning, &injected.unheard);
+    let span = match injection.duration_millis {
+        None if injection.clients.iter().all(|it| it.count.is_some()) => {
+            "until it has fired".to_owned()
+        }
+        millis => describe_span(millis),
+    };
+    match global.output {
+        Format::Json => output::json(&injected),
+        Format::Name => output::line(injected.id.to_string()),
+        Format::Table => {
+            output::line(format!("fault {}: {}, {span}", injected.id, injected.describe()))
+        }
+    }
+}
+
+fn describe_span(millis: Option<u64>) -> String {
+    millis.map_or("until healed".to_owned(), |millis| {
+        format!("for {}", crate::units::short_duration(Duration::from_millis(millis)))
+    })
 }
 
 /// Returns the system's name for the user who runs this command.
@@ -51,16 +101,9 @@ fn current_user() -> String {
 fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
     let fault = &injected.fault;
     let span = fault.until_millis.map(|until| until.saturating_sub(fault.since_millis));
-    let span = span.map_or("until healed".to_owned(), |millis| {
-        format!("for {}", crate::units::short_duration(Duration::from_millis(millis)))
-    });
+    let span = describe_span(span);
     let summary = format!("fault {}: {fault}, {span}", fault.id);
-    if let Some(warning) = &injected.warning {
-        output::warn(warning);
-    }
-    for node in &injected.unheard {
-        output::warn(format!("node {node} does not answer; it will get the change when it does"));
-    }
+    warn(&injected.warning, &injected.unheard);
     // Without quotes, the shell treats the `|` in `partition 1,2|3,4,5` as a pipe, which hides the
     // output. The partition is the intended one, so report it on standard error as well.
     let alone = matches!(&fault.wish, FaultSpec::Partition { groups } if groups.len() == 1);
@@ -71,5 +114,14 @@ fn report(global: &Global, injected: &InjectionResult) -> Result<(), Failure> {
         Format::Json => output::json(injected),
         Format::Name => output::line(fault.id.to_string()),
         Format::Table => output::line(summary),
+    }
+}
+
+fn warn(warning: &Option<String>, unheard: &[NodeId]) {
+    if let Some(warning) = warning {
+        output::warn(warning);
+    }
+    for node in unheard {
+        output::warn(format!("node {node} does not answer; it will get the change when it does"));
     }
 }

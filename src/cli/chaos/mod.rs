@@ -7,6 +7,8 @@ mod inject;
 mod lint;
 mod run;
 mod status;
+mod test;
+mod wait;
 
 pub use lint::load;
 
@@ -29,6 +31,8 @@ Examples:
   kvctl chaos clock drift 2 1.5               the clock of node 2 runs 50% faster
   kvctl chaos disk full leader --for 10s      no space left
   kvctl chaos liar 3 --equivocate             node 3 tells different nodes different things
+  kvctl chaos client cut worker-a --for 10s   your own program loses its connections
+  kvctl chaos test -- ./my-test.sh            find the faults that break your own test
   kvctl chaos status                          active faults, their start and their origin
   kvctl chaos heal                            end all faults
   kvctl chaos drill                           practise finding and repairing a failure
@@ -41,9 +45,11 @@ pub enum Chaos {
     Fault(fault_args::FaultArgs),
     Drill(drill::DrillCommand),
     Status(Status),
+    Wait(wait::Wait),
     Heal(Heal),
     Lint(Lint),
     Run(run::Run),
+    Test(test::Test),
 }
 
 /// Show active faults: their start, their end and their origin
@@ -54,7 +60,9 @@ Examples:
   kvctl chaos status -o json | jq '.faults[].id'
 
 JSON fields: schema_version, faults (each: id, wish, links, policy, nodes, flap, since_millis,
-until_millis, by, at_begin)")]
+until_millis, by, at_begin); clients (by name: connections, calls, writes); client_faults, including
+recently ended ones (each: id, spec, nodes, flap, since_millis, until_millis, ended_millis, by,
+at_begin, fired, note)")]
 pub struct Status {}
 
 /// End the given faults, or all faults
@@ -109,6 +117,8 @@ pub async fn run(global: &Global, command: Chaos) -> CommandResult {
         Chaos::Drill(drill) => drill::run(global, drill).await,
         Chaos::Lint(lint) => lint::run(global, &lint),
         Chaos::Run(run) => run::run(global, run).await,
+        Chaos::Test(test) => test::run(global, test).await,
+        Chaos::Wait(wait) => wait::run(global, wait).await,
         Chaos::Fault(fault) => inject::run(global, fault).await,
     }
 }

@@ -6,6 +6,7 @@ mod events;
 mod fork;
 mod list;
 mod logs;
+pub mod options;
 mod ports;
 mod recover;
 mod restart;
@@ -25,7 +26,7 @@ use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
 pub use run::TemporaryCluster;
 pub use status::endpoint as short_address;
-pub use up::{initial_nodes, warn_about_size};
+pub use up::warn_about_size;
 
 /// Subcommands of `kvctl cluster`.
 #[derive(Debug, clap::Subcommand)]

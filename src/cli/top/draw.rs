@@ -123,14 +123,15 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
         "  write {:.0}/s {commit}  read {:.0}/s  fail {:.0}/s",
         total.writes, total.reads, total.failed,
     )));
-    frame.render_widget(Paragraph::new(vec![Line::from(first), fault_line(&view.faults)]), area);
+    frame.render_widget(Paragraph::new(vec![Line::from(first), fault_line(view)]), area);
 }
 
-fn fault_line(faults: &[Fault]) -> Line<'static> {
-    if faults.is_empty() {
+fn fault_line(view: &ViewState) -> Line<'static> {
+    let mut words: Vec<_> = view.faults.iter().map(|it| format!("{} {it}", it.id)).collect();
+    words.extend(view.client_faults.iter().map(|it| format!("{} {it}", it.id)));
+    if words.is_empty() {
         return Line::styled("no active faults", DIM);
     }
-    let words: Vec<_> = faults.iter().map(|it| format!("{} {it}", it.id)).collect();
     let text = format!("FAULTS {}", words.join("; "));
     Line::styled(text, style(Color::Magenta).add_modifier(BOLD))
 }

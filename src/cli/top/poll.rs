@@ -9,7 +9,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use crate::failure::Failure;
 use crate::{Global, connection};
 use kvraft_chaos::Fault;
-use kvraft_control::{ClusterStatus, ControlError, Event, SupervisorClient, Throughput};
+use kvraft_chaos::client::ClientFault;
+use kvraft_control::{
+    ClusterStatus, ControlError, Event, SupervisorClient, Throughput, named_clients,
+};
 use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Interval between requests.
@@ -26,6 +29,7 @@ pub enum PollResult {
     Update {
         status: Box<ClusterStatus>,
         faults: Vec<Fault>,
+        client_faults: Vec<ClientFault>,
         events: Vec<Event>,
         /// Throughput since the last response. The first response covers the last two minutes.
         moments: Vec<Throughput>,
@@ -103,8 +107,10 @@ async fn fetch(
 ) -> Result<PollResult, ControlError> {
     let status = Box::new(supervisor.status().await?);
     let faults = supervisor.faults().await?;
+    let mut client_faults = named_clients::status(supervisor).await?.client_faults;
+    client_faults.retain(|fault| fault.ended_millis.is_none());
     let events = supervisor.events(last.event, MAX_EVENTS, Duration::ZERO).await?;
     // A supervisor of an older version records no throughput.
     let moments = supervisor.throughput(last.sample_millis).await.unwrap_or_default();
-    Ok(PollResult::Update { status, faults, events, moments })
+    Ok(PollResult::Update { status, faults, client_faults, events, moments })
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::action::{ActionOutcome, UserAction};
 use super::rates::{RateTracker, Rates};
 use kvraft_chaos::Fault;
+use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
 use kvraft_text::unix_millis;
@@ -52,6 +53,7 @@ pub struct ViewState {
     pub ascii: bool,
     pub status: Option<ClusterStatus>,
     pub faults: Vec<Fault>,
+    pub client_faults: Vec<ClientFault>,
     pub events: VecDeque<Event>,
     pub rates: RateTracker,
     /// Throughput of the last two minutes, oldest first.
@@ -78,6 +80,7 @@ impl ViewState {
             ascii,
             status: None,
             faults: Vec::new(),
+            client_faults: Vec::new(),
             events: VecDeque::new(),
             rates: RateTracker::default(),
             history: VecDeque::new(),

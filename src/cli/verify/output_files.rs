@@ -98,7 +98,7 @@ impl OutputFiles {
 }
 
 /// Creates a directory for this run, and removes those of old runs that have ended.
-fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
+pub(crate) fn create_run_directory(all: &Path, seed: u64) -> Result<PathBuf, Failure> {
     let failed =
         |error: io::Error| Failure::failed(format!("cannot use {}: {error}", all.display()));
     fs::create_dir_all(all).map_err(failed)?;

@@ -37,11 +37,23 @@ export function viewOf(state, now, offline) {
     byzantine: isByzantine(state),
     cluster,
     nodes,
-    faults: state.faults,
+    faults: withClientFaults(state),
     leader: offline ? null : (cluster.leader ?? null),
     scale: scaleOf(nodes, isSlow(cluster) ? LEAST_SLOW_WINDOW : LEAST_WINDOW),
     links: faultsByLink(state.faults, now),
   };
+}
+
+// Returns one entry for each id. A partition has parts for both nodes and clients.
+function withClientFaults(state) {
+  const faults = new Map(state.faults.map((fault) => [fault.id, fault]));
+  for (const part of state.client_faults ?? []) {
+    const other = faults.get(part.id);
+    faults.set(part.id, other
+      ? { ...other, text: `${other.text}; ${part.text}` }
+      : { ...part, wish: part.spec, nodes: [] });
+  }
+  return [...faults.values()];
 }
 
 // A fault that flaps faster than this is drawn as always active and marked as flapping. Blinking

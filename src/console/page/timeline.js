@@ -33,6 +33,7 @@ const KINDS = {
   "snapshot-taken": ["nodes", "▣", "took a snapshot"],
   "port-changed": ["nodes", "·", "port changed"],
   "fault-began": ["faults", "⚡", "began"],
+  "fault-fired": ["faults", "⚡", "fired"],
   "fault-ended": ["faults", "✚", "ended"],
   "trial-valid": ["faults", "✔", "a trial passed"],
   "trial-violation": ["faults", "✕", "a trial found a violation"],

@@ -179,7 +179,7 @@ pub fn internal(error: impl std::fmt::Display) -> Status {
 }
 
 /// Decoder that leaves messages as they are.
-struct RawDecoder;
+pub struct RawDecoder;
 
 impl Decoder for RawDecoder {
     type Item = Bytes;

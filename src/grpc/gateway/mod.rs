@@ -44,7 +44,8 @@ use tonic::body::Body;
 use super::admission::{AdmissionControl, CallPermit};
 use health_checks::HealthCheck;
 
-pub(super) use descriptors::descriptors;
+pub use call::{RawDecoder, framed};
+pub use descriptors::descriptors;
 pub use http_endpoints::MetricsPage;
 pub use websocket::UpgradeTask;
 

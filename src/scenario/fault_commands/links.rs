@@ -1,6 +1,6 @@
 //! Commands for faults of links.
 
-use super::syntax::Body::Fault;
+use super::syntax::Body::{Clients, Fault};
 use super::syntax::{Argument, FaultCommand};
 use kvraft_chaos::FaultSpec;
 use kvraft_chaos::link::Policy;
@@ -22,6 +22,7 @@ pub const COMMANDS: &[FaultCommand] = &[
   kvctl chaos partition '1,2|3,4,5'
   kvctl chaos partition 1,2 3,4,5             the same; `|` is also the shell's pipe
   kvctl chaos partition leader --for 30s      the leader against the rest
+  kvctl chaos partition '1,2,app|3,4,5'       the named client `app` reaches only 1 and 2
   kvctl chaos partition minority --flap 2s/1s
   kvctl chaos partition 1 2 3,4,5 -o json | jq .fault.id
 
@@ -29,7 +30,7 @@ JSON fields: schema_version, fault (id, wish, links, policy, nodes, flap, since_
 until_millis, by, at_begin), warning, unheard (running nodes that did not answer: they get the
 fault when they do)",
         arguments: &[Argument("GROUPS...", "Groups of nodes, separated by `|`, `/` or a space")],
-        body: Fault(|it| Ok(FaultSpec::Partition { groups: it.groups("GROUPS")? })),
+        body: Clients(super::clients::partition),
     },
     FaultCommand {
         name: "isolate",

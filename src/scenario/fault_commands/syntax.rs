@@ -6,6 +6,7 @@ use std::str::FromStr;
 use crate::command_line::SelectorParser;
 use crate::diagnostic::Diagnostic;
 use crate::spanned::SpannedText;
+use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{FaultSpec, Links, NodeFault, NodeSelector};
 use kvraft_storage::DiskFaultPolicy;
@@ -22,8 +23,19 @@ pub struct FaultCommand {
 
 pub enum Body {
     Fault(fn(&mut Values<'_>) -> Result<FaultSpec, Diagnostic>),
+    /// Fault that may affect named clients.
+    Clients(fn(&mut Values<'_>) -> Result<ParsedFault, Diagnostic>),
     Group(&'static [FaultCommand]),
 }
+
+#[derive(Debug)]
+pub enum ParsedFault {
+    Nodes(FaultSpec),
+    Clients(ClientInjection),
+}
+
+/// Function that turns the values of a command into its fault.
+pub type Build<'b> = &'b dyn Fn(&mut Values<'_>) -> Result<ParsedFault, Diagnostic>;
 
 /// Usage and help of an argument. The usage is `NODE`, `NODES...` or `--to SHARE`, and is in
 /// brackets if the argument is optional: `[--all]`, or with a default, `[--every TIME=1s]`.

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::directory_lock::lock;
 use crate::leak_check::{self, LeakReport};
+use crate::relay_process;
 use kvraft_config::ClusterDirectory;
 use kvraft_control::Stopped;
 use kvraft_process::{Process, Signal};
@@ -37,7 +38,9 @@ pub async fn down(
     kill_paused_supervisor(directory).await?;
     // This also applies to a cluster whose state is "down": its supervisor may have died before it
     // stopped all nodes.
-    let may = || Ok(has_nodes(directory)? || super::find_supervisor(directory)?.is_some());
+    let has_relay = || relay_process::running(directory).is_ok_and(|found| !found.is_empty());
+    let may =
+        || Ok(has_nodes(directory)? || has_relay() || super::find_supervisor(directory)?.is_some());
     let (client, _) = connect_or_start(directory, &StartOptions::default(), may).await?;
     let stopped = client.down(grace).await?;
     drop(client);

@@ -17,14 +17,16 @@ pub(crate) struct PortAllocator {
 
 impl PortAllocator {
     /// Avoids the cluster's own ports. The system regards those of a stopped node as free.
-    pub(super) fn beside(state: &StateFile) -> PortAllocator {
+    pub(crate) fn beside(state: &StateFile) -> PortAllocator {
         let tcp = |address: &Address| match address {
             Address::Tcp(address) => Some(*address),
             Address::Unix(_) => None,
         };
         let nodes = state.live().map(|(_, node)| node);
         let used = nodes.flat_map(|it| [tcp(&it.peer), tcp(&it.client), Some(it.http), it.grpc]);
-        let reserved = used.flatten().chain([state.http]).map(|it| it.port()).collect();
+        let relayed = state.clients.ports.values().flat_map(|ports| ports.values().copied());
+        let reserved =
+            used.flatten().chain([state.http]).chain(relayed).map(|it| it.port()).collect();
         PortAllocator { bound: Vec::new(), reserved }
     }
 

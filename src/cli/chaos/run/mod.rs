@@ -33,7 +33,7 @@ use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
 use kvraft_trial::final_checks::{self, FinalChecks};
-use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage};
+use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage, check_fired};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::{
     HistoryHandle, LeaderMonitor, LiveScenarioRunner, LoadGenerator, NodeEndpoints, Statistics,
@@ -96,7 +96,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time allowed for checking the history.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// Clock error configured for a new cluster if leaders are to serve reads by lease.
-const CLOCK_ERROR_MILLIS: u64 = 5;
+pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
@@ -337,6 +337,7 @@ async fn run_scenario(
     }
     let recording = history_handle.finish().map_err(Failure::failed)?;
     let whole = final_checks::check_history_complete(&recording);
+    let unfired = check_fired(&runner).await;
     let record = TrialRecording {
         seed,
         faults: vec![format!("scenario {}", scenario.name)],
@@ -346,7 +347,7 @@ async fn run_scenario(
         lanes,
         onlookers: watchers,
         seen,
-        expectations: healing.into_iter().chain(expectations).chain(whole).collect(),
+        expectations: healing.into_iter().chain(expectations).chain(whole).chain(unfired).collect(),
         recording,
         injuries: runner.injected_faults(),
         leaderships: monitor.seen(),

@@ -1,0 +1,30 @@
+"""The fixture `kvraft`. pytest finds it through the wheel's entry point."""
+
+from collections.abc import Generator
+
+import pytest
+
+from ._cluster import Cluster
+
+CLUSTER = pytest.StashKey[Cluster]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "kvraft(nodes, tls, settings): the test's cluster")
+
+
+@pytest.fixture
+def kvraft(request: pytest.FixtureRequest) -> Generator[Cluster]:
+    """A new cluster for this test. `@pytest.mark.kvraft(nodes=5)` changes it."""
+    marker = request.node.get_closest_marker("kvraft")
+    with Cluster(*marker.args, **marker.kwargs) if marker else Cluster() as cluster:
+        request.node.stash[CLUSTER] = cluster
+        yield cluster
+
+
+# This runs only after a test has succeeded. In the fixture's teardown, it would be too late to
+# keep the test from counting as passed.
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    if CLUSTER in item.stash:
+        item.stash[CLUSTER].assert_fired()

@@ -1,0 +1,58 @@
+//! Options for the settings of a temporary cluster.
+
+use serde_json::Value;
+
+use super::up::initial_nodes;
+use crate::Global;
+use crate::failure::Failure;
+use kvraft_config::{ClusterConfig, MAX_NODES, TlsMode, Transport};
+use kvraft_consensus::Algorithm;
+
+#[derive(Debug, clap::Args)]
+pub struct ClusterOptions {
+    /// Number of nodes; --consensus bft needs at least 4
+    #[arg(short, long, default_value_t = 3, value_name = "N",
+          default_value_if("consensus", "bft", "4"),
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
+    pub nodes: u32,
+    /// Consensus algorithm; bft tolerates nodes that lie
+    #[arg(long, default_value = "raft", value_name = "raft|bft")]
+    pub consensus: Algorithm,
+    /// Transport between nodes, and from clients to nodes
+    #[arg(long, default_value = "unix", value_name = "unix|tcp")]
+    pub transport: Transport,
+    /// Require TLS and client certificates on every TCP port
+    #[arg(long)]
+    pub tls: bool,
+    /// Setting of cluster.toml, such as `timings.heartbeat_millis=20`; can be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub settings: Vec<String>,
+}
+
+impl ClusterOptions {
+    pub fn config(&self, global: &Global) -> Result<ClusterConfig, Failure> {
+        let nodes = initial_nodes(Some(self.nodes), self.consensus, self.nodes)?;
+        let mut config = ClusterConfig::new(global.name.clone(), nodes);
+        (config.consensus, config.transport) = (self.consensus, self.transport);
+        config.tls.mode = if self.tls { TlsMode::Require } else { TlsMode::Off };
+        for setting in &self.settings {
+            config = set(&config, setting)
+                .map_err(|why| Failure::usage(format!("--set {setting}: {why}")))?;
+        }
+        config.validate().map_err(Failure::usage)?;
+        Ok(config)
+    }
+}
+
+fn set(config: &ClusterConfig, setting: &str) -> Result<ClusterConfig, Box<dyn std::error::Error>> {
+    let (path, text) = setting.split_once('=').ok_or("write KEY=VALUE")?;
+    let mut all = serde_json::to_value(config)?;
+    let mut place = &mut all;
+    for key in path.trim().split('.') {
+        let table = place.as_object_mut().ok_or("this setting is not a table")?;
+        place = table.entry(key).or_insert(Value::Object(Default::default()));
+    }
+    // A word needs no quotes, which the shell would remove.
+    *place = serde_json::to_value(text.trim().parse().unwrap_or(toml::Value::from(text.trim())))?;
+    Ok(serde_json::from_value(all)?)
+}

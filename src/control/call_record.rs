@@ -1,0 +1,59 @@
+//! Record of one call of a named client.
+
+use serde::{Deserialize, Serialize};
+
+use kvraft_chaos::FaultId;
+
+/// Size of the file at which the recording stops.
+pub const MAX_RECORDING_BYTES: u64 = 64 << 20;
+
+const MAX_TEXT_BYTES: usize = 256;
+
+/// Methods of the records that stand for the messages of a watch.
+pub const WATCH: &str = "Watch";
+pub const WATCH_EVENTS: &str = "WatchEvents";
+pub const WATCH_CANCEL: &str = "WatchCancel";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct CallRecord {
+    pub client: String,
+    pub node: u64,
+    pub method: String,
+    /// Unix times.
+    pub began_micros: u64,
+    pub ended_micros: u64,
+    /// The first few keys that the call may write, or else those that it reads.
+    pub keys: Vec<String>,
+    /// End of the range that begins at the first key, in etcd's notation.
+    pub range_end: String,
+    pub values: Vec<String>,
+    /// Keyed hash of the request. It tells a repetition without revealing values.
+    pub fingerprint: u64,
+    /// True if the call may change keys.
+    pub is_write: bool,
+    /// True if the node has confirmed a change.
+    pub is_applied: bool,
+    /// True if a fault has kept the node's response from the client.
+    pub is_lost: bool,
+    pub error: Option<String>,
+    /// Revision that was read or written. For a watch, the last one that the client has seen.
+    pub revision: i64,
+    pub lease: i64,
+    /// Seconds for which the call has granted or renewed the lease.
+    pub ttl: i64,
+    pub fault: Option<FaultId>,
+}
+
+/// Returns the beginning of a key or value as text.
+pub fn recorded_text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_TEXT_BYTES)]).into_owned()
+}
+
+/// True if a range in etcd's notation contains `key`.
+pub fn range_contains(start: &[u8], end: &[u8], key: &[u8]) -> bool {
+    key == start || (key > start && (end == [0] || key < end))
+}
+
+pub fn unix_micros() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_micros() as u64)
+}

@@ -1,0 +1,164 @@
+//! Requests to the supervisor about named clients and their faults.
+//!
+//! These are no methods, because the library exports [`SupervisorClient`] with all its methods.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use crate::client::{ACTION_TIMEOUT, SupervisorClient, guarded};
+use crate::error::{ControlError, text};
+use crate::relay::{ClientTraffic, Ports, Recording};
+use kvraft_chaos::client::{ClientFault, ClientInjection};
+use kvraft_chaos::{Fault, FaultId};
+use kvraft_consensus::types::NodeId;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Serialize, Deserialize)]
+pub enum ClientsRequest {
+    Status,
+    Add(String),
+    Record(Recording),
+    Inject { injection: ClientInjection, yes: bool, token: Option<String> },
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ClientsStatus {
+    pub clients: BTreeMap<String, ClientTraffic>,
+    /// Active faults, and those that ended recently.
+    pub client_faults: Vec<ClientFault>,
+}
+
+impl ClientsStatus {
+    pub fn writes(&self) -> u64 {
+        self.clients.values().map(|it| it.writes).sum()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct ClientInjectionResult {
+    pub id: FaultId,
+    pub client_faults: Vec<ClientFault>,
+    /// The nodes' part of a partition.
+    pub fault: Option<Fault>,
+    pub warning: Option<String>,
+    pub unheard: Vec<NodeId>,
+}
+
+impl ClientInjectionResult {
+    pub fn describe(&self) -> String {
+        let clients = self.client_faults.iter().map(|it| it.spec.to_string());
+        Vec::from_iter(self.fault.iter().map(Fault::to_string).chain(clients)).join("; ")
+    }
+}
+
+/// Returns `None` if the supervisor is of a version without named clients.
+async fn try_call<T: DeserializeOwned>(
+    supervisor: &SupervisorClient,
+    request: &ClientsRequest,
+) -> Result<Option<T>, ControlError> {
+    let invalid =
+        |why: serde_json::Error| ControlError::Malformed { field: "clients", why: why.to_string() };
+    let mut call = supervisor.supervisor().clients_request();
+    call.get().set_request(serde_json::to_string(request).map_err(invalid)?);
+    let response = supervisor.call(ACTION_TIMEOUT, async {
+        match call.send().promise.await {
+            Err(error) if error.kind == capnp::ErrorKind::Unimplemented => Ok(None),
+            other => other.map(Some),
+        }
+    });
+    let Some(response) = response.await? else { return Ok(None) };
+    let answer = response.get().map_err(ControlError::malformed("clients"))?;
+    guarded(answer.get_refused(), answer.get_guarded())?;
+    serde_json::from_str(&text("clients", answer.get_response())?).map(Some).map_err(invalid)
+}
+
+async fn call<T: DeserializeOwned>(
+    supervisor: &SupervisorClient,
+    request: ClientsRequest,
+) -> Result<T, ControlError> {
+    let why = "the running supervisor is too old for named clients: take the cluster down and up";
+    try_call(supervisor, &request).await?.ok_or(ControlError::Refused(why.to_owned().into()))
+}
+
+pub async fn status(supervisor: &SupervisorClient) -> Result<ClientsStatus, ControlError> {
+    Ok(try_call(supervisor, &ClientsRequest::Status).await?.unwrap_or_default())
+}
+
+/// Creates a client unless it exists, and returns its address for each node.
+pub async fn add(
+    supervisor: &SupervisorClient,
+    name: &str,
+) -> Result<Vec<SocketAddr>, ControlError> {
+    let ports: Ports = call(supervisor, ClientsRequest::Add(name.to_owned())).await?;
+    Ok(ports.into_values().collect())
+}
+
+/// Records the calls of all named clients from now on. [`status`] flushes the file.
+pub async fn record(supervisor: &SupervisorClient, what: Recording) -> Result<(), ControlError> {
+    call(supervisor, ClientsRequest::Record(what)).await
+}
+
+/// Returns when the relay enforces the fault. The relay compacts with `token`, if there is one.
+pub async fn inject(
+    supervisor: &SupervisorClient,
+    injection: &ClientInjection,
+    yes: bool,
+    token: Option<String>,
+) -> Result<ClientInjectionResult, ControlError> {
+    call(supervisor, ClientsRequest::Inject { injection: injection.clone(), yes, token }).await
+}
+
+/// Waits until a fault has fired `times` times and, with `until_end`, has ended too. Fails with
+/// [`ControlError::Refused`] if that can no longer happen.
+pub async fn wait_until_fired(
+    supervisor: &SupervisorClient,
+    id: FaultId,
+    times: u64,
+    until_end: bool,
+    timeout: Duration,
+) -> Result<Vec<ClientFault>, ControlError> {
+    let start = Instant::now();
+    loop {
+        let ClientsStatus { clients, client_faults: mut parts } = status(supervisor).await?;
+        parts.retain(|it| it.id == id);
+        let Some(first) = parts.first() else {
+            return Err(ControlError::Refused(format!("no client has a fault {id}").into()));
+        };
+        let (client, has_ended) = (&first.spec.client, first.ended_millis.is_some());
+        if parts.iter().map(|it| it.fired).sum::<u64>() >= times && (has_ended || !until_end) {
+            return Ok(parts);
+        }
+        let state = match clients.get(client) {
+            Some(it) if it.connections == 0 => format!("{first}; {client} has never connected"),
+            _ => first.to_string(),
+        };
+        if has_ended {
+            return Err(ControlError::Refused(format!("fault {id} has ended: {state}").into()));
+        } else if start.elapsed() >= timeout {
+            let why = format!("timed out after {timeout:?} waiting for fault {id}: {state}");
+            return Err(ControlError::Unfinished(why));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Refuses a name that is not one of the `known` clients.
+pub fn check_known<'n, T>(
+    names: impl IntoIterator<Item = &'n String>,
+    known: &BTreeMap<String, T>,
+) -> Result<(), String> {
+    let Some(name) = names.into_iter().find(|name| !known.contains_key(*name)) else {
+        return Ok(());
+    };
+    let others = match Vec::from_iter(known.keys().cloned()).join(", ") {
+        names if names.is_empty() => "`kvctl env --client NAME` creates one".to_owned(),
+        names => format!("the known clients are: {names}"),
+    };
+    Err(format!("there is no client `{name}`; {others}"))
+}

@@ -1,0 +1,85 @@
+//! Reaper: a process that runs a command, and leaves none of its descendants behind.
+//!
+//! A process group is not enough, because a daemon such as PostgreSQL leaves it. The reaper adopts
+//! all orphans instead. It ends them when the command exits, on SIGTERM, or when its parent dies.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+use std::time::Duration;
+
+use nix::sys::prctl::{set_child_subreaper, set_pdeathsig};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep};
+
+/// Time between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(2);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Returns the command's exit code as a shell would.
+pub async fn run(program: &OsString, arguments: &[OsString]) -> io::Result<u8> {
+    let (mut exits, mut stop) = (signal(SignalKind::child())?, signal(SignalKind::terminate())?);
+    set_child_subreaper(true)?;
+    set_pdeathsig(Signal::SIGTERM)?;
+    let child = match Command::new(program).args(arguments).process_group(0).spawn() {
+        Ok(child) => Pid::from_raw(child.id() as i32),
+        Err(error) => {
+            eprintln!("cannot run `{}`: {error}", program.display());
+            return Ok(127);
+        }
+    };
+    let mut code = None;
+    while reap(child, &mut code) && code.is_none() {
+        tokio::select! {
+            _ = exits.recv() => {}
+            _ = stop.recv() => break,
+        }
+    }
+    signal_descendants(Signal::SIGTERM)?;
+    let start = Instant::now();
+    // A process of another user cannot be killed.
+    while reap(child, &mut code) && start.elapsed() < 2 * GRACE {
+        if start.elapsed() > GRACE {
+            signal_descendants(Signal::SIGKILL)?;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(code.unwrap_or(1))
+}
+
+/// Collects the processes that have exited, and the `code` of `child`. True if others remain.
+fn reap(child: Pid, code: &mut Option<u8>) -> bool {
+    loop {
+        match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
+            Ok(WaitStatus::Exited(pid, it)) if pid == child => *code = Some(it as u8),
+            Ok(WaitStatus::Signaled(pid, it, _)) if pid == child => *code = Some(128 + it as u8),
+            Ok(WaitStatus::StillAlive) => return true,
+            Ok(_) => {}
+            Err(_) => return false,
+        }
+    }
+}
+
+fn signal_descendants(signal: Signal) -> io::Result<()> {
+    let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for entry in std::fs::read_dir("/proc")?.flatten() {
+        if let Ok(Ok(Some(stat))) = entry.file_name().to_string_lossy().parse().map(crate::stat) {
+            children.entry(stat.ppid).or_default().push(stat.pid);
+        }
+    }
+    let mut parents = vec![Pid::this().as_raw()];
+    while let Some(parent) = parents.pop() {
+        for pid in children.remove(&parent).unwrap_or_default() {
+            // The process may have just exited.
+            let _ = kill(Pid::from_raw(pid), signal);
+            parents.push(pid);
+        }
+    }
+    Ok(())
+}

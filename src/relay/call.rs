@@ -1,0 +1,128 @@
+//! Meaning of a request and its response, as far as faults and recordings need it.
+
+use bytes::Bytes;
+use prost::Message;
+
+use kvraft_chaos::client::{ClientFaultSpec, default_method, method};
+use kvraft_control::call_record::{CallRecord, range_contains};
+use kvraft_schema::pb::etcdserverpb::{self as pb, request_op::Request, response_op::Response};
+use kvraft_schema::pb::{v3electionpb as election, v3lockpb as lock};
+
+#[derive(Default)]
+pub struct Call {
+    method: &'static str,
+    /// Ranges in etcd's notation.
+    pub writes: Vec<(Bytes, Bytes)>,
+    pub reads: Vec<(Bytes, Bytes)>,
+    pub values: Vec<Bytes>,
+    pub lease: i64,
+    /// Past revision that is read, or zero.
+    pub revision: i64,
+}
+
+/// Returns an empty message for invalid bytes. Refusing them is the node's task.
+pub fn decode<M: Message + Default>(bytes: &Bytes) -> M {
+    M::decode(bytes.clone()).unwrap_or_default()
+}
+
+impl Call {
+    pub fn parse(method: &'static str, bytes: &Bytes) -> Call {
+        let mut call = Call { method, ..Call::default() };
+        match method {
+            "Range" => call.add(Request::RequestRange(decode(bytes))),
+            "Put" => call.add(Request::RequestPut(decode(bytes))),
+            "DeleteRange" => call.add(Request::RequestDeleteRange(decode(bytes))),
+            "Txn" => call.add(Request::RequestTxn(decode(bytes))),
+            // The requests of each group begin with the same fields.
+            "LeaseRevoke" | "LeaseKeepAlive" | "LeaseTimeToLive" => {
+                call.lease = decode::<pb::LeaseRevokeRequest>(bytes).id;
+            }
+            "Lock" | "Unlock" | "Campaign" => {
+                let lock::LockRequest { name, lease } = decode(bytes);
+                (call.writes, call.lease) = (vec![(name, Bytes::new())], lease);
+            }
+            "Proclaim" | "Resign" => {
+                let leader = decode::<election::ResignRequest>(bytes).leader.unwrap_or_default();
+                call.writes = vec![(leader.name, Bytes::new()), (leader.key, Bytes::new())];
+            }
+            "Leader" => {
+                call.reads.push((decode::<election::LeaderRequest>(bytes).name, Bytes::new()))
+            }
+            _ => {}
+        }
+        call
+    }
+
+    fn add(&mut self, request: Request) {
+        match request {
+            Request::RequestRange(range) => {
+                self.reads.push((range.key, range.range_end));
+                self.revision = range.revision.max(0);
+            }
+            Request::RequestDeleteRange(delete) => self.writes.push((delete.key, delete.range_end)),
+            Request::RequestPut(put) => {
+                self.writes.push((put.key, Bytes::new()));
+                self.values.push(put.value);
+                self.lease = if put.lease == 0 { self.lease } else { put.lease };
+            }
+            Request::RequestTxn(txn) => {
+                let operations = txn.success.into_iter().chain(txn.failure);
+                operations.filter_map(|it| it.request).for_each(|it| self.add(it));
+                self.reads.extend(txn.compare.into_iter().map(|it| (it.key, it.range_end)));
+            }
+        }
+    }
+
+    pub fn is_selected_by(&self, spec: &ClientFaultSpec) -> bool {
+        let Some(default) = default_method(spec.kind) else { return false };
+        let touches = |it: &[(Bytes, Bytes)]| it.iter().any(|it| selects_range(spec, &it.0, &it.1));
+        match spec.method.as_deref().unwrap_or(default) {
+            method::WRITE => touches(&self.writes),
+            method::READ => self.writes.is_empty() && touches(&self.reads),
+            name if name != method::ANY && name != self.method => false,
+            _ if spec.key.is_none() && spec.prefix.is_none() => true,
+            _ => touches(&self.writes) || touches(&self.reads),
+        }
+    }
+}
+
+pub fn selects_range(spec: &ClientFaultSpec, start: &[u8], end: &[u8]) -> bool {
+    let contains = |key: &String| range_contains(start, end, key.as_bytes());
+    spec.key.as_ref().is_none_or(contains)
+        && spec.prefix.as_ref().is_none_or(|it| start.starts_with(it.as_bytes()) || contains(it))
+}
+
+/// True unless the response to a write says that it changed nothing.
+pub fn has_changed_keys(method: &str, response: &Bytes) -> bool {
+    fn changes(response: Response) -> bool {
+        match response {
+            Response::ResponseRange(_) => false,
+            Response::ResponsePut(_) => true,
+            Response::ResponseDeleteRange(delete) => delete.deleted > 0,
+            Response::ResponseTxn(txn) => {
+                txn.responses.into_iter().filter_map(|it| it.response).any(changes)
+            }
+        }
+    }
+    match method {
+        "Txn" => changes(Response::ResponseTxn(decode(response))),
+        "DeleteRange" => changes(Response::ResponseDeleteRange(decode(response))),
+        _ => true,
+    }
+}
+
+/// Returns the id and the seconds of the lease that a response has granted or renewed.
+pub fn lease_of(method: &str, response: &Bytes) -> Option<(i64, i64)> {
+    let is_lease = matches!(method, "LeaseGrant" | "LeaseKeepAlive");
+    is_lease.then(|| decode::<pb::LeaseKeepAliveResponse>(response)).map(|it| (it.id, it.ttl))
+}
+
+pub fn record_response(record: &mut CallRecord, response: &Bytes) {
+    if record.is_write || record.revision == 0 {
+        // Every response begins with the header, and this one has nothing else.
+        let header = decode::<pb::CompactionResponse>(response).header;
+        record.revision = header.map_or(0, |it| it.revision);
+    }
+    record.is_applied = record.is_write && has_changed_keys(&record.method, response);
+    (record.lease, record.ttl) = lease_of(&record.method, response).unwrap_or((record.lease, 0));
+}

@@ -1,0 +1,97 @@
+//! State of a named client and of its connections.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tokio::sync::{Notify, Semaphore};
+
+use crate::faults::Faults;
+use crate::leases::Leases;
+use crate::recorder::Recorder;
+use crate::tls::RelayTls;
+use crate::upstream::Upstream;
+use kvraft_chaos::FaultId;
+use kvraft_chaos::client::{ClientFaultKind, Direction};
+use kvraft_config::ClusterDirectory;
+use kvraft_consensus::types::NodeId;
+use kvraft_control::call_record::{CallRecord, unix_micros};
+use kvraft_control::relay::{ClientTraffic, RelayConfig, calls_file};
+
+/// Maximum number of open connections of one client.
+const MAX_CONNECTIONS: usize = 1024;
+
+/// Maximum bytes of the requests in flight, and separately of the writes and events that are held.
+const MAX_BYTES: usize = 128 << 20;
+
+/// State that all clients share.
+pub struct Shared {
+    pub config: RefCell<RelayConfig>,
+    pub tls: RelayTls,
+    pub recorder: Recorder,
+    pub request_bytes: Semaphore,
+    pub held_bytes: Arc<Semaphore>,
+}
+
+impl Shared {
+    pub fn new(directory: &ClusterDirectory) -> Shared {
+        Shared {
+            config: RefCell::default(),
+            tls: RelayTls::new(directory.tls()),
+            recorder: Recorder::new(calls_file(directory)),
+            request_bytes: Semaphore::new(MAX_BYTES),
+            held_bytes: Arc::new(Semaphore::new(MAX_BYTES)),
+        }
+    }
+}
+
+/// Returns the bytes that a message counts for. They include its buffer and its task.
+pub fn cost(message: &[u8]) -> u32 {
+    (message.len() + (8 << 10)).min(MAX_BYTES) as u32
+}
+
+pub struct Client {
+    pub name: String,
+    pub shared: Rc<Shared>,
+    pub faults: Faults,
+    pub leases: Rc<Leases>,
+    pub traffic: RefCell<ClientTraffic>,
+    pub connections: Semaphore,
+}
+
+impl Client {
+    pub fn new(name: &str, shared: &Rc<Shared>) -> Rc<Client> {
+        let (name, shared) = (name.to_owned(), shared.clone());
+        let (faults, leases, traffic) = Default::default();
+        let connections = Semaphore::new(MAX_CONNECTIONS);
+        Rc::new(Client { name, shared, faults, leases, traffic, connections })
+    }
+}
+
+/// Connection of a client that speaks etcd's API.
+pub struct Connection {
+    pub client: Rc<Client>,
+    pub node: NodeId,
+    pub upstream: Upstream,
+    /// Resets the connection when notified.
+    pub reset: Rc<Notify>,
+}
+
+impl Connection {
+    /// Begins the record of a call, if calls are recorded.
+    pub fn new_record(&self, method: &str) -> Option<CallRecord> {
+        self.client.shared.recorder.is_on().then(|| CallRecord {
+            client: self.client.name.clone(),
+            node: self.node.0,
+            method: method.to_owned(),
+            began_micros: unix_micros(),
+            ..CallRecord::default()
+        })
+    }
+
+    /// Returns the fault that keeps responses from reaching the client, if there is one.
+    pub fn response_cut(&self) -> Option<FaultId> {
+        let faults = self.client.faults.on_link(self.node, Direction::Responses);
+        faults.iter().find(|it| it.kind() == ClientFaultKind::Cut).map(|it| it.fault.id)
+    }
+}

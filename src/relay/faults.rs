@@ -1,0 +1,203 @@
+//! Active faults of one client, and their counters.
+//!
+//! A call *claims* a fault before it waits for anything, so concurrent calls never exceed the
+//! count. The fault has *fired* only when its effect is certain. If it cannot have that effect,
+//! for example because the write failed, the next call gets the claim.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use kvraft_chaos::client::{
+    ClientFault, ClientFaultKind, ClientFaultSpec, Direction, is_on, next_change,
+};
+use kvraft_consensus::types::NodeId;
+use kvraft_process::Notifier;
+use kvraft_text::unix_millis;
+
+/// Maximum time until a change of the calendar clock is noticed.
+const MAX_SLEEP_MILLIS: u64 = 1000;
+
+#[derive(Default)]
+pub struct Faults {
+    list: RefCell<Vec<Rc<ActiveFault>>>,
+    /// Signals that a fault has begun, flapped or ended.
+    pub changes: Notifier,
+}
+
+pub struct ActiveFault {
+    pub fault: ClientFault,
+    pub note: RefCell<Option<String>>,
+    is_on: Cell<bool>,
+    is_removed: Cell<bool>,
+    has_failed: Cell<bool>,
+    /// Number of selected calls, including the skipped ones.
+    selected: Cell<u64>,
+    claimed: Cell<u64>,
+    fired: Cell<u64>,
+    /// Number of claims that are still in use.
+    busy: Cell<u64>,
+    changes: Notifier,
+}
+
+impl Faults {
+    pub fn all(&self) -> Vec<Rc<ActiveFault>> {
+        self.list.borrow().clone()
+    }
+
+    /// Keeps the counters of the faults that remain, and returns the new ones.
+    pub fn replace(&self, mut faults: Vec<&ClientFault>) -> Vec<Rc<ActiveFault>> {
+        let mut list = self.list.borrow_mut();
+        for old in list.extract_if(.., |old| faults.iter().all(|it| it.id != old.fault.id)) {
+            old.is_removed.set(true);
+            old.is_on.set(false);
+            old.changes.notify();
+            self.changes.notify();
+        }
+        faults.retain(|it| list.iter().all(|old| old.fault.id != it.id));
+        let added: Vec<_> = faults.into_iter().map(ActiveFault::new).collect();
+        for fault in &added {
+            fault.update_phase(&self.changes);
+            tokio::task::spawn_local(fault.clone().run_timer(self.changes.clone()));
+            list.push(fault.clone());
+        }
+        added
+    }
+
+    /// Returns the faults that apply to one direction of the connections to `node` now.
+    pub fn on_link(&self, node: NodeId, direction: Direction) -> Vec<Rc<ActiveFault>> {
+        let applies = |it: &&Rc<ActiveFault>| {
+            let ClientFault { nodes, spec, .. } = &it.fault;
+            it.is_on.get()
+                && (nodes.is_empty() || nodes.contains(&node))
+                && [Direction::Both, direction].contains(&spec.direction)
+        };
+        self.list.borrow().iter().filter(applies).cloned().collect()
+    }
+
+    /// Counts a call for each fault that `selects` it, and claims the oldest one that is due.
+    pub fn claim(&self, node: NodeId, selects: impl Fn(&ClientFaultSpec) -> bool) -> Option<Claim> {
+        let mut faults = self.on_link(node, Direction::Both);
+        faults.retain(|it| selects(&it.fault.spec));
+        faults.iter().for_each(|it| it.selected.update(|count| count + 1));
+        let fault = faults.into_iter().find(|it| {
+            let ClientFaultSpec { skip, count, .. } = it.fault.spec;
+            it.selected.get() > skip && count.is_none_or(|count| it.claimed.get() < count)
+        })?;
+        fault.claimed.update(|count| count + 1);
+        fault.busy.update(|count| count + 1);
+        Some(Claim { active: fault, has_fired: false })
+    }
+}
+
+impl ActiveFault {
+    fn new(fault: &ClientFault) -> Rc<ActiveFault> {
+        let (note, is_on, is_removed, has_failed, busy, changes) = Default::default();
+        // The fault may have fired in an earlier relay.
+        let selected = Cell::new(if fault.fired > 0 { fault.spec.skip } else { 0 });
+        let (claimed, fired, fault) = (fault.fired.into(), fault.fired.into(), fault.clone());
+        Rc::new(Self {
+            fault,
+            note,
+            is_on,
+            is_removed,
+            has_failed,
+            selected,
+            claimed,
+            fired,
+            busy,
+            changes,
+        })
+    }
+
+    pub fn kind(&self) -> ClientFaultKind {
+        self.fault.spec.kind
+    }
+
+    pub fn fire(&self) {
+        self.fired.update(|count| count + 1);
+        self.note.take();
+    }
+
+    /// Ends a fault that cannot have its effect.
+    pub fn give_up(&self, why: String) {
+        self.note.replace(Some(why));
+        self.has_failed.set(true);
+        self.is_on.set(false);
+        self.changes.notify();
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.is_removed.get()
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_removed()
+            || self.has_failed.get()
+            || self.fault.until_millis.is_some_and(|until| until <= unix_millis())
+    }
+
+    pub async fn until_off(&self) {
+        self.changes.wait_for(|| !self.is_on.get()).await;
+    }
+
+    pub async fn until_idle(&self) {
+        self.changes.wait_for(|| self.busy.get() == 0).await;
+    }
+
+    pub fn report(&self) -> ClientFault {
+        let mut fault = self.fault.clone();
+        (fault.fired, fault.note) = (self.fired.get(), self.note.borrow().clone());
+        let is_spent = fault.spec.count.is_some_and(|count| fault.fired >= count);
+        fault.ended_millis =
+            (self.busy.get() == 0 && (is_spent || self.is_over())).then(unix_millis);
+        fault
+    }
+
+    fn update_phase(&self, connections: &Notifier) {
+        let is_on = !self.is_over() && is_on(&self.fault, unix_millis());
+        if self.is_on.replace(is_on) != is_on {
+            // The kernel refuses connections without telling the relay.
+            if is_on && self.kind() == ClientFaultKind::Refuse {
+                self.fire();
+            }
+            self.changes.notify();
+            connections.notify();
+        }
+    }
+
+    async fn run_timer(self: Rc<Self>, connections: Notifier) {
+        loop {
+            let (now, is_over) = (unix_millis(), self.is_over());
+            self.update_phase(&connections);
+            let Some(next) = next_change(&self.fault, now).filter(|_| !is_over) else { return };
+            let left = Duration::from_millis(next.saturating_sub(now).min(MAX_SLEEP_MILLIS));
+            let _ = timeout(left, self.changes.wait_for(|| self.is_removed())).await;
+        }
+    }
+}
+
+/// Right to fire a fault once.
+pub struct Claim {
+    pub active: Rc<ActiveFault>,
+    has_fired: bool,
+}
+
+impl Claim {
+    pub fn fire(&mut self) {
+        self.has_fired = true;
+        self.active.fire();
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.active.claimed.update(|count| count - u64::from(!self.has_fired));
+        self.active.busy.update(|count| count - 1);
+        if self.active.busy.get() == 0 {
+            self.active.changes.notify();
+        }
+    }
+}

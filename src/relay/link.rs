@@ -1,0 +1,111 @@
+//! Faults of the bytes of one connection. They act below HTTP/2, so pings suffer them too.
+//!
+//! A cut holds bytes instead of dropping them, as TCP would send them again. It also holds the end
+//! of the stream.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::Client;
+use kvraft_chaos::FaultId;
+use kvraft_chaos::client::{ClientFaultKind, Direction};
+use kvraft_consensus::types::NodeId;
+
+pub const CHUNK_BYTES: usize = 16 << 10;
+
+/// Chunks that one direction holds before it stops reading.
+const MAX_CHUNKS: usize = 64;
+
+/// Number of pieces in which a limited link sends the bytes of one second.
+const PIECES_PER_SECOND: u64 = 20;
+
+pub struct Link {
+    pub client: Rc<Client>,
+    pub node: NodeId,
+    /// Faults that have counted this connection.
+    pub fired: RefCell<BTreeSet<FaultId>>,
+}
+
+impl Link {
+    /// Waits until a fault resets the connection.
+    pub async fn until_reset(&self) {
+        let faults = &self.client.faults;
+        let is_reset = || {
+            let active = faults.on_link(self.node, Direction::Both);
+            let resets = active.iter().filter(|it| it.kind() == ClientFaultKind::Reset);
+            resets.inspect(|it| it.fire()).count() > 0 || is_refused(&self.client, self.node)
+        };
+        faults.changes.wait_for(is_reset).await;
+    }
+
+    /// Waits until some of the `bytes` that `arrived` may pass, and returns their number.
+    pub async fn admit(&self, direction: Direction, arrived: Instant, bytes: usize) -> usize {
+        let (mut changes, start) = (self.client.faults.changes.subscribe(), Instant::now());
+        loop {
+            let mut is_cut = self.client.shared.config.borrow().paused.contains(&self.node);
+            let (mut due, mut rate) = (arrived, u64::MAX);
+            for active in self.client.faults.on_link(self.node, direction) {
+                match active.kind() {
+                    ClientFaultKind::Cut => is_cut = true,
+                    ClientFaultKind::Delay { millis } => due += Duration::from_millis(millis),
+                    ClientFaultKind::Rate { bytes_per_second } => rate = rate.min(bytes_per_second),
+                    _ => continue,
+                }
+                if bytes > 0 && self.fired.borrow_mut().insert(active.fault.id) {
+                    active.fire();
+                }
+            }
+            let bytes = (bytes as u64).min(rate.div_ceil(PIECES_PER_SECOND));
+            let due = due.max(start) + Duration::from_micros(bytes * 1_000_000 / rate);
+            if is_cut {
+                let _ = changes.changed().await;
+            } else if due == start || timeout_at(due, changes.changed()).await.is_err() {
+                return bytes as usize;
+            }
+        }
+    }
+
+    /// Copies one direction until it ends.
+    pub async fn carry(
+        &self,
+        direction: Direction,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        // Reading continues during a delay, which would otherwise add up from chunk to chunk.
+        let (chunks, mut queue) = mpsc::channel::<(Instant, Bytes)>(MAX_CHUNKS);
+        let read = async move {
+            let mut buffer = BytesMut::with_capacity(CHUNK_BYTES);
+            while let Ok(1..) = from.read_buf(&mut buffer).await {
+                let _ = chunks.send((Instant::now(), Bytes::copy_from_slice(&buffer))).await;
+                buffer.clear();
+            }
+            Ok(())
+        };
+        let write = async {
+            while let Some((arrived, mut chunk)) = queue.recv().await {
+                while !chunk.is_empty() {
+                    let bytes = self.admit(direction, arrived, chunk.len()).await;
+                    to.write_all(&chunk.split_to(bytes)).await?;
+                    to.flush().await?;
+                }
+            }
+            self.admit(direction, Instant::now(), 0).await;
+            to.shutdown().await
+        };
+        tokio::try_join!(biased; read, write).map(drop)
+    }
+}
+
+pub fn is_refused(client: &Client, node: NodeId) -> bool {
+    let active = client.faults.on_link(node, Direction::Both);
+    active.iter().any(|it| it.kind() == ClientFaultKind::Refuse)
+}

@@ -1,0 +1,148 @@
+//! Port on which one client reaches one node.
+
+use std::cell::RefCell;
+use std::io::{self, Cursor};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use socket2::SockRef;
+use tokio::io::{AsyncReadExt, DuplexStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::Notify;
+use tokio::task::{JoinHandle, JoinSet, spawn_local};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::client::{Client, Connection};
+use crate::link::{CHUNK_BYTES, Link, is_refused};
+use crate::upstream::Target;
+use crate::{LOG_TARGET, calls};
+use kvraft_chaos::client::Direction;
+use kvraft_consensus::types::NodeId;
+use kvraft_grpc::GrpcLimits;
+use kvraft_grpc::proxy::{serve_grpc, serve_json, speaks_http2};
+use kvraft_net::tls::{Protocol, is_native, until_rejected};
+use kvraft_observe::origin_policy::OriginPolicy;
+
+pub const RETRY_DELAY: Duration = Duration::from_millis(100);
+const BACKLOG: u32 = 1024;
+
+fn bind(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address).map(|()| socket)
+}
+
+/// Starts the task that serves `address`.
+pub fn open(client: Rc<Client>, node: NodeId, address: SocketAddr) -> io::Result<JoinHandle<()>> {
+    let mut listener = Ok(bind(address)?.listen(BACKLOG)?);
+    Ok(spawn_local(async move {
+        let changes = &client.faults.changes;
+        loop {
+            match listener {
+                Ok(listener) => tokio::select! {
+                    () = changes.wait_for(|| is_refused(&client, node)) => {}
+                    () = accept(&client, node, listener) => {}
+                },
+                Err(_) => sleep(RETRY_DELAY).await,
+            }
+            // A socket that is bound but does not listen refuses connections, and keeps its port.
+            let socket = bind(address);
+            changes.wait_for(|| !is_refused(&client, node)).await;
+            listener = socket.and_then(|socket| socket.listen(BACKLOG));
+        }
+    }))
+}
+
+async fn accept(client: &Rc<Client>, node: NodeId, listener: TcpListener) {
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            sleep(RETRY_DELAY).await;
+            continue;
+        };
+        client.traffic.borrow_mut().connections += 1;
+        let link = Link { client: client.clone(), node, fired: RefCell::default() };
+        spawn_local(async move {
+            if let Err(error) = serve_until_reset(&link, stream).await {
+                tracing::debug!(target: LOG_TARGET, %error, "a connection ended");
+            }
+        });
+    }
+}
+
+async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
+    let _permit = link.client.connections.try_acquire().map_err(io::Error::other)?;
+    stream.set_nodelay(true)?;
+    let (socket, reset) = (SockRef::from(&stream).try_clone()?, Rc::new(Notify::new()));
+    tokio::select! {
+        biased;
+        () = link.until_reset() => {}
+        () = reset.notified() => {}
+        ended = serve(link, stream, reset.clone()) => return ended,
+    }
+    socket.set_linger(Some(Duration::ZERO))
+}
+
+async fn serve(link: &Link, stream: TcpStream, reset: Rc<Notify>) -> io::Result<()> {
+    // A handshake needs both directions.
+    for direction in [Direction::Requests, Direction::Responses] {
+        link.admit(direction, Instant::now(), 1).await;
+    }
+    let (client, node) = (link.client.clone(), link.node);
+    let (mut stream, tls) = client.shared.tls.accept(stream).await?;
+    let address = client.shared.config.borrow().nodes.get(&node).copied();
+    let target = Target { address: address.ok_or(io::ErrorKind::NotFound)?, tls };
+    let mut preface = Vec::new();
+    let first = speaks_http2(&mut stream, &mut preface);
+    let protocol = match timeout(GrpcLimits::default().head, first).await?? {
+        true => Protocol::Grpc,
+        false if is_native(&preface) => Protocol::CapnProto,
+        false => Protocol::Http1,
+    };
+    let (outer, inner) = tokio::io::duplex(4 * CHUNK_BYTES);
+    let mut task = JoinSet::new();
+    task.spawn_local(forward(inner, protocol, target, (client, node), reset));
+
+    let certificate = stream.remote();
+    let (from_client, to_client) = tokio::io::split(stream);
+    let (from_node, to_node) = tokio::io::split(outer);
+    let requests =
+        link.carry(Direction::Requests, Cursor::new(preface).chain(from_client), to_node);
+    tokio::select! {
+        biased;
+        // The end of the requests closes the node's side, which then ends the responses.
+        never = requests.then(|_| std::future::pending()) => never,
+        ended = link.carry(Direction::Responses, from_node, to_client) => ended,
+        why = until_rejected(certificate) => Err(io::Error::other(why)),
+    }
+}
+
+/// Serves `stream` through one connection to the node, so that the client notices the node's end.
+async fn forward(
+    mut stream: DuplexStream,
+    protocol: Protocol,
+    target: Target,
+    (client, node): (Rc<Client>, NodeId),
+    reset: Rc<Notify>,
+) -> io::Result<()> {
+    if protocol == Protocol::CapnProto {
+        let mut upstream = target.dial(protocol).await?;
+        return tokio::io::copy_bidirectional(&mut stream, &mut upstream).await.map(drop);
+    }
+    let policy = OriginPolicy::new(&client.shared.config.borrow().access);
+    let (upstream, mut driver) = target.connect().await?;
+    let connection = Rc::new(Connection { client, node, upstream, reset });
+    let calls = Rc::new(move |request| calls::answer(connection.clone(), request).boxed_local());
+    let scheme = target.scheme();
+    let pages = Rc::new(move |request| target.clone().fetch(request).boxed_local());
+    let served = match protocol {
+        Protocol::Grpc => serve_grpc(stream, calls).boxed_local(),
+        _ => serve_json(stream, scheme, policy, calls, pages).boxed_local(),
+    };
+    tokio::select! {
+        biased;
+        () = served => Ok(()),
+        _ = driver.join_next() => Ok(()),
+    }
+}

@@ -1,0 +1,256 @@
+//! Faults of watches. A fault holds one watch, while the others on its stream continue.
+//!
+//! A watch falls behind a compaction as a slow one does in etcd:
+//!
+//! 1. An event of revision `r` is not delivered.
+//! 2. Any later write takes the store beyond `r`. The relay makes no write of its own.
+//! 3. The store is compacted at its new revision, so no new watch can get the event either.
+//! 4. The watch is canceled with that revision.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use http::HeaderValue;
+use http_body_util::StreamBody;
+use hyper::body::Frame;
+use prost::Message;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::sleep;
+use tonic::body::Body;
+use tonic::{Code, Status, Streaming};
+
+use crate::call::{decode, selects_range};
+use crate::client::{Connection, cost};
+use crate::faults::Claim;
+use crate::upstream::{Head, POLL_INTERVAL, Responses, token};
+use kvraft_chaos::FaultId;
+use kvraft_chaos::client::ClientFaultKind::{CompactWatch, StallWatch};
+use kvraft_control::call_record::{WATCH, WATCH_CANCEL, WATCH_EVENTS, recorded_text};
+use kvraft_grpc::proxy::framed;
+use kvraft_schema::pb::etcdserverpb::{self as pb, watch_request::RequestUnion};
+
+/// Number of requests for watches that may wait for the node's confirmation.
+const MAX_UNCONFIRMED: usize = 1024;
+
+/// Id of a progress notification for all watches of a stream.
+const ALL_WATCHES: i64 = -1;
+
+/// Messages for the client, and then the final status.
+pub type Output = mpsc::Sender<Result<Bytes, Status>>;
+
+#[derive(Default)]
+struct Watch {
+    key: String,
+    range_end: String,
+    start_revision: i64,
+    /// True between two fragments of a response.
+    is_fragmented: bool,
+    is_compacted: bool,
+    /// Messages that a fault holds. One without a permit stops the stream until its release.
+    held: Vec<(Bytes, Option<OwnedSemaphorePermit>)>,
+}
+
+/// End of a fault's hold on a watch.
+struct Release {
+    watch_id: i64,
+    fault: FaultId,
+    compact_revision: Option<i64>,
+}
+
+pub struct WatchStream {
+    connection: Rc<Connection>,
+    token: Option<HeaderValue>,
+    responses: Responses,
+    /// The node confirms watches in the order of their requests.
+    unconfirmed: mpsc::Receiver<Watch>,
+    watches: BTreeMap<i64, Watch>,
+    releases: FuturesUnordered<LocalBoxFuture<'static, Release>>,
+    /// Watch whose last message exceeded the limit of held bytes.
+    overflow: Option<i64>,
+}
+
+impl WatchStream {
+    pub async fn open(
+        connection: Rc<Connection>,
+        head: Head,
+        requests: Streaming<Bytes>,
+    ) -> Result<WatchStream, Status> {
+        let (requested, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED);
+        let frames = requests.and_then(move |bytes| {
+            let (requested, request) = (requested.clone(), decode::<pb::WatchRequest>(&bytes));
+            async move {
+                if let Some(RequestUnion::CreateRequest(it)) = request.request_union {
+                    let (key, range_end) = (recorded_text(&it.key), recorded_text(&it.range_end));
+                    let start_revision = it.start_revision;
+                    let watch = Watch { key, range_end, start_revision, ..Watch::default() };
+                    let _ = requested.send(watch).await;
+                }
+                framed(&bytes).map(Frame::data)
+            }
+        });
+        let (token, body) = (token(&head.headers), Body::new(StreamBody::new(frames)));
+        let responses = connection.upstream.open(head, body).await?.into_body();
+        let (watches, releases, overflow) = Default::default();
+        Ok(WatchStream { connection, token, responses, unconfirmed, watches, releases, overflow })
+    }
+
+    pub async fn run(mut self, out: &Output) -> Result<(), Status> {
+        loop {
+            let messages = tokio::select! {
+                biased;
+                Some(release) = self.releases.next() => self.release(release),
+                message = self.responses.next(), if self.overflow.is_none() => match message? {
+                    Some(message) => Vec::from_iter(self.receive(message, None)),
+                    None => return Ok(()),
+                },
+            };
+            for message in messages {
+                let _ = out.send(Ok(message)).await;
+            }
+        }
+    }
+
+    /// Returns the message if the client is to get it now. `released_by` has held it before.
+    fn receive(&mut self, bytes: Bytes, released_by: Option<FaultId>) -> Option<Bytes> {
+        let response: pb::WatchResponse = decode(&bytes);
+        let (id, client) = (response.watch_id, &self.connection.client);
+        let is_held = self.watches.get(&id).is_some_and(|watch| !watch.held.is_empty());
+        if response.created && !is_held {
+            let watch = self.unconfirmed.try_recv().unwrap_or_default();
+            if response.canceled {
+                return Some(bytes);
+            }
+            self.watches.insert(id, watch);
+        }
+        let Some(watch) = self.watches.get_mut(&id) else {
+            // Progress would claim that the held events were delivered.
+            return (id != ALL_WATCHES || self.releases.is_empty()).then_some(bytes);
+        };
+        if watch.is_compacted && !response.canceled {
+            return None;
+        }
+        let events = || response.events.iter().filter_map(|event| event.kv.as_ref());
+        let claim = client.faults.claim(self.connection.node, |spec| {
+            (spec.kind == StallWatch || (spec.kind == CompactWatch && !watch.is_fragmented))
+                && !is_held
+                && events().any(|it| selects_range(spec, &it.key, &[]))
+        });
+        if is_held || claim.is_some() {
+            let permit = client.shared.held_bytes.clone().try_acquire_many_owned(cost(&bytes)).ok();
+            self.overflow = self.overflow.or(permit.is_none().then_some(id));
+            watch.held.push((bytes, permit));
+            let revision = events().next()?.mod_revision;
+            let (connection, token) = (self.connection.clone(), self.token.clone());
+            self.releases.push(hold(connection, token, id, revision, claim?).boxed_local());
+            return None;
+        }
+        watch.is_fragmented = response.fragment;
+        record(&self.connection, watch, &response, released_by);
+        watch.is_compacted = response.compact_revision != 0;
+        if response.canceled && !(watch.is_compacted && released_by.is_some()) {
+            self.watches.remove(&id);
+        }
+        Some(bytes)
+    }
+
+    fn release(&mut self, Release { watch_id, fault, compact_revision }: Release) -> Vec<Bytes> {
+        self.overflow.take_if(|id| *id == watch_id);
+        let held = self.watches.get_mut(&watch_id).map(|watch| std::mem::take(&mut watch.held));
+        let mut messages: Vec<Bytes> = held.into_iter().flatten().map(|it| it.0).collect();
+        if let (Some(compact_revision), Some(first)) = (compact_revision, messages.first_mut()) {
+            let header = decode::<pb::WatchResponse>(first).header;
+            let header = header.map(|header| pb::ResponseHeader { revision: 0, ..header });
+            let (canceled, rest) = (true, pb::WatchResponse::default());
+            let end = pb::WatchResponse { header, watch_id, canceled, compact_revision, ..rest };
+            *first = end.encode_to_vec().into();
+        }
+        messages.into_iter().filter_map(|it| self.receive(it, Some(fault))).collect()
+    }
+}
+
+async fn hold(
+    connection: Rc<Connection>,
+    token: Option<HeaderValue>,
+    watch_id: i64,
+    revision: i64,
+    mut claim: Claim,
+) -> Release {
+    let (active, mut compact_revision) = (claim.active.clone(), None);
+    if active.kind() == StallWatch {
+        claim.fire();
+        active.until_off().await;
+    } else {
+        active.note.replace(Some(format!("a compaction needs a write after revision {revision}")));
+        tokio::select! {
+            () = active.until_off() => {}
+            compacted = compact_beyond(&connection, token, revision) => match compacted {
+                Ok(at) => compact_revision = Some(at),
+                Err(why) => active.give_up(why),
+            },
+        }
+        compact_revision.inspect(|_| claim.fire());
+    }
+    Release { watch_id, fault: active.fault.id, compact_revision }
+}
+
+/// Waits until the store is beyond `missed`, compacts it, and returns the revision.
+async fn compact_beyond(
+    connection: &Connection,
+    token: Option<HeaderValue>,
+    missed: i64,
+) -> Result<i64, String> {
+    let operator = connection.client.shared.config.borrow().token.clone();
+    let (token, node) = (operator.and_then(|it| it.parse().ok()).or(token), &connection.upstream);
+    let attempt = async || {
+        let status: pb::StatusResponse =
+            node.call("/etcdserverpb.Maintenance/Status", token.clone(), ()).await?;
+        let revision = status.header.map_or(0, |it| it.revision);
+        if revision <= missed {
+            return Ok(None);
+        }
+        let request = pb::CompactionRequest { revision, physical: false };
+        match node.call::<()>("/etcdserverpb.KV/Compact", token.clone(), request).await {
+            // This code means that another compaction has come first.
+            Err(status) if status.code() != Code::OutOfRange => Err(status),
+            _ => Ok(Some(revision)),
+        }
+    };
+    loop {
+        match attempt().await {
+            Ok(Some(revision)) => return Ok(revision),
+            Err(status) if status.code() != Code::Unavailable => {
+                let why = status.message();
+                return Err(format!("cannot compact: {why}; inject the fault with --user root"));
+            }
+            _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+fn record(
+    connection: &Connection,
+    watch: &Watch,
+    response: &pb::WatchResponse,
+    fault: Option<FaultId>,
+) {
+    let current = response.header.map_or(0, |it| it.revision);
+    let (method, revision) = match response.events.last().and_then(|it| it.kv.as_ref()) {
+        Some(last) => (WATCH_EVENTS, last.mod_revision),
+        None if response.created && watch.start_revision > 0 => (WATCH, watch.start_revision - 1),
+        None if response.created => (WATCH, current),
+        None if response.canceled && !watch.is_compacted => (WATCH_CANCEL, 0),
+        None => return,
+    };
+    let Some(mut record) = connection.new_record(method) else { return };
+    (record.keys, record.range_end) = (vec![watch.key.clone()], watch.range_end.clone());
+    (record.revision, record.fault) = (revision, fault);
+    record.error = match response.compact_revision {
+        0 => Some(response.cancel_reason.clone()).filter(|reason| !reason.is_empty()),
+        revision => Some(format!("compacted at revision {revision}")),
+    };
+    connection.client.shared.recorder.write(record);
+}

@@ -1,0 +1,202 @@
+//! Named clients: their ports and faults, and the exchange of both with the relay.
+//!
+//! The state file decides which ports and faults exist. The relay enforces the faults, counts how
+//! often they fire, and ends them on time. A cluster without named clients has no relay.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use crate::cluster::Cluster;
+use crate::events::FAULT_FIRED;
+use crate::nodes::Nodes;
+use crate::relay_process;
+use crate::state::PortAllocator;
+use crate::tls::ClusterTls;
+use kvraft_chaos::FaultId;
+use kvraft_chaos::client::{ClientFault, check_client_name};
+use kvraft_control::State;
+use kvraft_control::named_clients::ClientsStatus;
+use kvraft_control::relay::{ClientTraffic, Ports, RelayConfig};
+use kvraft_text::unix_millis;
+
+const LOG_TARGET: &str = "kvraft::supervisor::clients";
+
+const MAX_CLIENTS: usize = 256;
+
+/// Number of ended faults that are kept.
+const MAX_ENDED: usize = 256;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Number of attempts to find ports that are still free when the relay binds them.
+const PORT_ATTEMPTS: usize = 5;
+
+pub struct NamedClients {
+    pub cluster: Rc<Cluster>,
+    pub nodes: Rc<Nodes>,
+    pub tls: Rc<ClusterTls>,
+    /// Token for the relay's compactions. It is never saved.
+    pub token: RefCell<Option<String>>,
+    /// Held during an exchange, so that an old configuration never follows a newer one.
+    pub exchange: Mutex<()>,
+}
+
+impl NamedClients {
+    /// Creates a client unless it exists, and returns its ports once they are open.
+    pub async fn add(&self, name: &str) -> Result<Ports, String> {
+        {
+            let clients = &mut self.cluster.state_mut().clients.ports;
+            if clients.len() >= MAX_CLIENTS && !clients.contains_key(name) {
+                return Err(format!("a cluster has at most {MAX_CLIENTS} clients: reuse a name"));
+            }
+            clients.entry(check_client_name(name)?).or_default();
+        }
+        self.sync().await?;
+        self.cluster.wait_until_saved().await;
+        Ok(self.cluster.state().clients.ports.get(name).cloned().unwrap_or_default())
+    }
+
+    pub async fn status(&self) -> Result<ClientsStatus, String> {
+        let clients = self.sync().await?;
+        Ok(ClientsStatus { clients, client_faults: self.cluster.state().clients.faults.clone() })
+    }
+
+    /// Keeps the relay running and up to date. Runs forever.
+    pub async fn run(self: Rc<Self>) {
+        self.cluster.updates.wait_for(|| !self.cluster.state().clients.ports.is_empty()).await;
+        let (mut changes, mut problem) = (self.nodes.changes.subscribe(), None);
+        loop {
+            let previous = std::mem::replace(&mut problem, self.sync().await.err());
+            if let Some(why) = problem.as_ref().filter(|_| problem != previous) {
+                tracing::warn!(target: LOG_TARGET, "{why}");
+            }
+            let _ = timeout(POLL_INTERVAL, changes.changed()).await;
+        }
+    }
+
+    /// Sends the relay its configuration, and takes over its counters.
+    pub async fn sync(&self) -> Result<BTreeMap<String, ClientTraffic>, String> {
+        let _turn = self.exchange.lock().await;
+        if self.cluster.state().clients.ports.is_empty() || self.cluster.check_up().is_err() {
+            return Ok(BTreeMap::new());
+        }
+        for _ in 0..PORT_ATTEMPTS {
+            let report = relay_process::configure(&self.cluster.directory, &self.config()?).await?;
+            report.faults.iter().for_each(|fault| self.update(fault));
+            if report.taken.is_empty() {
+                return Ok(report.clients);
+            }
+            for (name, ports) in &mut self.cluster.state_mut().clients.ports {
+                for (_, address) in ports.extract_if(.., |_, it| report.taken.contains(it)) {
+                    let detail = format!("client {name}: {address} is taken by another process");
+                    self.cluster.record_event(None, "port-changed", &detail);
+                }
+            }
+        }
+        Err("the relay cannot open its ports".to_owned())
+    }
+
+    /// Gives each client a port for each node, and returns the resulting configuration.
+    fn config(&self) -> Result<RelayConfig, String> {
+        let mut state = self.cluster.state_mut();
+        let nodes: Ports = state.live().filter_map(|(id, node)| Some((id, node.grpc?))).collect();
+        let mut allocator = PortAllocator::beside(&state);
+        for ports in state.clients.ports.values_mut() {
+            ports.retain(|id, _| nodes.contains_key(id));
+            for id in nodes.keys() {
+                if let Entry::Vacant(entry) = ports.entry(*id) {
+                    let port = allocator.allocate();
+                    entry.insert(port.map_err(|why| format!("cannot get a free port: {why}"))?);
+                    self.cluster.mark_dirty();
+                }
+            }
+        }
+        Ok(RelayConfig {
+            nodes,
+            paused: self.nodes.in_state(State::Paused),
+            clients: state.clients.ports.clone(),
+            faults: state.clients.active().cloned().collect(),
+            token: self.token.borrow().clone(),
+            tls: self.tls.settings.get(),
+            access: self.cluster.config.clients.clone(),
+            recording: state.clients.recording,
+        })
+    }
+
+    fn update(&self, reported: &ClientFault) {
+        let (id, faults) = (reported.id, &mut self.cluster.state_mut().clients.faults);
+        let is_same = |it: &&mut ClientFault| it.id == id && it.spec.client == reported.spec.client;
+        let Some(fault) = faults.iter_mut().find(is_same) else { return };
+        if reported.fired > fault.fired {
+            if fault.fired == 0 {
+                let detail = format!("fault {id}: {}", fault.spec);
+                self.cluster.record_event(None, FAULT_FIRED, &detail);
+            }
+            self.cluster.metrics.client_fault_fired(fault, reported.fired - fault.fired);
+            self.cluster.mark_dirty();
+        }
+        (fault.fired, fault.note) = (reported.fired, reported.note.clone());
+        if fault.ended_millis.is_none() && reported.ended_millis.is_some() {
+            fault.ended_millis = reported.ended_millis.into_iter().chain(fault.until_millis).min();
+            self.cluster.record_event(None, "fault-ended", &format!("fault {id}: {fault}"));
+        }
+    }
+
+    /// Adds faults to the state. The next [`sync`](Self::sync) enforces them.
+    pub fn begin(&self, added: &[ClientFault]) {
+        let faults = &mut self.cluster.state_mut().clients.faults;
+        let ended = faults.iter().filter(|it| it.ended_millis.is_some()).count();
+        let old = faults.extract_if(.., |it| it.ended_millis.is_some());
+        old.take(ended.saturating_sub(MAX_ENDED)).for_each(drop);
+        faults.extend_from_slice(added);
+        for fault @ ClientFault { id, spec, by, .. } in added {
+            self.cluster.metrics.client_fault_injected(fault);
+            self.cluster.record_event(None, "fault-began", &format!("fault {id}: {spec}, by {by}"));
+        }
+    }
+
+    /// Ends the selected faults, and returns them when the writes that they held have committed.
+    pub async fn end(
+        &self,
+        is_meant: impl Fn(&FaultId) -> bool,
+        how: &str,
+    ) -> Result<Vec<ClientFault>, String> {
+        let mut ids = Vec::new();
+        for fault in &mut self.cluster.state_mut().clients.faults {
+            if fault.ended_millis.is_none() && is_meant(&fault.id) {
+                fault.ended_millis = Some(unix_millis());
+                ids.push(fault.id);
+            }
+        }
+        if ids.is_empty() {
+            return Ok(Vec::new());
+        }
+        let synced = self.sync().await;
+        let mut ended = self.cluster.state().clients.faults.clone();
+        ended.retain(|fault| ids.contains(&fault.id));
+        for fault in &ended {
+            let detail = format!("fault {}: {fault}, {how}", fault.id);
+            self.cluster.record_event(None, "fault-ended", &detail);
+        }
+        synced.map(|_| ended)
+    }
+
+    /// Stops the relay of a cluster that goes down. The clients keep their ports.
+    pub async fn stop(&self) {
+        if self.cluster.state().clients.ports.is_empty() {
+            return;
+        }
+        let _ = self.end(|_| true, "ended with the cluster").await;
+        let _turn = self.exchange.lock().await;
+        if let Err(error) = relay_process::stop(&self.cluster.directory).await {
+            tracing::warn!(target: LOG_TARGET, %error, "cannot stop the relay");
+        }
+        self.cluster.state_mut().clients.faults.clear();
+    }
+}

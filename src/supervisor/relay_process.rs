@@ -1,0 +1,56 @@
+//! Process of the relay for named clients.
+
+use std::io;
+use std::process::Command;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
+use kvraft_control::relay::{RelayConfig, RelayReport, receive, relay_socket, send};
+use kvraft_process::spawn::{detached, program};
+use kvraft_process::{Identity, Process, Signal};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+pub fn running(directory: &ClusterDirectory) -> io::Result<Vec<Identity>> {
+    kvraft_process::running("kvsupd", &relay_socket(directory))
+}
+
+/// Configures the relay, and starts it first if it does not run.
+pub async fn configure(
+    directory: &ClusterDirectory,
+    config: &RelayConfig,
+) -> Result<RelayReport, String> {
+    let (socket, log) = (relay_socket(directory), directory.path().join("relay.log"));
+    let (address, mut is_started) = (Address::Unix(socket.clone()), false);
+    let exchange = async {
+        loop {
+            if let Ok(mut stream) = kvraft_rpc::connect(&address).await {
+                send(&mut stream, config).await?;
+                return receive(&mut stream).await;
+            }
+            if !is_started && running(directory)?.is_empty() {
+                let mut command = Command::new(program("kvsupd").map_err(io::Error::other)?);
+                command.arg("--relay").arg(&socket).current_dir(directory.path());
+                let process = Process::of_child(detached(command, &log)?)?;
+                tokio::task::spawn_local(async move { process.ended().await });
+                is_started = true;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let report = timeout(TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+    report.map_err(|why| format!("the relay does not answer ({why}): see {}", log.display()))
+}
+
+pub async fn stop(directory: &ClusterDirectory) -> io::Result<()> {
+    for identity in running(directory)? {
+        if let Some(process) = Process::of_identity(&identity)? {
+            process.send(Signal::Kill)?;
+            timeout(TIMEOUT, process.ended()).await??;
+        }
+    }
+    ignore_not_found(std::fs::remove_file(relay_socket(directory)))
+}

@@ -1,0 +1,57 @@
+"""The parts of the Python package that the recipes do not use."""
+
+import os
+
+import etcd3gw
+import pytest
+from kvraft import Cluster, KvctlError
+
+pytest_plugins = ["pytester"]
+
+
+def test_a_fault_that_never_fired_fails_the_test(pytester):
+    pytester.makepyfile("def test_it(kvraft): kvraft.client().lose_response()")
+    result = pytester.runpytest_subprocess()
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(["*fault 1 (lose-response of app) never fired*"])
+
+
+@pytest.mark.kvraft(nodes=1, settings={"timings.heartbeat_millis": 20})
+def test_a_json_client_gets_a_transient_error(kvraft):
+    app = kvraft.client()
+    etcd = etcd3gw.client(app.host, app.port, api_path="/v3/")
+    fault = app.error("no-leader", method="put", skip=1)
+    assert etcd.put("a", "1") and fault.fired == 0
+    with pytest.raises(etcd3gw.exceptions.ConnectionFailedError):
+        etcd.put("a", "2")
+    assert (etcd.get("a"), fault.fired, len(kvraft.endpoints)) == ([b"1"], 1, 1)
+    fault.heal()
+
+
+def test_each_method_injects_its_fault():
+    with Cluster(1) as cluster:
+        app = cluster.client()
+        app.reset(seconds=60)
+        app.refuse(nodes=1)
+        app.delay(0.2, direction="requests")
+        app.rate(100)
+        app.lose_request(reset=True, count="all")
+        app.hold_write(late=2, key="-k")
+        app.stall_watch(prefix="p")
+        status = cluster.kvctl("chaos", "status")
+    for text in [
+        "reset app",
+        "refuse app --nodes 1",
+        "delay app 200ms --direction requests",
+        "rate app 100B",
+        "lose-request app --reset --count all",
+        "hold-write app --late 2s --key -k",
+        "stall-watch app --prefix p",
+    ]:
+        assert text in status
+    assert not os.path.exists(cluster.env["KVRAFT_HOME"])
+
+
+def test_a_wrong_setting_is_explained():
+    with pytest.raises(KvctlError, match="unknown field `heartbeat`"):
+        Cluster(settings={"timings.heartbeat": 20})
