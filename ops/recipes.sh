@@ -20,9 +20,10 @@ awk '/^```/ { inside = /python/; next } inside' docs/testing-your-application.md
 
 cd "$place" || exit
 unset KVRAFT_BIN_DIR
+export PYTEST_ADDOPTS="--quiet --disable-warnings"
 export KVRAFT_HOME=$place/home NODE_PATH=$target/clients/node/node_modules
 for _ in $(seq "${ROUNDS:-1}"); do
-    venv/bin/pytest --quiet recipes.py
+    venv/bin/pytest recipes.py
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
-PATH=$place/venv/bin:$PATH pytest --quiet
+PATH=$place/venv/bin:$PATH pytest

@@ -59,6 +59,7 @@ mod trace_context;
 mod txn;
 mod units;
 mod unresponsive_supervisor;
+mod variables;
 mod verify;
 mod watch;
 

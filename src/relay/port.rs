@@ -85,10 +85,8 @@ async fn serve_until_reset(link: &Link, stream: TcpStream) -> io::Result<()> {
 }
 
 async fn serve(link: &Link, stream: TcpStream, reset: Rc<Notify>) -> io::Result<()> {
-    // A handshake needs both directions.
-    for direction in [Direction::Requests, Direction::Responses] {
-        link.admit(direction, Instant::now(), 1).await;
-    }
+    // A cut must also stop the TLS handshake, which takes place outside of the link.
+    link.admit(Direction::Requests, Instant::now(), 1).await;
     let (client, node) = (link.client.clone(), link.node);
     let (mut stream, tls) = client.shared.tls.accept(stream).await?;
     let address = client.shared.config.borrow().nodes.get(&node).copied();

@@ -1,7 +1,7 @@
 //! Main function of the relay, which applies the supervisor's configurations.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -57,8 +57,8 @@ pub async fn run(socket: &Path) -> io::Result<()> {
 impl Relay {
     async fn apply(&mut self, mut config: RelayConfig) -> RelayReport {
         let (mut report, mut faults) = (RelayReport::default(), Vec::new());
-        let is_used = |at: &SocketAddr| config.clients.values().flatten().any(|it| it.1 == at);
-        self.ports.extract_if(.., |at, _| !is_used(at)).for_each(|(_, task)| task.abort());
+        let used: BTreeSet<_> = config.clients.values().flat_map(|ports| ports.values()).collect();
+        self.ports.extract_if(.., |at, _| !used.contains(at)).for_each(|(_, task)| task.abort());
         for (name, ports) in &config.clients {
             let client = self.clients.entry(name.clone());
             let client = client.or_insert_with(|| Client::new(name, &self.shared));

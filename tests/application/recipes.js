@@ -25,10 +25,12 @@ const withinASecond = () => ({ deadline: Date.now() + 1000 });
 
 test("the store's leader changes", async (context) => {
   const etcd = await connect(context, "watcher");
-  const event = once(await etcd.watch().key("mode").create(), "put");
+  const watcher = await etcd.watch().key("mode").create();
+  const event = once(watcher, "put");
   await kvctl("leader transfer");
   await etcd.put("mode").value("on");
   assert.equal((await event)[0].value.toString(), "on");
+  await watcher.cancel();
 });
 
 test("my client is cut off", async (context) => {

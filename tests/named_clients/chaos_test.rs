@@ -74,7 +74,8 @@ fn a_run_that_tests_nothing_is_no_pass() {
 #[ignore = "needs curl"]
 fn values_are_recorded_only_on_request() {
     let home = Home::new();
-    let script = r#"until curl -s $ETCDCTL_ENDPOINTS/v3/kv/put -fd '{"key":"aw==","value":"c2VjcmV0"}'
+    let script = r#"until curl -s $ETCDCTL_ENDPOINTS/v3/kv/put \
+        -fd '{"key":"aw==","value":"c2VjcmV0"}'
         do :; done"#;
     for (option, is_shown) in [("", false), ("--values", true)] {
         let result = test(&home, 0, &format!("-n 1 --runs 1 --faults error {option}"), script);

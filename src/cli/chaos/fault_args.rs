@@ -1,5 +1,6 @@
 //! The [fault commands](fault_commands) as subcommands of `kvctl chaos`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::error::ErrorKind;
@@ -39,6 +40,11 @@ pub struct FaultArgs {
 fn command(fault: &FaultCommand) -> Command {
     let command =
         Command::new(fault.name).args(fault.arguments.iter().map(|it| arg(fault.name, *it)));
+    // An argument with the id of the global `--key` takes its place, and frees that name.
+    let has_key = fault.arguments.iter().any(|it| it.name() == "--key");
+    let tls_key =
+        Arg::new("private_key").long("tls-key").value_parser(clap::value_parser!(PathBuf));
+    let command = command.args(has_key.then(|| tls_key.help("Private key for --cert").hide(true)));
     let command = match fault.body {
         Body::Fault(_) | Body::Clients(_) => FaultOptions::augment_args(command),
         Body::Group(faults) => command

@@ -14,8 +14,7 @@ use kvraft_control::named_clients::wait_until_fired;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  id=$(kvctl chaos client lose-response worker-a -o name)
-  kvctl chaos wait \"$id\"
+  id=$(kvctl chaos client lose-response worker-a -o name); ./worker & kvctl chaos wait $id
   kvctl chaos wait 7 --fired 3 --timeout 1m
 
 Exit codes: 0 the fault has fired; 3 it has not fired in time; 4 it has ended without firing, or no

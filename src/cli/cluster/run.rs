@@ -15,11 +15,11 @@ use tempfile::TempDir;
 
 use super::options::ClusterOptions;
 use super::up::warn_about_size;
-use crate::env::variables;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Progress};
 use crate::units::parse_positive_duration;
+use crate::variables::variables;
 use crate::verify::output_files::redirect_runs;
 use crate::{Global, subprocess};
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};

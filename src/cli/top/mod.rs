@@ -96,25 +96,25 @@ async fn watch(
     let (done, mut outcomes) = mpsc::channel(16);
     loop {
         tokio::select! {
-                    // Redraw even if there is no response: the times on the screen advance.
-                    _ = ticker.tick() => {}
-                    Some(polled) = polled.recv() => match polled {
-                        PollResult::Update { status, faults, client_faults, events, moments } => {
-        view.client_faults = client_faults;
-                            view.update(*status, faults, events);
-                            view.add_samples(moments);
-                        }
-                        PollResult::Failed(why) => view.set_poll_error(why),
-                    },
-                    Some(input) = keyboard.recv() => match key_bindings::command_for(&view, &input) {
-                        Some(KeyCommand::Quit) => return Ok(()),
-                        Some(KeyCommand::Run(action)) => start_action(global, action, &done, &mut view),
-                        Some(KeyCommand::Show(change)) => change.apply(&mut view),
-                        None => {}
-                    },
-                    Some(outcome) = outcomes.recv() => view.action_finished(outcome),
-                    () = interrupt.signalled() => return Ok(()),
+            // Redraw even if there is no response: the times on the screen advance.
+            _ = ticker.tick() => {}
+            Some(polled) = polled.recv() => match polled {
+                PollResult::Update { status, faults, client_faults, events, moments } => {
+                    view.client_faults = client_faults;
+                    view.update(*status, faults, events);
+                    view.add_samples(moments);
                 }
+                PollResult::Failed(why) => view.set_poll_error(why),
+            },
+            Some(input) = keyboard.recv() => match key_bindings::command_for(&view, &input) {
+                Some(KeyCommand::Quit) => return Ok(()),
+                Some(KeyCommand::Run(action)) => start_action(global, action, &done, &mut view),
+                Some(KeyCommand::Show(change)) => change.apply(&mut view),
+                None => {}
+            },
+            Some(outcome) = outcomes.recv() => view.action_finished(outcome),
+            () = interrupt.signalled() => return Ok(()),
+        }
         terminal.draw(|frame| draw::screen(frame, &view)).map_err(terminal_error)?;
     }
 }

@@ -165,7 +165,7 @@ const FAULTS: &[FaultCommand] = &[
         about: "Hold the client's renewals back until its leases have expired\n\n\
                 This takes the rest of their time to live, because etcd never ends a lease early. \
                 Other calls continue. If the client has no lease, the fault waits for one.",
-        examples: "kvctl chaos wait \"$(kvctl chaos client expire-leases worker-a -o name)\"",
+        examples: "kvctl chaos client expire-leases worker-a",
         arguments: &[CLIENT],
         body: Clients(|it| fault(ExpireLeases, it)),
     },

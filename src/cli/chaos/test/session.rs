@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use super::Test;
 use crate::cluster::TemporaryCluster;
-use crate::env::variables;
 use crate::failure::{Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::Progress;
+use crate::variables::variables;
 use kvraft_config::ClusterConfig;
 use kvraft_control::named_clients;
 use kvraft_control::relay::Recording;
