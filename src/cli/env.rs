@@ -20,7 +20,7 @@ use kvraft_control::named_clients;
 #[command(after_help = "\
 Examples:
   eval \"$(kvctl env)\"          then: etcdctl put a 1; etcdctl get a
-  kvctl env --client worker-a  also for kvctl itself, until you apply a plain `kvctl env`
+  kvctl env --client worker    also for kvctl itself, until you apply a plain `kvctl env`
   kvctl env -o name            only the addresses, one per line
   kvctl env -o json
 

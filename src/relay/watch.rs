@@ -247,7 +247,8 @@ fn record(
     };
     let Some(mut record) = connection.new_record(method) else { return };
     (record.keys, record.range_end) = (vec![watch.key.clone()], watch.range_end.clone());
-    (record.revision, record.fault) = (revision, fault);
+    let cut = connection.response_cut();
+    (record.revision, record.fault, record.is_lost) = (revision, cut.or(fault), cut.is_some());
     record.error = match response.compact_revision {
         0 => Some(response.cancel_reason.clone()).filter(|reason| !reason.is_empty()),
         revision => Some(format!("compacted at revision {revision}")),

@@ -71,8 +71,8 @@ class Cluster:
     def close(self) -> None:
         if self._process.returncode is None:
             _, message = self._process.communicate("\n")
-            if self._process.returncode != 0:
-                raise KvctlError(self._process.returncode, message)
+            if code := self._process.wait():
+                raise KvctlError(code, message)
 
     def __enter__(self) -> Self:
         return self

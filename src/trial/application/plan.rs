@@ -2,7 +2,7 @@
 //!
 //! Independent draws would repeat some faults and miss others for many runs. So each pair of a kind
 //! and a client is a card in a shuffled deck. Each run gets one of the cards that test a program's
-//! logic, and up to two others.
+//! logic. Up to two others join it once each has run alone, because they can hide its effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,12 +58,14 @@ type Card = (&'static str, String);
 struct Deck {
     all: Vec<Card>,
     left: Vec<Card>,
+    shuffles: u32,
 }
 
 impl Deck {
     fn draw(&mut self, random: &mut Random) -> Option<Card> {
         if self.left.is_empty() {
             self.left = self.all.clone();
+            self.shuffles += 1;
         }
         let count = self.left.len() as u64;
         (count > 0).then(|| self.left.swap_remove(random.below(count) as usize))
@@ -109,7 +111,8 @@ impl Planner {
     /// Returns the steps of the next run, for [`with_steps`].
     pub fn draw(&mut self) -> Vec<Step> {
         let mut cards = Vec::from_iter(self.logic.draw(&mut self.random));
-        for _ in 0..self.random.below(3).max(u64::from(cards.is_empty())) {
+        let others = if self.logic.shuffles > 1 { self.random.below(3) } else { 0 };
+        for _ in 0..others.max(u64::from(cards.is_empty())) {
             cards.extend(self.others.draw(&mut self.random));
         }
         let mut steps: Vec<_> = cards.iter().map(|card| self.aim(card)).collect();
