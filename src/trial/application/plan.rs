@@ -116,8 +116,13 @@ impl Planner {
             cards.extend(self.others.draw(&mut self.random));
         }
         let mut steps: Vec<_> = cards.iter().map(|card| self.aim(card)).collect();
-        if let Some(("expire-leases", client)) = cards.first() {
-            steps.extend(self.stale_write(client));
+        if let Some(("expire-leases", client)) = cards.first()
+            && self.logic.shuffles % 2 == 1
+            && let Some(text) = self.stale_write(client)
+        {
+            // Both faults wait for the first lease, so they meet however slowly the program starts.
+            steps[0].0 = Duration::ZERO;
+            steps.push((Duration::ZERO, text, None));
         }
         steps.sort();
         let step = |(at, text, lasts): (Duration, _, _)| {
@@ -129,15 +134,17 @@ impl Planner {
         steps.into_iter().map(step).collect()
     }
 
-    /// Holds an early one of the client's usual writes for longer than its lease. Only fencing
-    /// stops that write, however promptly the client steps down.
-    fn stale_write(&self, client: &str) -> Option<(Duration, String, Option<Duration>)> {
+    /// Holds the first usual write under the client's lease for longer than that lease. Only
+    /// fencing stops that write, however promptly the client steps down.
+    fn stale_write(&self, client: &str) -> Option<String> {
         let card = self.logic.all.iter().find(|it| it.0 == "hold-write" && it.1 == client)?;
         let writes = self.targets.iter().filter(|it| it.suits(card));
         let Target { method, keys, times, .. } = writes.max_by_key(|it| it.times.len())?;
-        let calls = format!("--method {method}{keys} --skip {}", times.len() / 8);
-        let text = format!("client hold-write {client} {calls} --late {:?}", self.long);
-        Some((Duration::ZERO, text, None))
+        let uses_lease = |it: &&Target| it.client == client && it.method.starts_with("Lease");
+        let leased = self.targets.iter().filter(uses_lease).flat_map(|it| &it.times).min()?;
+        let skip = times.iter().position(|time| time > leased)?;
+        let calls = format!("--method {method}{keys} --skip {skip}");
+        Some(format!("client hold-write {client} {calls} --late {:?}", self.long))
     }
 
     /// Returns the start, the text and the duration of a fault.
