@@ -54,8 +54,7 @@
 //! # Caveats
 //! Deadlines depend on the leader's clock: if it runs twice as fast as the client's, a lease lasts
 //! half as long. After a change of leader a lease may end too late, by its full time or by
-//! [`CHECKPOINT_INTERVAL`](super::lease_deadlines::CHECKPOINT_INTERVAL). At most a thousand leases
-//! per second end.
+//! [`CHECKPOINT_INTERVAL`](super::lease_deadlines::CHECKPOINT_INTERVAL).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,10 +67,13 @@ use kvraft_consensus::types::{Instant, LeaseId, LogIndex, RequestId, Term};
 use kvraft_consensus::{Consensus, Input};
 use kvraft_kv::{AlarmKind, LeaseCheckpoint, Operation, OperationResult, Outcome};
 
-/// Number of leases that may end at once, and the pause before the next ones. This allows a
-/// thousand per second, as in etcd.
+/// Number of leases that may end at once, and the pause before the next ones.
 const EXPIRY_BATCH: usize = 100;
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Pause while more leases have expired than one batch holds. It is short because every lease that
+/// expires later waits for them. [`MAX_REVOKING`] keeps them from crowding out the clients' writes.
+const BACKLOG_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Number of leases whose deadlines a new leader loads in one turn, which takes a millisecond or
 /// two.
@@ -338,7 +340,7 @@ impl Lessor {
             return;
         }
         if revoking.len() > MAX_REVOKING {
-            self.revoke_at = cx.now + BATCH_INTERVAL;
+            self.revoke_at = cx.now + BACKLOG_INTERVAL;
             return;
         }
         // Revocations are refused while this alarm is raised.
@@ -360,7 +362,8 @@ impl Lessor {
         }
         let leases = std::mem::take(leases);
         self.expiry = Expiry::Idle;
-        self.revoke_at = cx.now + BATCH_INTERVAL;
+        let has_backlog = leases.len() == EXPIRY_BATCH;
+        self.revoke_at = cx.now + if has_backlog { BACKLOG_INTERVAL } else { BATCH_INTERVAL };
         for id in leases {
             if !self.deadlines.as_ref().is_some_and(|deadlines| deadlines.is_over(id)) {
                 continue;

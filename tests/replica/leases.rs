@@ -378,28 +378,31 @@ fn keep_alives_share_a_round() -> TestResult {
     Ok(())
 }
 
-/// A new leader renews all leases. They then end within about a second, a hundred at a time.
+/// A new leader renews all leases. They then end a hundred at a time, without a long pause.
 #[test]
 fn leases_with_the_same_deadline_expire_in_batches() -> TestResult {
     let mut world = World::at_latest_version(1, 22)?;
+    let alone = NodeId(1);
+    // The usual segments of these tests have no room for several batches.
+    world.settings().segment_bytes = 1 << 20;
+    world.crash(alone)?;
+    world.start(alone)?;
+    world.leader()?;
     for id in 1..=1000 {
         world.ask_alone(write(Operation::LeaseGrant { id: LeaseId(id), ttl: 60 }));
     }
-    let alone = NodeId(1);
     world.crash(alone)?;
     world.start(alone)?;
     let left = |world: &World| world.status(alone).map_or(0, |status| status.leases);
     world.run_until(100, |world| left(world) == 1000)?;
     let began = world.now();
     while left(&world) == 1000 {
-        world.idle(5 * MILLI)?;
+        world.idle(MILLI)?;
     }
     let first = world.now().since(began);
     assert!(first > Duration::from_secs(59), "expected the full time to live, not {first:?}");
     assert_eq!(left(&world), 900);
-    world.idle(500 * MILLI)?;
-    assert!((300..700).contains(&left(&world)), "{}", left(&world));
-    world.idle(700 * MILLI)?;
+    world.idle(50 * MILLI)?;
     assert_eq!(left(&world), 0);
     assert_eq!(world.total(|counters| counters.leases_expired), 1000);
     Ok(())
