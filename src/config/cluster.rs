@@ -336,7 +336,7 @@ impl ClusterConfig {
              \n\
              [storage]\n\
              segment_bytes = {}\n\
-             # Approximate number of log bytes between two snapshots.\n\
+             # Approximate log bytes between two snapshots. With Raft, a larger state raises it.\n\
              snapshot_log_bytes = {}\n\
              # Entries kept from before a snapshot, for followers that are slightly behind.\n\
              # Their size is limited to keep_bytes, or to the snapshot's size if that is larger.\n\

@@ -61,7 +61,7 @@ pub struct NodeConfig {
     /// Size of a log segment.
     #[serde(default = "default_segment")]
     pub segment_bytes: u64,
-    /// Approximate number of log bytes between two snapshots.
+    /// Approximate number of log bytes between two snapshots. With Raft, a larger state raises it.
     #[serde(default = "default_snapshot")]
     pub snapshot_log_bytes: u64,
     /// Number of entries kept from before a snapshot, for followers that are only slightly behind.

@@ -14,7 +14,7 @@ pub(super) const KEEP_BYTES: u64 = 64 << 20;
 #[serde(deny_unknown_fields, default)]
 pub struct Storage {
     pub segment_bytes: u64,
-    /// Approximate number of log bytes between two snapshots.
+    /// Approximate number of log bytes between two snapshots. With Raft, a larger state raises it.
     pub snapshot_log_bytes: u64,
     /// Number of entries kept from before a snapshot, for followers that are only slightly behind.
     pub keep_entries: u64,

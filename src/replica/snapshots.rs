@@ -13,6 +13,8 @@
 //!    snapshot, according to the replica's own seed, so that replicas drift apart. A snapshot also
 //!    starts if an operator requests one, or if the state has shrunk by as much, to less than half.
 //!    In that case the last snapshot uses far more disk space than the next one will.
+//!    A large state waits for more: 60 to 100 % of its own size. With a fixed threshold, the bytes
+//!    written to fill a store would grow with the square of its size.
 //! 2. *Content*: a clone of the state machine as of the last applied entry. The clone takes O(1).
 //! 3. *Writing*: one part at a time; the next part follows when the previous one is durable. So the
 //!    disk never gets more than one part besides the log's own groups, and memory holds one part.
@@ -61,6 +63,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// Size in bytes that counts for each entry in addition to its payload.
 const ENTRY_BYTES: u64 = 40;
+
+/// Size of a state that is cheap enough to write as often as the settings ask.
+const SMALL_STATE_BYTES: u64 = 1 << 20;
 
 /// Snapshots that this replica takes of its own state.
 #[derive(Clone, Debug)]
@@ -192,8 +197,7 @@ impl Snapshots {
         is_requested: bool,
     ) {
         self.state_bytes.get_or_insert_with(|| cx.state.usage().size);
-        let is_wanted =
-            is_requested || self.applied_bytes >= self.threshold || self.has_state_shrunk(cx);
+        let is_wanted = is_requested || self.has_log_grown() || self.has_state_shrunk(cx);
         let state = match cx.capabilities().independent_snapshots {
             _ if self.job.is_some() || self.retry_at.is_some_and(|at| at > cx.now) => return,
             true => Some(&cx.state).filter(|state| is_wanted && state.index() > self.newest),
@@ -211,6 +215,15 @@ impl Snapshots {
         let stage = SnapshotStage::Writing(Box::new(parts));
         self.job = Some(SnapshotJob { index, applied_bytes: self.applied_bytes, stage });
         self.write_next_part(cx, log);
+    }
+
+    /// True if the log since the last snapshot is worth the cost of the next one.
+    fn has_log_grown(&self) -> bool {
+        let Snapshots { applied_bytes, threshold, log_bytes, state_bytes, .. } = *self;
+        let state = u128::from(state_bytes.unwrap_or(0).saturating_sub(SMALL_STATE_BYTES));
+        // The share varies as the threshold does, so that large replicas also drift apart.
+        let share = || state * 4 / 5 * u128::from(threshold) / u128::from(log_bytes.max(1));
+        applied_bytes >= threshold && u128::from(applied_bytes) >= share()
     }
 
     /// True if the last snapshot uses far more disk space than a snapshot of the current state
@@ -314,5 +327,20 @@ mod tests {
         assert!(seen.len() > 900);
         let never = Snapshots::starting_from(LogIndex(0), u64::MAX, 7);
         assert!(never.threshold > u64::MAX / 2);
+    }
+
+    #[test]
+    fn the_log_between_snapshots_is_proportional_to_a_large_state() {
+        for (state_mib, expected_mib) in [(0, 48..=80), (50, 48..=80), (1_000, 599..=1_000)] {
+            for seed in 0..50 {
+                let mut snapshots = Snapshots::starting_from(LogIndex(0), 64 << 20, seed);
+                snapshots.state_bytes = Some(state_mib << 20);
+                while !snapshots.has_log_grown() {
+                    snapshots.count(1 << 20);
+                }
+                let log_mib = snapshots.applied_bytes >> 20;
+                assert!(expected_mib.contains(&log_mib), "{log_mib} MiB for {state_mib} MiB");
+            }
+        }
     }
 }
