@@ -268,7 +268,12 @@ impl Faults {
             let lasted_millis = now.saturating_sub(fault.since_millis);
             match healed.iter_mut().find(|it| it.id == id) {
                 Some(other_part) => other_part.what += &format!("; {what}"),
-                None => healed.push(Healed { id, what, lasted_millis, at_begin, at_end: progress }),
+                None => {
+                    let whole = Healed { id, what, lasted_millis, at_begin, at_end: progress };
+                    self.record_ended_fault(EndedFault { healed: whole.clone(), why: None });
+                    self.cluster.updates.notify();
+                    healed.push(whole);
+                }
             }
         }
         Ok(HealResult { healed, unheard, resumed: Vec::new() })
