@@ -192,8 +192,7 @@ groups:
             the leader for {{ $value | humanizeDuration }}.
           runbook: ops/runbooks/lagging-follower.md
 
-      # A node keeps at most 10,000 entries before its snapshot (`keep_entries`). A follower that is
-      # further behind may need the snapshot.
+      # A follower that stays this far behind may soon need a snapshot.
       - alert: KvraftFollowerFarBehind
         expr: |
           max by (cluster, peer) (kvraft_peer_lag_entries) > 10000

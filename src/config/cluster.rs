@@ -338,8 +338,8 @@ impl ClusterConfig {
              segment_bytes = {}\n\
              # Approximate log bytes between two snapshots. With Raft, a larger state raises it.\n\
              snapshot_log_bytes = {}\n\
-             # Entries kept from before a snapshot, for followers that are slightly behind.\n\
-             # Their size is limited to keep_bytes, or to the snapshot's size if that is larger.\n\
+             # Limits of the log that is kept from before a snapshot, for followers that are\n\
+             # behind. A large snapshot raises the limit of bytes.\n\
              keep_entries = {}\n\
              keep_bytes = {}\n\
              # Key history to keep for reads and watches of old revisions: a number of\n\

@@ -16,10 +16,10 @@ pub struct Storage {
     pub segment_bytes: u64,
     /// Approximate number of log bytes between two snapshots. With Raft, a larger state raises it.
     pub snapshot_log_bytes: u64,
-    /// Number of entries kept from before a snapshot, for followers that are only slightly behind.
+    /// Maximum number of entries kept from before a snapshot, for followers that are behind.
     pub keep_entries: u64,
-    /// Maximum size of these entries on disk, or the size of the snapshot if that is larger. The
-    /// log shrinks by whole segments.
+    /// Maximum size of these entries on disk. A large snapshot raises it. The log shrinks by whole
+    /// segments.
     pub keep_bytes: u64,
     /// Amount of key history to keep: a number of revisions, a time, both, or all.
     pub history: Retention,
@@ -32,7 +32,7 @@ impl Default for Storage {
         Storage {
             segment_bytes: 64 << 20,
             snapshot_log_bytes: 64 << 20,
-            keep_entries: 10_000,
+            keep_entries: 10_000_000,
             keep_bytes: KEEP_BYTES,
             history: Retention::default(),
             quota: Quota::default(),

@@ -208,7 +208,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     fn maintain_snapshots(&mut self) {
         let mut in_use = self.core().snapshots_in_use();
         in_use.extend(self.installer.index());
-        self.snapshots.clean_up_disk(&mut self.cx, &mut self.log, in_use);
+        self.snapshots.clean_up_disk(&mut self.cx, &mut self.log, &self.driver.core, in_use);
         self.run_core();
         self.snapshots.finish_if_durable(&mut self.log, &self.driver.core);
         if self.installer.index().is_none() {

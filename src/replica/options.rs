@@ -24,8 +24,7 @@ pub struct Options {
     /// Approximate size in bytes of the commands between two snapshots: see [`crate::snapshots`].
     pub snapshot_log_bytes: u64,
     /// Approximate limit in bytes for the log that is kept before the newest snapshot, for
-    /// followers that are slightly behind. If the snapshot is larger, its size is the limit: see
-    /// [`crate::snapshots`].
+    /// followers that are slightly behind. A large snapshot raises it: see [`crate::snapshots`].
     pub keep_log_bytes: u64,
     /// Maximum size in bytes of the committed entries that one turn applies, unless the first entry
     /// is larger: see [`crate::apply`].

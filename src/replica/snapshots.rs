@@ -32,8 +32,9 @@
 //! which is faster than sending the whole state. The core keeps
 //! [`keep_entries`](kvraft_consensus::Config::keep_entries) entries. But a number of entries does
 //! not limit their size, and ten thousand large values fill a disk. So this replica tells its core
-//! to compact what exceeds [`keep_log_bytes`](super::Options::keep_log_bytes), or the size of the
-//! snapshot if that is larger. The limit must not be lower:
+//! to compact what exceeds [`keep_log_bytes`](super::Options::keep_log_bytes), or a quarter of the
+//! snapshot's size if that is larger. While a follower lacks entries that the snapshot covers, the
+//! limit is the snapshot's whole size. It must not be lower:
 //!
 //! 1. S2 lacks entries that are deleted. S1 sends its snapshot, which takes ten seconds.
 //! 2. Meanwhile clients write, and S1 takes further snapshots.
@@ -294,6 +295,7 @@ impl Snapshots {
         &mut self,
         cx: &mut Context<impl Consensus>,
         log: &mut SegmentLog<impl Disk>,
+        core: &impl Consensus,
         in_use: BTreeSet<LogIndex>,
     ) {
         let covered = log.marked();
@@ -302,7 +304,11 @@ impl Snapshots {
         }
         log.retain_snapshots(&in_use);
         let newest = log.snapshots().last().map_or(0, |(_, bytes)| *bytes);
-        if let Some(to) = log.surplus(cx.options.keep_log_bytes.max(newest)) {
+        // Without a stable leader, no member knows how far the others are.
+        let is_needed = !cx.capabilities().stable_leader
+            || core.status().peers.values().any(|peer| peer.match_index < covered);
+        let share = if is_needed { newest } else { newest / 4 };
+        if let Some(to) = log.surplus(cx.options.keep_log_bytes.max(share)) {
             cx.inputs.push_back(Input::Compact { to });
         }
         self.last_cleanup = (covered, in_use);

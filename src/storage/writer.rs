@@ -47,6 +47,10 @@ use kvraft_consensus::types::{Instant, WriteId};
 /// get no zeros.
 const MIN_GROUPS_IN_ZEROS: usize = 4;
 
+/// Average size of the groups above which they get no zeros. Zeros double the bytes written, and
+/// the syncs of such groups spend little of their time on metadata.
+const MAX_ZEROED_AVERAGE: usize = 16 << 10;
+
 /// Number of the largest writes for which the current segment must still have room when the next
 /// one is allocated. The next segment has room for as many, unless that exceeds twice the usual
 /// size.
@@ -79,6 +83,8 @@ pub struct LogWriter {
     /// Reusable buffer for groups.
     buffer: BytesMut,
     zeros: Bytes,
+    /// Moving average of the groups' sizes, in bytes.
+    average_group: usize,
     /// Time at which the last group must be proven durable, unless another group follows.
     idle_at: Option<Instant>,
 }
@@ -98,6 +104,7 @@ impl LogWriter {
             active: None,
             allocation: None,
             buffer: BytesMut::new(),
+            average_group: 0,
             // The last group may not be proven durable yet: write a mark soon.
             idle_at: Some(Instant::default()),
         }
@@ -316,14 +323,15 @@ impl LogWriter {
 
     /// Writes and syncs a group at the end of the current segment. When the group reaches the end
     /// of the zeros written earlier, also writes new zeros behind it. A write over zeros changes no
-    /// metadata, so most syncs only have to write data. (Groups that are nearly as large as the
-    /// zeros get none, because everything would be written twice.)
+    /// metadata, so most syncs only have to write data.
     fn write_group(&mut self, io: &mut LogIo<impl Disk>, group: Bytes, purpose: Purpose) {
         let segment = &mut self.contents.current;
         let mut operations = Vec::with_capacity(2);
         let end = segment.offset + group.len() as u64;
+        self.average_group = (15 * self.average_group + group.len()) / 16;
         if end > segment.zeroed_to {
-            let is_worthwhile = group.len() * MIN_GROUPS_IN_ZEROS <= self.zeros.len();
+            let is_worthwhile = group.len() * MIN_GROUPS_IN_ZEROS <= self.zeros.len()
+                && self.average_group <= MAX_ZEROED_AVERAGE;
             let ahead = if is_worthwhile { self.zeros.len() as u64 } else { 0 };
             let ahead = ahead.min(segment.capacity - end);
             segment.zeroed_to = end + ahead;

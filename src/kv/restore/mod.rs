@@ -37,6 +37,8 @@ const MAX_REASSEMBLED_BYTES: usize = MAX_OUTCOME_BYTES + 4096;
 #[derive(Clone, Debug)]
 pub struct Restore {
     machine: StateMachine,
+    /// Store that the restored one will replace.
+    old: Store,
     /// Number of parts taken so far.
     parts: u64,
     /// Kind of the last part taken; zero before the first.
@@ -92,6 +94,7 @@ impl Restore {
     pub(super) fn with(options: StateMachineOptions) -> Restore {
         Restore {
             machine: StateMachine::with(options),
+            old: Store::default(),
             parts: 0,
             kind: 0,
             pieces: Vec::new(),
@@ -297,7 +300,7 @@ impl Restore {
     fn take_old_versions(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
             let item = item(rest, self.format)?;
-            self.machine.store.restore_past(item)?;
+            self.machine.store.restore_past_version(self.old.share(item))?;
         }
         Ok(())
     }
@@ -313,7 +316,7 @@ impl Restore {
     fn take_keys(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
             let item = item(rest, self.format)?;
-            self.machine.store.restore(item)?;
+            self.machine.store.restore_version(self.old.share(item))?;
         }
         Ok(())
     }
@@ -351,6 +354,6 @@ impl Restore {
 impl StateMachine {
     /// Begins to restore a machine with this one's options from the parts of a snapshot.
     pub fn restore(&self) -> Restore {
-        Restore::with(self.options)
+        Restore { old: self.store.clone(), ..Restore::with(self.options) }
     }
 }

@@ -49,19 +49,30 @@ impl Store {
 
     /// Restores a key. Keys must come in ascending order.
     pub fn restore(&mut self, stored: KeyValue) -> Result<(), &'static str> {
+        self.restore_version(KeyVersion::new(stored))
+    }
+
+    pub(crate) fn restore_version(&mut self, item: Arc<KeyVersion>) -> Result<(), &'static str> {
+        let stored = &item.kv;
         if self.keys.last().is_some_and(|last| *last >= stored.key) {
             return Err("the keys are out of order");
         }
-        self.check_numbers(&stored)?;
+        self.check_numbers(stored)?;
         if stored.lease.0 != 0 && self.leases.get(stored.lease).is_none() {
             return Err("a key is attached to a lease that does not exist");
         }
-        let item = KeyVersion::new(stored);
         self.digest.add(item.hash);
         self.bytes += item.bytes();
         self.leases.move_key(&item.kv.key, LeaseId(0), item.kv.lease);
         self.keys.restore(item);
         Ok(())
+    }
+
+    /// Returns this store's own copy of a version if it has one, so that a node does not hold
+    /// unchanged values twice while it installs a snapshot.
+    pub(crate) fn share(&self, stored: KeyValue) -> Arc<KeyVersion> {
+        let own = self.known(&stored.key, stored.mod_revision).filter(|own| own.kv == stored);
+        own.cloned().unwrap_or_else(|| KeyVersion::new(stored))
     }
 
     fn check_numbers(&self, stored: &KeyValue) -> Result<(), &'static str> {
@@ -76,20 +87,22 @@ impl Store {
     /// Restores a past version, or a deletion if its version is zero. All keys must be restored
     /// before.
     pub fn restore_past(&mut self, stored: KeyValue) -> Result<(), &'static str> {
-        let item = match stored.version {
-            0 => {
-                let KeyValue { key, value, create_revision, mod_revision, lease, .. } = stored;
-                let empty = value.is_empty() && create_revision.0 == 0 && lease.0 == 0;
-                if !empty || mod_revision.0 < 2 || mod_revision > self.revision {
-                    return Err("a deletion's numbers contradict each other");
-                }
-                KeyVersion::tombstone(key, mod_revision)
+        self.restore_past_version(KeyVersion::new(stored))
+    }
+
+    pub(crate) fn restore_past_version(
+        &mut self,
+        item: Arc<KeyVersion>,
+    ) -> Result<(), &'static str> {
+        if item.is_tombstone() {
+            let KeyValue { value, create_revision, mod_revision, lease, .. } = &item.kv;
+            let empty = value.is_empty() && create_revision.0 == 0 && lease.0 == 0;
+            if !empty || mod_revision.0 < 2 || *mod_revision > self.revision {
+                return Err("a deletion's numbers contradict each other");
             }
-            _ => {
-                self.check_numbers(&stored)?;
-                KeyVersion::new(stored)
-            }
-        };
+        } else {
+            self.check_numbers(&item.kv)?;
+        }
         let history = self.history.as_mut().ok_or("there is no history")?;
         self.keys.restore_old_version(item.clone())?;
         history.keep(&item);

@@ -326,3 +326,24 @@ fn the_format_with_cluster_info_is_stable() {
         (453, "efe15c7a8547ac8fc0a98d17e519644b".into(), "4e01deb4c2db3bfd607fef2a0508ea7f".into())
     );
 }
+
+#[test]
+fn a_restore_shares_only_equal_versions_with_the_state_that_it_replaces() {
+    let machine = |values: [&'static str; 2]| {
+        let mut machine = StateMachine::new();
+        for (index, (key, value)) in (1..).zip(["a", "b"].into_iter().zip(values)) {
+            let operation = Operation::Put { key: key.into(), value: value.into() };
+            machine.apply(LogIndex(index), &Command { session: None, operation }.encode());
+        }
+        machine
+    };
+    let (old, new) = (machine(["same", "old"]), machine(["same", "new"]));
+    let mut restore = old.restore();
+    new.snapshot().for_each(|part| restore.take(&part).unwrap());
+    let restored = restore.finish().unwrap();
+    let value = |machine: &StateMachine, key: &'static str| {
+        machine.query(&Query::Get { key: key.into() }).items.remove(0).value
+    };
+    assert_eq!(value(&restored, "a").as_ptr(), value(&old, "a").as_ptr());
+    assert_eq!(value(&restored, "b"), "new");
+}

@@ -20,6 +20,9 @@ use kvraft_consensus::types::Random;
 /// Maximum number of files that are kept open.
 const MAX_OPEN_FILES: usize = 8;
 
+/// Size from which another thread frees a deleted file.
+const LARGE_FILE_BYTES: u64 = 16 << 20;
+
 /// Failure of a sync or of any other system call.
 enum IoFailure {
     Io(io::Error),
@@ -123,9 +126,12 @@ impl Worker {
                 }
             }
             Operation::Delete { file } => {
-                std::fs::remove_file(self.directory.join(file))?;
+                let path = self.directory.join(file);
+                let handle = File::open(&path);
+                std::fs::remove_file(path)?;
                 self.open.retain(|(name, _)| name != file);
                 self.held.remove(file);
+                handle.into_iter().for_each(close_deleted);
             }
         }
         Ok(Outcome::Done)
@@ -256,6 +262,15 @@ impl Worker {
             Err(rustix::io::Errno::INVAL) => Ok(offset),
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+/// Closes the last handle of a deleted file. The kernel then frees its pages and blocks, which
+/// takes too long for this thread if the file is large.
+fn close_deleted(file: File) {
+    if file.metadata().is_ok_and(|it| it.len() >= LARGE_FILE_BYTES) {
+        // If no thread can be started, the file is closed here.
+        let _ = std::thread::Builder::new().name("log-delete".to_owned()).spawn(|| drop(file));
     }
 }
 
