@@ -40,6 +40,16 @@ impl Kv {
         let kv = self;
         Some(match method {
             "Range" => call.unary(async move |message, time| kv.range(message, time).await).await,
+            "Put" => call.unary(async move |message, time| kv.put(message, time).await).await,
+            "Txn" => call.unary(async move |message, time| kv.txn(message, time).await).await,
+            _ => return Box::pin(kv.route_rare(method, call)).await,
+        })
+    }
+
+    /// Routes the methods whose futures would enlarge those of the frequent ones.
+    async fn route_rare(self: Rc<Self>, method: &str, call: Call) -> Option<http::Response<Body>> {
+        let kv = self;
+        Some(match method {
             "RangeStream" => {
                 let (timeout, claim) = (call.timeout(), Arc::clone(&call.permit));
                 call.server_stream(async move |message, replies| {
@@ -47,11 +57,9 @@ impl Kv {
                 })
                 .await
             }
-            "Put" => call.unary(async move |message, time| kv.put(message, time).await).await,
             "DeleteRange" => {
                 call.unary(async move |message, time| kv.delete_range(message, time).await).await
             }
-            "Txn" => call.unary(async move |message, time| kv.txn(message, time).await).await,
             "Compact" => {
                 call.unary(async move |message, time| kv.compact(message, time).await).await
             }
@@ -78,7 +86,7 @@ impl Kv {
         let write = move |answer| convert::range_response(header, answer).framed();
         match small {
             Some(answer) => write(answer),
-            None => self.query_large(query, timeout, write).await,
+            None => Box::pin(self.query_large(query, timeout, write)).await,
         }
     }
 
@@ -103,7 +111,7 @@ impl Kv {
                 if lease.0 != 0 && status.message() == status::key_not_found().message() =>
             {
                 let of_lease = Query::Lease { id: lease, keys: false, after: Bytes::new() };
-                self.query(of_lease, Consistency::Linearizable, timeout).await?;
+                Box::pin(self.query(of_lease, Consistency::Linearizable, timeout)).await?;
                 Err(status)
             }
             other => other,
@@ -287,7 +295,7 @@ impl Kv {
     ) -> Result<Answer, Status> {
         match self.query_small(&query, consistency, timeout).await? {
             Some(answer) => Ok(answer),
-            None => self.query_large(query, timeout, Ok).await,
+            None => Box::pin(self.query_large(query, timeout, Ok)).await,
         }
     }
 

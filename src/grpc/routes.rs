@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
+use tonic::Status;
 use tonic::body::Body;
 
 use super::admission::CallPermit;
@@ -74,34 +75,13 @@ impl Routes {
         call.meter.clone_from(&access.meter);
         let (backend, offloader) = (Rc::clone(&self.backend), Rc::clone(&self.offloader));
         let kv = Rc::new(Kv { backend, offloader, access });
-        let backend = || Rc::clone(&self.backend);
-        let leases = || Rc::new(LeaseService { kv: Rc::clone(&kv) });
         let answered = match service {
             "etcdserverpb.KV" => kv.route(method, call).await,
-            "etcdserverpb.Lease" => leases().route(method, call).await,
-            "v3lockpb.Lock" => Rc::new(Lock { leases: leases(), kv }).route(method, call).await,
-            "v3electionpb.Election" => {
-                Rc::new(Election { leases: leases(), kv }).route(method, call).await
-            }
-            "etcdserverpb.Cluster" => {
-                Rc::new(Cluster { backend: backend(), kv }).route(method, call).await
-            }
-            "etcdserverpb.Maintenance" => {
-                Rc::new(Maintenance { backend: backend(), kv }).route(method, call).await
-            }
-            "etcdserverpb.Watch" => {
-                WatchService { backend: backend(), access: kv.access.clone() }
-                    .route(method, call)
-                    .await
-            }
-            "etcdserverpb.Auth" => {
-                Auth { backend: backend(), access: kv.access.clone() }.route(method, call).await
-            }
-            "grpc.health.v1.Health" => Health.route(method, call).await,
-            "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {
-                Reflection.route(method, call).await
-            }
-            _ => return status::unknown_service(service).into_http(),
+            // Boxed, so that these futures do not enlarge that of every read and write.
+            _ => match Box::pin(route_beyond_keys(kv, (service, method), call)).await {
+                Ok(answered) => answered,
+                Err(unknown) => return unknown.into_http(),
+            },
         };
         answered.unwrap_or_else(|| status::unknown_method(service, method).into_http())
     }
@@ -139,6 +119,32 @@ impl Routes {
         }
         Ok(access)
     }
+}
+
+/// Answers a call of any service but KV. Returns `None` if the service has no such method.
+async fn route_beyond_keys(
+    kv: Rc<Kv>,
+    (service, method): (&str, &str),
+    call: Call,
+) -> Result<Option<http::Response<Body>>, Status> {
+    let (backend, access) = (Rc::clone(&kv.backend), kv.access.clone());
+    let leases = Rc::new(LeaseService { kv: Rc::clone(&kv) });
+    Ok(match service {
+        "etcdserverpb.Lease" => leases.route(method, call).await,
+        "v3lockpb.Lock" => Rc::new(Lock { leases, kv }).route(method, call).await,
+        "v3electionpb.Election" => Rc::new(Election { leases, kv }).route(method, call).await,
+        "etcdserverpb.Cluster" => Rc::new(Cluster { backend, kv }).route(method, call).await,
+        "etcdserverpb.Maintenance" => {
+            Rc::new(Maintenance { backend, kv }).route(method, call).await
+        }
+        "etcdserverpb.Watch" => WatchService { backend, access }.route(method, call).await,
+        "etcdserverpb.Auth" => Auth { backend, access }.route(method, call).await,
+        "grpc.health.v1.Health" => Health.route(method, call).await,
+        "grpc.reflection.v1.ServerReflection" | "grpc.reflection.v1alpha.ServerReflection" => {
+            Reflection.route(method, call).await
+        }
+        _ => return Err(status::unknown_service(service)),
+    })
 }
 
 /// True if a learner answers the method. The KV service itself checks that a range is serializable.

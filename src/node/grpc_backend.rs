@@ -106,9 +106,11 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
                 Ok(Some(answer)) => Ok(answer),
                 // There is no state here, or the node is stopping. A regular request returns the
                 // reason.
-                Ok(None) => query_replica(&in_flight, &share, &query, consistency, timeout)
-                    .await
-                    .map(|answer| (!query.is_cut_by(&answer)).then_some(answer)),
+                Ok(None) => {
+                    Box::pin(query_replica(&in_flight, &share, &query, consistency, timeout))
+                        .await
+                        .map(|answer| (!query.is_cut_by(&answer)).then_some(answer))
+                }
                 Err(response) => Err(response),
             };
             metrics.looked(kind, &result, began.elapsed());
