@@ -161,6 +161,12 @@ pub trait Consensus: Clone + Hash + Eq + Debug + Serialize + DeserializeOwned {
         self.leader()
     }
 
+    /// Returns the message that tells this core that `peer` seems to have exited, if that matters.
+    /// The driver passes it in as a message from this member itself. The hint may be wrong.
+    fn exit_hint(&self, _peer: NodeId) -> Option<Self::Message> {
+        None
+    }
+
     /// Returns the indexes of the snapshots that are being sent. Their files must not be removed.
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex>;
 

@@ -123,6 +123,20 @@ impl<C: SimulatedCore> Simulation<C> {
         for ticket in asked {
             self.client_loses(ticket);
         }
+        if loss == CrashLoss::Nothing && self.script.is_none() {
+            self.close_connections(id);
+        }
+    }
+
+    /// Tells the other nodes that a process has exited. A machine that loses power cannot do that.
+    fn close_connections(&mut self, exited: NodeId) {
+        for index in 0..self.nodes.len() {
+            let (id, core) = (self.nodes[index].id, self.nodes[index].core());
+            let Some(hint) = core.and_then(|core| core.exit_hint(exited)) else { continue };
+            self.story.record(self.now, || format!("{id} loses its connection to {exited}"));
+            self.at_once.push_back((index, index, PeerMessage::Consensus(hint)));
+            self.enqueue(self.now, ScheduledEvent::AtOnce);
+        }
     }
 
     /// Sends a client's request to a node. Returns false if the node is down.

@@ -171,6 +171,13 @@ impl Group {
         self.step(id, Input::Campaign)
     }
 
+    /// Tells `id` that its leader seems to have exited.
+    pub fn hint(&mut self, id: NodeId) -> Outcome {
+        let raft = self.nodes.get(&id).and_then(|node| node.raft.as_ref());
+        let hint = raft.and_then(|raft| raft.exit_hint(raft.leader()?));
+        hint.map_or(Ok(()), |message| self.step(id, Input::Receive { from: id, message }))
+    }
+
     pub fn propose(&mut self, id: NodeId, request_id: RequestId, command: &str) -> Outcome {
         let command = Bytes::copy_from_slice(command.as_bytes());
         self.step(id, Input::Propose(vec![Proposal { ticket: request_id, command }]))

@@ -57,6 +57,7 @@ impl Script {
         match command.name.as_str() {
             "cluster" => *group = Group::new(word(0)?.parse()?, setup, logs.as_deref())?,
             "campaign" => group.campaign(node(0)?)?,
+            "hint" => group.hint(node(0)?)?,
             "propose" => {
                 for arg in &command.args[1..] {
                     // `x=1` is parsed as a key and a value, and printed as it was written.
@@ -164,6 +165,9 @@ stories! {
     a_candidate_with_an_older_log_loses
     a_server_that_was_cut_off_disturbs_nobody
     who_hears_the_leader_stays_loyal
+    a_hint_shortens_the_election_timeout
+    a_wrong_hint_deposes_no_leader
+    a_hint_does_not_end_a_lease
     a_leader_that_hears_nobody_steps_down
     a_stale_term_and_pre_vote_do_not_deadlock
     entries_are_replicated_and_committed
@@ -202,6 +206,7 @@ stories! {
     reads_share_a_round
     a_round_is_confirmed_though_the_next_has_begun
     a_follower_serves_reads
+    two_of_five_confirm_no_read
     a_question_to_a_deposed_leader_is_asked_anew
     a_lease_ends_before_a_vote
     a_restarted_voter_waits_with_leases

@@ -52,7 +52,8 @@ impl RandomRun {
         let id = self.random_node();
         match self.random.below(100) {
             0..45 => self.deliver_any()?,
-            45..70 => drop(self.group.persist_one(id)?),
+            45..69 => drop(self.group.persist_one(id)?),
+            69..70 => self.group.hint(id)?,
             70..71 => self.group.snapshot(id)?,
             71..72 => self.change_members(id)?,
             72..73 => {

@@ -68,6 +68,12 @@
 //! answers the leader with its own term, and the leader steps down. Without this answer it would be
 //! excluded forever, because loyal servers refuse its pre-votes.
 //!
+//! **A leader that exits closes its connections**, which its followers notice long before their
+//! timeouts. A follower with such a hint ends its loyalty, and begins a pre-vote after a short
+//! delay. The delay depends on its rank among the voters, so that the vote is not split. A wrong
+//! hint is harmless: the servers that hear the leader deny their pre-votes. Leases depend on
+//! loyalty, so with leases the delay begins when the loyalty has run out.
+//!
 //! **Disk writes are part of an election**: first the candidate's, then the voters'. If they take
 //! longer than an election timeout, no leader can be elected (§5.6).
 //!
@@ -78,6 +84,8 @@
 //!   `who_hears_the_leader_stays_loyal`. In `museum_pre_vote_raises_term` and `museum_no_pre_vote`,
 //!   a server that was cut off deposes a healthy leader.
 //! - Check-quorum: `a_leader_that_hears_nobody_steps_down`, `museum_no_check_quorum`.
+//! - Hints: `a_hint_shortens_the_election_timeout`, `a_wrong_hint_deposes_no_leader`,
+//!   `a_hint_does_not_end_a_lease`.
 //! - All three together: `a_stale_term_and_pre_vote_do_not_deadlock`,
 //!   `a_removed_server_disturbs_nobody`.
 
@@ -145,7 +153,7 @@ impl Raft {
     }
 
     /// Returns the leader that this follower recognizes.
-    fn known_leader(&self) -> Option<NodeId> {
+    pub(super) fn known_leader(&self) -> Option<NodeId> {
         if let RoleState::Follower { leader, .. } = &self.role { *leader } else { None }
     }
 
@@ -201,6 +209,22 @@ impl Raft {
             self.start_pre_vote(now);
         } else {
             self.become_follower(now, self.term(), None);
+        }
+    }
+
+    /// Shortens the election timeout after a hint that the leader of `term` has exited.
+    pub(super) fn leader_exited(&mut self, now: Instant, term: Term) {
+        let Some(leader) = self.known_leader().filter(|_| term == self.term()) else { return };
+        if self.config.lease.is_none() {
+            self.loyal_until = now;
+        }
+        let rank = self.log.configuration().voters.range(..self.id()).filter(|id| **id != leader);
+        // Even the first one waits a little, until the others have had their hints.
+        let delay = self.config.heartbeat_interval * (1 + 5 * rank.count() as u32) / 10;
+        let sooner = self.loyal_until.max(now) + delay;
+        self.become_follower(now, term, None);
+        if let RoleState::Follower { deadline, .. } = &mut self.role {
+            *deadline = sooner.min(*deadline);
         }
     }
 

@@ -100,7 +100,7 @@ pub enum Message {
         result: SnapshotResult,
     },
     /// Request to start an election immediately, sent by a leader that transfers its leadership
-    /// (dissertation §3.10).
+    /// (dissertation §3.10). From a follower to itself, it is the hint that its leader has exited.
     TimeoutNow {
         /// The leader's term.
         term: Term,

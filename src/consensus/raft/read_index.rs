@@ -21,7 +21,9 @@
 //! **Followers** serve reads from their own state machines. A follower asks the leader for the read
 //! index ([`ReadIndex`](Message::ReadIndex)), once for all waiting reads, and the leader handles
 //! the request like a read of its own. The request has an identifier, so that the follower ignores
-//! delayed responses to older requests, or to requests from before its restart.
+//! delayed responses to older requests, or to requests from before its restart. The request
+//! itself shows that the follower was in the leader's term after the reads began. If the two form a
+//! quorum, as in a group of three, no round is needed.
 //!
 //! **Leases** make rounds unnecessary most of the time. They are optional
 //! ([`Config::lease`](crate::Config::lease)). A quorum that responded to a round is
@@ -72,7 +74,8 @@
 //! - Rounds: `a_cut_off_leader_serves_no_read`, `reads_share_a_round`,
 //!   `a_round_is_confirmed_though_the_next_has_begun`; `museum_unconfirmed_reads` skips the round,
 //!   and serves a stale read.
-//! - Followers: `a_follower_serves_reads`, `a_question_to_a_deposed_leader_is_asked_anew`.
+//! - Followers: `a_follower_serves_reads`, `a_question_to_a_deposed_leader_is_asked_anew`,
+//!   `two_of_five_confirm_no_read`.
 //! - Leases: `a_lease_ends_before_a_vote`, `a_restarted_voter_waits_with_leases`,
 //!   `a_loyal_server_does_not_stand_on_request`; `museum_lease_from_answer` counts the lease from
 //!   the response, and serves a stale read.
@@ -83,7 +86,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::message::{Message, ReadContext};
-use super::quorum::reached;
+use super::quorum::{quorum, reached};
 use super::state::{Leader, Raft, RoleState};
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Random, RequestId, Term};
@@ -194,8 +197,10 @@ impl Raft {
     fn accept_read(&mut self, now: Instant, reader: ReadOrigin) -> bool {
         let (limit, at) = (self.config.max_pending_reads, self.commit_index);
         let skips_confirmation = self.has_bug(Bug::UnconfirmedReads);
+        let is_confirmed = matches!(reader, ReadOrigin::Follower(from, _)
+            if quorum(self.log.configuration(), |id| id == from || id == self.id()));
         let Some(Leader { reads, first_of_term, .. }) = self.leading_mut() else { return false };
-        if (reads.has_lease(now) || skips_confirmation) && at >= *first_of_term {
+        if (is_confirmed || reads.has_lease(now) || skips_confirmation) && at >= *first_of_term {
             self.serve(at, [reader]);
             return true;
         }

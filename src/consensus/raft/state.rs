@@ -267,6 +267,10 @@ impl Consensus for Raft {
         }
     }
 
+    fn exit_hint(&self, peer: NodeId) -> Option<Message> {
+        (self.known_leader() == Some(peer)).then(|| Message::TimeoutNow { term: self.term() })
+    }
+
     fn snapshots_in_use(&self) -> BTreeSet<LogIndex> {
         let leader = self.leading();
         leader.iter().flat_map(|l| l.progress.values()).filter_map(Progress::snapshot).collect()
@@ -362,6 +366,11 @@ impl Raft {
 
     /// Handles a message: first the rules for all messages, then the rules for its type.
     fn receive(&mut self, now: Instant, from: NodeId, message: Message) {
+        if from == self.id()
+            && let Message::TimeoutNow { term } = message
+        {
+            return self.leader_exited(now, term);
+        }
         if let Err(why) = super::validation::check_message(self, from, &message) {
             self.effect(Effect::PeerRejected { from, why });
             return;
