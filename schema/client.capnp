@@ -15,6 +15,34 @@ interface Client {
   admin @3 (token :Data) -> (node :Control.Node);
   # The part of the admin protocol that etcd's API offers too, with the same rights: status,
   # transfers, removals and snapshots. It cannot stop the node or inject faults.
+
+  executeAll @4 (calls :List(Call)) -> (progress :Progress);
+  # Up to 4,096 calls of `execute`, each with its own limits and result. Returns as soon as one has
+  # ended, so a slow call delays no other.
+
+  nextLeader @5 (term :UInt64) -> (hello :Hello);
+  # Returns once this node knows the leader of a later term. One such call per connection may wait.
+}
+
+struct Call {
+  request @0 :Request;
+  token   @1 :Data;
+}
+
+struct Progress {
+  results @0 :List(CallResult);
+  rest    @1 :Batch;              # null if all calls have ended
+}
+
+struct CallResult {
+  position @0 :UInt32;            # of the call in `executeAll`
+  response @1 :Response;
+  denial   @2 :Denial;
+}
+
+interface Batch {
+  # Calls that have not ended. They are cancelled if this is released, or not used within 10 s.
+  next @0 () -> (progress :Progress);
 }
 
 enum Denial {
@@ -34,6 +62,7 @@ struct Hello {
   revision     @5 :UInt64;
   build        @6 :Text;          # version of the program
   isByzantine  @7 :Bool;          # nodes may lie: sign each write, and compare several answers
+  protocol     @8 :UInt16;        # from 1 on, the node has `executeAll` and `nextLeader`
 }
 
 struct Request {

@@ -9,7 +9,8 @@ using Log = import "log.capnp";
 using Client = import "client.capnp";
 
 interface Peer {
-  deliver @0 (batch :Batch) -> ();
+  deliver @0 (batch :Batch) -> (delayMicros :UInt32);
+  # `delayMicros` is the time for which the receiver held the return back, to send several at once.
 
   challenge @1 () -> (challenge :Data);
   introduce @2 (from :UInt64, proof :Data) -> ();

@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::error::{ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
 use super::transfer::upload_time;
-use super::wire::{self, CallError, Denied, Message};
+use super::wire::{CallError, Denied, Message};
 use super::{Jitter, Options};
 use kvraft_consensus::types::NodeId;
 use kvraft_protocol::{RefusalReason, Response};
@@ -300,7 +300,7 @@ pub(super) async fn try_once(
         return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
     };
     let _upload = endpoint.transfers.upload(message.payload_bytes());
-    let answer = wire::execute(&connection, message, limit.mul_f64(SERVER_TIMEOUT_FRACTION));
+    let answer = connection.execute(message, limit.mul_f64(SERVER_TIMEOUT_FRACTION));
     tokio::select! {
         biased;
         answer = answer => match answer {

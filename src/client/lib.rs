@@ -15,6 +15,7 @@
 //! - Every call has a deadline for all its attempts. It ends with a result or with a
 //!   [`ClientError`], which states whether the request may have taken effect (`call`).
 //! - [`Options::max_in_flight`] limits the calls in flight. Further calls wait.
+//! - Concurrent calls to one node travel together (`batch`).
 //!
 //! # Nodes that lie
 //!
@@ -32,6 +33,7 @@
 //!
 //! The front page of the crate `kvraft` has an example.
 
+mod batch;
 mod call;
 mod connect;
 mod error;

@@ -13,11 +13,13 @@
 //!   it does not answer, its connection is closed, which frees the memory. A large message
 //!   in transit does not count as silence (`transfer`).
 //! - *The leader changes although no connection breaks* (the old leader is partitioned from its
-//!   peers, or paused). While calls are made, `hello` is repeated twice a second. When a call to
-//!   the leader stays unanswered, the pool asks every endpoint for the leader, until the call ends
-//!   or another node leads ([`Pool::superseded`]).
+//!   peers, or paused). Each node announces a new leader, and the calls that wait at the old one
+//!   then move ([`Pool::superseded`]). An older node does not, so the pool asks it for the leader
+//!   as long as a call stays unanswered.
 //! - *An endpoint belongs to another cluster.* Its state names the problem, and it is never used.
 //!   Unless the caller names the cluster, the first answer decides which one is meant.
+
+mod connection_task;
 
 use std::cell::{Cell, RefCell};
 use std::net::Ipv4Addr;
@@ -25,30 +27,21 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
+use super::batch::Batcher;
 use super::error::{EndpointState, EndpointStatus};
 use super::transfer::Transfers;
-use super::wire::{self, Connection};
 use kvraft_config::{Address, PeerEndpoint};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::client_messages::Hello;
-use kvraft_rpc::{self as rpc, Limits};
 
-/// Time limit for connecting, and for the first `hello`.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Time limit for the answer to `hello` on an open connection.
-const HELLO_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// Interval between two `hello`s while calls are made.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// Silence after which a call to the leader makes the pool look for another leader.
 const LEADER_SEARCH_DELAY: Duration = Duration::from_millis(100);
-/// Interval between two `hello`s to an endpoint while the pool looks for a leader.
-const LEADER_SEARCH_INTERVAL: Duration = Duration::from_millis(50);
-/// Pauses between two attempts to connect.
-const BACKOFF: std::ops::Range<Duration> = Duration::from_millis(20)..Duration::from_millis(500);
 
 /// Endpoint with its connection and the known facts about its node.
 pub(super) struct Endpoint {
@@ -71,7 +64,7 @@ pub(super) struct Endpoint {
 
 enum ConnectionState {
     Down { why: String, tried: bool },
-    Ready(Connection),
+    Ready(Rc<Batcher>),
 }
 
 impl Endpoint {
@@ -94,7 +87,7 @@ impl Endpoint {
     }
 
     /// Returns the connection, if there is one, and records that it is used.
-    pub(super) fn connection(&self) -> Option<Connection> {
+    pub(super) fn connection(&self) -> Option<Rc<Batcher>> {
         self.used.set(true);
         match &*self.state.borrow() {
             ConnectionState::Ready(connection) => Some(connection.clone()),
@@ -386,95 +379,6 @@ impl Pool {
         *endpoint.hello.borrow_mut() = Some(hello);
         endpoint.heard.set(Instant::now());
         Ok(())
-    }
-
-    /// Keeps one endpoint connected. Never returns.
-    pub(super) async fn maintain(self: Rc<Pool>, endpoint: Rc<Endpoint>) {
-        let mut backoff = BACKOFF.start;
-        loop {
-            let began = Instant::now();
-            let why = self.connect_once(&endpoint).await;
-            if began.elapsed() > CONNECT_TIMEOUT {
-                backoff = BACKOFF.start; // it was connected for a while
-            }
-            *endpoint.state.borrow_mut() = ConnectionState::Down { why, tried: true };
-            endpoint.suspect.set(false);
-            if self.leader.get().is_some() && self.leader.get() == endpoint.node() {
-                self.leader.set(None);
-                self.probe();
-            }
-            self.notify_change();
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF.end);
-        }
-    }
-
-    /// Connects, and keeps the connection until it ends. Returns the reason for the end.
-    async fn connect_once(&self, endpoint: &Endpoint) -> String {
-        let trying = |address: &Address| drop(endpoint.address.replace(address.clone()));
-        let dialled = rpc::dial(&endpoint.place, self.tls.as_ref(), trying);
-        let received = endpoint.transfers.received.clone();
-        let (connection, mut driver) = match timeout(CONNECT_TIMEOUT, dialled).await {
-            Ok(Ok(socket)) => rpc::open_counting(socket, Limits::default(), received),
-            Ok(Err(error)) => return error,
-            Err(_) => return "the connection attempt timed out".to_owned(),
-        };
-        tokio::select! {
-            // A failed `hello` carries the server's reason, such as a refused certificate.
-            biased;
-            why = self.send_hellos(endpoint, connection) => why,
-            why = driver.closed() => why,
-        }
-    }
-
-    /// Sends a `hello` at the beginning and then as often as needed. Returns when one is not
-    /// answered.
-    async fn send_hellos(&self, endpoint: &Endpoint, connection: Connection) -> String {
-        let mut first = true;
-        let mut search = LEADER_SEARCH_INTERVAL;
-        loop {
-            let answer = tokio::select! {
-                biased;
-                answer = wire::hello(&connection) => answer,
-                () = endpoint.transfers.unexplained_silence(HELLO_TIMEOUT) => {
-                    return "accepts connections but does not answer (paused?)".to_owned();
-                }
-            };
-            let (hello, needs_signatures) = match answer {
-                Ok(hello) => hello,
-                Err(error) => return error.0,
-            };
-            if self.expected_cluster.is_some_and(|cluster| cluster != hello.cluster) {
-                return foreign_node(&hello);
-            }
-            if needs_signatures {
-                self.expect_liars();
-            }
-            if let Err(why) = self.record_hello(endpoint, hello) {
-                return why;
-            }
-            if std::mem::take(&mut first) {
-                *endpoint.state.borrow_mut() = ConnectionState::Ready(connection.clone());
-            }
-            endpoint.suspect.set(false);
-            endpoint.used.set(false);
-            self.notify_change();
-            loop {
-                // The next `hello` may name a new leader, so the pause is short. If no call is
-                // silent, it grows with time.
-                let pause = match (self.silent_calls.get(), self.connected_leader()) {
-                    (0, Some(_)) => REFRESH_INTERVAL,
-                    (0, None) => search,
-                    _ => LEADER_SEARCH_INTERVAL,
-                };
-                let probed = timeout(pause, endpoint.probe.notified()).await.is_ok();
-                search =
-                    if probed { LEADER_SEARCH_INTERVAL } else { (pause * 2).min(REFRESH_INTERVAL) };
-                if probed || pause < REFRESH_INTERVAL || endpoint.used.get() {
-                    break;
-                }
-            }
-        }
     }
 }
 

@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
+use kvraft_consensus::types::Term;
 use kvraft_net::login::{Login, password};
 use kvraft_net::trace;
+use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{Request, Response};
-use kvraft_rpc::client_messages::{Hello, MAX_TIMEOUT, read_response, write_request};
+use kvraft_rpc::client_messages::{
+    BATCH_PROTOCOL, Hello, MAX_TIMEOUT, read_response, write_request,
+};
 use kvraft_schema::client_capnp::{self, Denial};
 
 /// Capability that a node offers to its clients.
@@ -15,22 +19,45 @@ pub(super) type Connection = client_capnp::client::Client;
 #[derive(Debug)]
 pub(super) struct CallError(pub(super) String);
 
-impl From<capnp::Error> for CallError {
-    fn from(error: capnp::Error) -> CallError {
-        CallError(match error.kind {
-            capnp::ErrorKind::Disconnected => "the connection was lost".to_owned(),
-            capnp::ErrorKind::Failed => error.extra,
-            _ => error.to_string(),
-        })
+impl CallError {
+    pub(super) fn disconnected() -> CallError {
+        CallError("the connection was lost".to_owned())
     }
 }
 
-/// Requests a node's description of itself. The flag is true if it says that nodes may lie.
-pub(super) async fn hello(connection: &Connection) -> Result<(Hello, bool), CallError> {
+impl From<capnp::Error> for CallError {
+    fn from(error: capnp::Error) -> CallError {
+        match error.kind {
+            capnp::ErrorKind::Disconnected => CallError::disconnected(),
+            capnp::ErrorKind::Failed => CallError(error.extra),
+            _ => CallError(error.to_string()),
+        }
+    }
+}
+
+/// Claims of a node that [`Hello`] has no field for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Features {
+    pub(super) is_byzantine: bool,
+    /// True if the node takes batches and announces leaders.
+    pub(super) has_batches: bool,
+}
+
+/// Requests a node's description of itself.
+pub(super) async fn hello(connection: &Connection) -> Result<(Hello, Features), CallError> {
     let answer = connection.hello_request().send().promise.await?;
     let hello = answer.get()?.get_hello()?;
     let read = Hello::read(hello).map_err(|error| CallError(error.to_string()))?;
-    Ok((read, hello.get_is_byzantine()))
+    let has_batches = hello.get_protocol() >= BATCH_PROTOCOL;
+    Ok((read, Features { is_byzantine: hello.get_is_byzantine(), has_batches }))
+}
+
+/// Waits until the node knows the leader of a term after `term`.
+pub(super) async fn next_leader(connection: &Connection, term: Term) -> Result<Hello, CallError> {
+    let mut call = connection.next_leader_request();
+    call.get().set_term(term.0);
+    let answer = call.send().promise.await?;
+    Hello::read(answer.get()?.get_hello()?).map_err(|error| CallError(error.to_string()))
 }
 
 /// Content of a call.
@@ -61,12 +88,14 @@ pub(super) struct Denied {
     pub(super) message: String,
 }
 
+pub(super) type CallResult = Result<Result<Response, Denied>, CallError>;
+
 /// Sends a message, which the node may process for `limit`.
 pub(super) async fn execute(
     connection: &Connection,
     message: Message<'_>,
     limit: Duration,
-) -> Result<Result<Response, Denied>, CallError> {
+) -> CallResult {
     let (response, denial) = match message {
         Message::Request(request, token) => {
             let mut call = connection.execute_request();
@@ -92,6 +121,13 @@ pub(super) async fn execute(
             (read_response(answer.get()?.get_response()?), answer.get()?.get_denial())
         }
     };
+    result_of(response, denial)
+}
+
+pub(super) fn result_of(
+    response: Result<Response, CodecError>,
+    denial: Result<Denial, capnp::NotInSchema>,
+) -> CallResult {
     Ok(match (response.map_err(|error| CallError(error.to_string()))?, denial) {
         (Response::Refused { message, .. }, Ok(denial)) if denial != Denial::None => {
             Err(Denied { denial, message })

@@ -4,6 +4,7 @@
 //! returns the replica's response. An invalid request also gets a normal response ("refused:
 //! invalid"). A client can act on that, but not on a protocol error.
 
+mod batch;
 pub(crate) mod local_replica;
 mod state_reader;
 
@@ -11,6 +12,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use super::audited_control::ControlServices;
 use super::client_metrics::{ClientMetrics, RequestKind};
@@ -24,10 +26,11 @@ use kvraft_kv::Query;
 use kvraft_kv::auth::{AuthError, Requirement};
 use kvraft_net::tls::Remote;
 use kvraft_net::trace::within;
+use kvraft_protocol::codec::CodecError;
 use kvraft_protocol::{Consistency, RefusalReason, Request, Response};
 use kvraft_replica::deception;
-use kvraft_rpc::client_messages::{self, Hello, ReceivedRequest};
-use kvraft_schema::client_capnp::{Denial, client as schema};
+use kvraft_rpc::client_messages::{self, BATCH_PROTOCOL, Hello, ReceivedRequest};
+use kvraft_schema::client_capnp::{Denial, client as schema, hello, request};
 use local_replica::NodeReplica;
 
 pub use state_reader::StateReader;
@@ -75,6 +78,15 @@ pub struct ClientServer {
     services: Rc<ClientServices>,
     share: Rc<ConnectionShare>,
     access: Rc<ConnectionAccess>,
+    /// Permit for the one call of `nextLeader` that may wait.
+    leader_wait: Semaphore,
+}
+
+/// Request with its token, or the reason why it cannot be read.
+type Call = Result<(ReceivedRequest, Vec<u8>), CodecError>;
+
+fn read_call(request: capnp::Result<request::Reader<'_>>, token: capnp::Result<&[u8]>) -> Call {
+    Ok((client_messages::read_request(request?)?, token?.to_vec()))
 }
 
 impl ClientServer {
@@ -85,45 +97,60 @@ impl ClientServer {
     ) -> capnp::capability::Client {
         let share = Rc::default();
         let access = services.access_of("native", remote, Rc::clone(&share));
-        capnp_rpc::new_client::<schema::Client, _>(ClientServer { services, share, access }).client
+        let server = ClientServer { services, share, access, leader_wait: Semaphore::new(1) };
+        capnp_rpc::new_client::<schema::Client, _>(server).client
     }
 
-    /// Returns the kind of the request in `params`, and the response to it.
-    async fn answer(
-        &self,
-        params: schema::ExecuteParams,
-    ) -> Result<(RequestKind, Result<Response, AccessError>), capnp::Error> {
-        let read = client_messages::read_request(params.get()?.get_request()?);
-        let ReceivedRequest { request, timeout, trace } = match read {
-            Ok(read) => read,
+    fn write_hello(&self, hello: &Hello, mut to: hello::Builder<'_>) {
+        to.set_is_byzantine(self.services.is_byzantine);
+        to.set_protocol(BATCH_PROTOCOL);
+        hello.write(to);
+    }
+
+    /// Returns the response to a call, and counts it.
+    async fn answer(&self, call: Call) -> (Response, Denial) {
+        let began = Instant::now();
+        let (kind, result) = match call {
+            Ok((ReceivedRequest { request, timeout, trace }, token)) => (
+                RequestKind::of(&request),
+                within(trace, self.admit(request, token, timeout)).await,
+            ),
             Err(error) => {
                 let message = format!("the request cannot be read: {error}");
-                return Ok((RequestKind::Invalid, Ok(refused(RefusalReason::Invalid, &message))));
+                (RequestKind::Invalid, Ok(refused(RefusalReason::Invalid, &message)))
             }
         };
-        let token = params.get()?.get_token()?.to_vec();
-        // The message is as large as the request, and the response may take long.
-        drop(params);
-        let kind = RequestKind::of(&request);
-        let served = async {
-            let access = match token.is_empty() && self.access.may_serve() {
-                true => self.access.without_token(),
-                false => {
-                    // The request may have to wait for the replica, or for an unknown token.
-                    let size = client_messages::request_size(&request) + token.len();
-                    let reserved = self.services.in_flight.reserve(&self.share, size);
-                    let _reserved = reserved.map_err(AccessError::Replica)?;
-                    self.access.wait_to_serve(timeout).await?;
-                    self.access.identify(&token, timeout).await?
-                }
-            };
-            access.admit(Action::Call(if request.is_write() { "Write" } else { "Read" }))?;
-            access.count_bytes(|| client_messages::request_size(&request));
-            let response = self.serve(&access, request, timeout).await?;
-            access.count_bytes(|| client_messages::response_size(&response));
-            Ok(response)
+        let (mut response, denial) = with_denial(result);
+        if self.services.faults.as_ref().is_some_and(|faults| faults.tells(Lie::DeceiveClients)) {
+            response = deception::forge(response);
+        }
+        self.services.metrics.answered(kind, &response, began.elapsed());
+        (response, denial)
+    }
+
+    /// Identifies the caller of a request, and serves it within the caller's limits.
+    async fn admit(
+        &self,
+        request: Request,
+        token: Vec<u8>,
+        timeout: Duration,
+    ) -> Result<Response, AccessError> {
+        let access = match token.is_empty() && self.access.may_serve() {
+            true => self.access.without_token(),
+            false => {
+                // The request may have to wait for the replica, or for an unknown token.
+                let size = client_messages::request_size(&request) + token.len();
+                let reserved = self.services.in_flight.reserve(&self.share, size);
+                let _reserved = reserved.map_err(AccessError::Replica)?;
+                self.access.wait_to_serve(timeout).await?;
+                self.access.identify(&token, timeout).await?
+            }
         };
-        Ok((kind, within(trace, served).await))
+        access.admit(Action::Call(if request.is_write() { "Write" } else { "Read" }))?;
+        access.count_bytes(|| client_messages::request_size(&request));
+        let response = self.serve(&access, request, timeout).await?;
+        access.count_bytes(|| client_messages::response_size(&response));
+        Ok(response)
     }
 
     async fn serve(
@@ -209,9 +236,22 @@ impl schema::Server for ClientServer {
         _: schema::HelloParams,
         mut results: schema::HelloResults,
     ) -> Result<(), capnp::Error> {
-        let mut hello = results.get().init_hello();
-        hello.set_is_byzantine(self.services.is_byzantine);
-        (self.services.greeting)().write(hello);
+        self.write_hello(&(self.services.greeting)(), results.get().init_hello());
+        Ok(())
+    }
+
+    async fn next_leader(
+        self: Rc<Self>,
+        params: schema::NextLeaderParams,
+        mut results: schema::NextLeaderResults,
+    ) -> Result<(), capnp::Error> {
+        let is_taken = |_| capnp::Error::overloaded("a call already waits for a leader".to_owned());
+        let _permit = self.leader_wait.try_acquire().map_err(is_taken)?;
+        let after = params.get()?.get_term();
+        let mut terms = self.services.in_flight.leader_term.subscribe();
+        // Cannot fail: the sender lives as long as `self`.
+        let _ = terms.wait_for(|term| term.is_some_and(|term| term.0 > after)).await;
+        self.write_hello(&(self.services.greeting)(), results.get().init_hello());
         Ok(())
     }
 
@@ -220,15 +260,23 @@ impl schema::Server for ClientServer {
         params: schema::ExecuteParams,
         mut results: schema::ExecuteResults,
     ) -> Result<(), capnp::Error> {
-        let began = Instant::now();
-        let (kind, result) = self.answer(params).await?;
-        let (mut response, denial) = with_denial(result);
-        if self.services.faults.as_ref().is_some_and(|faults| faults.tells(Lie::DeceiveClients)) {
-            response = deception::forge(response);
-        }
+        let call = params.get().map(|it| read_call(it.get_request(), it.get_token()))?;
+        // The message is as large as the request, and the response may take long.
+        drop(params);
+        let (response, denial) = self.answer(call).await;
         results.get().set_denial(denial);
         client_messages::write_response(&response, results.get().init_response());
-        self.services.metrics.answered(kind, &response, began.elapsed());
+        Ok(())
+    }
+
+    async fn execute_all(
+        self: Rc<Self>,
+        params: schema::ExecuteAllParams,
+        mut results: schema::ExecuteAllResults,
+    ) -> Result<(), capnp::Error> {
+        let batch = batch::Batch::begin(&self, params.get()?.get_calls()?)?;
+        drop(params);
+        batch.advance(results.get().init_progress()).await;
         Ok(())
     }
 

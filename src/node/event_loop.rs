@@ -19,7 +19,7 @@
 //! still in their sockets. So after the loop has been woken, it lets all other tasks run before it
 //! starts its turn. This costs one more look at the sockets, and makes turns fewer and larger under
 //! load. It also ensures that a timer that fires late on a busy machine is handled after a
-//! heartbeat that arrived in time.
+//! heartbeat that arrived in time. An idle node with at most one request skips this step.
 //!
 //! A turn handles at most `MAX_EVENTS` events, so that the sockets are served in between.
 //!
@@ -36,6 +36,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::sync::Notify;
 use tokio::time::{Instant as TokioInstant, Sleep};
 
@@ -48,7 +49,7 @@ use super::peers::Peers;
 use super::shutdown::Shutdown;
 use super::state_change_log::StateChangeLog;
 use kvraft_consensus::Role;
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_grpc::watch::Hub;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
@@ -153,14 +154,18 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
 
     /// Waits for an event or the timer. Returns true if the timer has fired.
     async fn wait(&self, timer: &mut Pin<Box<Sleep>>) -> bool {
-        // If the inbox is not empty, the last turn left events unhandled.
-        if self.inbox.is_empty() {
+        let notifier = self.inbox.notifier();
+        // The last turn may have left events or work behind.
+        let is_idle = self.inbox.is_empty() && notifier.notified().now_or_never().is_none();
+        if is_idle {
             tokio::select! {
-                () = self.inbox.notifier().notified() => {}
+                () = notifier.notified() => {}
                 () = timer.as_mut() => {}
             }
         }
-        tokio::task::yield_now().await;
+        if !is_idle || timer.is_elapsed() || self.desk.waiting() > 1 {
+            tokio::task::yield_now().await;
+        }
         timer.is_elapsed()
     }
 
@@ -184,6 +189,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             replica.handle(now, event);
             events += 1;
         }
+        self.report_exits(&mut replica, now);
         if replica.next_deadline().is_some_and(|deadline| deadline <= now) {
             replica.handle(now, Event::Elapsed);
         }
@@ -206,11 +212,23 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         }
         #[cfg(feature = "otel")]
         self.paths.borrow_mut().turn(began, &replica);
+        self.desk.report_leader(leader.map(|_| replica.term()));
         drop(replica);
         self.chronicle.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
         self.dispatch_outputs(outputs);
         Ok(())
+    }
+
+    fn report_exits(&self, replica: &mut Replica<C, D>, now: Instant) {
+        let peers = self.peers.borrow();
+        for peer in peers.take_exited() {
+            if let Some(hint) = replica.position().and_then(|_| replica.core().exit_hint(peer)) {
+                tracing::info!(target: LOG_TARGET, %peer, "the leader seems to have exited");
+                let message = PeerMessage::Consensus(hint);
+                replica.handle(now, Event::Peer { from: peers.own, message });
+            }
+        }
     }
 
     fn dispatch_outputs(&self, outputs: Vec<Output<C::Message>>) {

@@ -21,10 +21,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::inbox::{Arrival, Arrivals, Inbox};
-use kvraft_consensus::types::{RequestId, TraceContext};
+use kvraft_consensus::types::{RequestId, Term, TraceContext};
 use kvraft_net::trace;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{RefusalReason, Request, Response};
@@ -75,6 +76,8 @@ pub struct InFlightRequests {
     write_gate: Rc<WriteGate>,
     closed: Cell<bool>,
     pub(crate) own_sessions: OwnSessions,
+    /// Term of the known leader, for the clients that wait for a new one.
+    pub(crate) leader_term: watch::Sender<Option<Term>>,
 }
 
 /// Number of requests in flight on one connection.
@@ -96,7 +99,12 @@ impl InFlightRequests {
             write_gate: Rc::default(),
             closed: Cell::new(false),
             own_sessions: OwnSessions::default(),
+            leader_term: watch::Sender::default(),
         }
+    }
+
+    pub(crate) fn report_leader(&self, term: Option<Term>) {
+        self.leader_term.send_if_modified(|known| std::mem::replace(known, term) != term);
     }
 
     /// Number of requests in flight.

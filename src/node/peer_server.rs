@@ -11,13 +11,17 @@
 //! If nodes may lie, the sender must also sign a random challenge at the start of each connection.
 //! Otherwise a liar could report progress, offer snapshots and fill queues in another node's name.
 
+mod delayed_returns;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
+use delayed_returns::DelayedReturns;
 use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_net::tls::RemoteCertificate;
 use kvraft_peer::{self as peer_messages, Batch, WireFormat};
@@ -92,7 +96,9 @@ impl<C: WireFormat> PeerServer<C> {
         discovery: Option<discovery::Client>,
     ) -> capnp::capability::Client {
         let (server, challenge, introduced) = (self.clone(), rand::random(), Cell::new(None));
-        let peer = PeerConnection { server, certificate, challenge, introduced, discovery };
+        let returns = DelayedReturns::default();
+        let peer =
+            PeerConnection { server, certificate, challenge, introduced, discovery, returns };
         capnp_rpc::new_client::<schema::Client, _>(peer).client
     }
 
@@ -142,11 +148,12 @@ impl<C: WireFormat> PeerServer<C> {
         capnp::Error::failed(why)
     }
 
+    /// Passes a batch to the event loop, and returns its size in bytes.
     async fn receive(
         &self,
         params: schema::DeliverParams,
         proofs: Proofs<'_>,
-    ) -> Result<(), capnp::Error> {
+    ) -> Result<usize, capnp::Error> {
         let batch = peer_messages::read_batch(params.get()?.get_batch()?)
             .map_err(|error| self.refuse(UNKNOWN_SENDER, format!("a malformed batch: {error}")))?;
         drop(params);
@@ -159,7 +166,7 @@ impl<C: WireFormat> PeerServer<C> {
             let received = ReceivedTraffic { messages: before + messages, bytes: of + bytes };
             self.received.borrow_mut().insert(from, received);
         }
-        Ok(())
+        Ok(bytes as usize)
     }
 }
 
@@ -169,7 +176,7 @@ impl<C: WireFormat> schema::Server for PeerServer<C> {
         params: schema::DeliverParams,
         _: schema::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        self.receive(params, (None, None)).await
+        self.receive(params, (None, None)).await.map(drop)
     }
 }
 
@@ -181,15 +188,23 @@ struct PeerConnection<C: WireFormat> {
     /// Node that has signed the challenge.
     introduced: Cell<Option<NodeId>>,
     discovery: Option<discovery::Client>,
+    returns: DelayedReturns,
 }
 
 impl<C: WireFormat> schema::Server for PeerConnection<C> {
     async fn deliver(
         self: Rc<Self>,
         params: schema::DeliverParams,
-        _: schema::DeliverResults,
+        mut results: schema::DeliverResults,
     ) -> Result<(), capnp::Error> {
-        self.server.receive(params, (self.certificate.as_deref(), self.introduced.get())).await
+        let proofs = (self.certificate.as_deref(), self.introduced.get());
+        let bytes = self.server.receive(params, proofs).await?;
+        let accepted = Instant::now();
+        self.returns.wait(bytes).await;
+        results
+            .get()
+            .set_delay_micros(accepted.elapsed().as_micros().try_into().unwrap_or(u32::MAX));
+        Ok(())
     }
 
     async fn discovery(

@@ -16,9 +16,11 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus::HistogramVec;
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use super::hosting::KnownHosts;
@@ -95,7 +97,7 @@ impl<C: WireFormat> Drop for Peer<C> {
 #[derive(Debug)]
 pub struct Peers<C: WireFormat> {
     cluster: ClusterId,
-    own: NodeId,
+    pub(crate) own: NodeId,
     /// Source of randomness for the links' faults.
     random: Random,
     peers: BTreeMap<NodeId, Peer<C>>,
@@ -113,6 +115,8 @@ pub struct Peers<C: WireFormat> {
     keys: Option<Rc<Ed25519>>,
     /// Set for a standalone node.
     hosts: Option<Rc<KnownHosts>>,
+    /// Wakes the event loop.
+    notifier: Arc<Notify>,
 }
 
 impl<C: WireFormat> Peers<C> {
@@ -141,6 +145,7 @@ impl<C: WireFormat> Peers<C> {
             tls: None,
             keys: None,
             hosts: None,
+            notifier: Arc::default(),
         }
     }
 
@@ -167,6 +172,16 @@ impl<C: WireFormat> Peers<C> {
     /// Recognises peers by their hosts, as a standalone node does, if there are `hosts`.
     pub(crate) fn with_hosts(self, hosts: Option<Rc<KnownHosts>>) -> Peers<C> {
         Peers { hosts, ..self }
+    }
+
+    /// Signals `notifier` when a peer seems to have exited.
+    pub(crate) fn with_notifier(self, notifier: Arc<Notify>) -> Peers<C> {
+        Peers { notifier, ..self }
+    }
+
+    /// Returns the peers that seem to have exited since the last call.
+    pub(crate) fn take_exited(&self) -> impl Iterator<Item = NodeId> {
+        self.links().filter(|(_, link)| link.has_exited.take()).map(|(id, _)| id)
     }
 
     pub(crate) fn keys(&self) -> Option<Rc<Ed25519>> {
@@ -264,7 +279,9 @@ impl<C: WireFormat> Peers<C> {
 
     fn start(&mut self, to: NodeId, urls: PeerUrls) -> Peer<C> {
         let delivery = self.delivery.with_label_values(&[to.to_string()]);
-        let link = Rc::new(PeerLink::measured_by(delivery));
+        let mut link = PeerLink::measured_by(delivery);
+        link.notifier = self.notifier.clone();
+        let link = Rc::new(link);
         let sender = PeerSender {
             link: link.clone(),
             cluster: self.cluster,

@@ -190,6 +190,7 @@ fn open<C: WireFormat>(
     let (addresses, delivery) = (config.join_addresses(), metrics.delivery().clone());
     let delay = Duration::from_millis(config.link_delay_millis);
     let peers = Peers::new(config.cluster, config.node, random, addresses, delivery)
+        .with_notifier(inbox.notifier().clone())
         .with_delay(delay)
         .with_own_address(&config.peer)
         .with_tls(security.outgoing())

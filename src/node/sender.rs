@@ -27,12 +27,16 @@
 //! messages.) A connection also begins with a window of one, until the first return shows that the
 //! peer reads its socket. The kernel accepts connections even for a stopped process.
 //!
+//! If a connection ends and the next attempt fails too, the peer has probably exited. The event
+//! loop passes this hint on, so that the followers of a dead leader need not wait for a timeout.
+//!
 //! If the peer has several URLs, the sender tries each of them
 //! ([`peer_connector`](super::peer_connector)) before it pauses.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -92,6 +96,10 @@ pub struct PeerLink<C: WireFormat> {
     filled: Notify,
     /// Signals that the peer is running, so that the sender connects without further delay.
     reconnect: Notify,
+    /// True if the peer seems to have exited, until the event loop has noticed that.
+    pub(crate) has_exited: Cell<bool>,
+    /// Wakes the event loop.
+    pub(crate) notifier: Arc<Notify>,
     pub connected: Cell<bool>,
     pub sent_messages: Cell<u64>,
     pub sent_bytes: Cell<u64>,
@@ -114,6 +122,8 @@ impl<C: WireFormat> PeerLink<C> {
             bulk_in_flight: Cell::new(0),
             filled: Notify::new(),
             reconnect: Notify::new(),
+            has_exited: Cell::new(false),
+            notifier: Arc::default(),
             connected: Cell::new(false),
             sent_messages: Cell::new(0),
             sent_bytes: Cell::new(0),
@@ -181,7 +191,7 @@ impl<C: WireFormat> PeerSender<C> {
     pub async fn run(self) {
         let throttle = LogThrottle::new(LOG_INTERVAL);
         let mut connector = PeerConnector::new(&self.urls, self.local_only);
-        let mut backoff = MIN_BACKOFF;
+        let (mut backoff, mut was_connected) = (MIN_BACKOFF, false);
         loop {
             let ended = match connector.connect_both(self.cluster, self.tls.as_ref()).await {
                 Ok((main, urgent)) => {
@@ -197,9 +207,13 @@ impl<C: WireFormat> PeerSender<C> {
             self.link.bulk_in_flight.set(0);
             let should_wait = if self.link.connected.replace(false) {
                 connector.works();
-                backoff = MIN_BACKOFF;
+                (backoff, was_connected) = (MIN_BACKOFF, true);
                 true
             } else {
+                if std::mem::take(&mut was_connected) {
+                    self.link.has_exited.set(true);
+                    self.link.notifier.notify_one();
+                }
                 connector.fails()
             };
             self.link.failures.set(self.link.failures.get() + 1);
@@ -259,7 +273,10 @@ struct Delivered {
     bytes: usize,
     bulk_messages: usize,
     since: Option<Instant>,
+    result: DeliverResult,
 }
+
+type DeliverResult = capnp::capability::Response<schema::deliver_results::Owned>;
 
 /// State of one connection.
 struct PeerConnection<'s, C: WireFormat> {
@@ -267,6 +284,9 @@ struct PeerConnection<'s, C: WireFormat> {
     client: schema::Client,
     connection: Connection,
     calls: FuturesUnordered<LocalBoxFuture<'static, Result<Delivered, String>>>,
+    /// Dropping a result sends a message. It waits for the next call, which saves a system call
+    /// on each side.
+    results: Vec<DeliverResult>,
     window: usize,
     bytes_in_flight: usize,
     /// True if another connection checks that the peer is alive.
@@ -282,6 +302,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             client,
             connection,
             calls,
+            results: Vec::new(),
             window: 1,
             bytes_in_flight: 0,
             may_be_slow: false,
@@ -309,16 +330,19 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Waits until the peer returns a call. Fails if the connection ends.
     async fn returned(&mut self) -> Result<(), String> {
-        let Delivered { bytes, bulk_messages, since } = tokio::select! {
+        let Delivered { bytes, bulk_messages, since, result } = tokio::select! {
             biased;
             Some(returned) = self.calls.next() => returned?,
             why = self.connection.closed() => return Err(why),
         };
         let link = &self.sender.link;
+        let delay =
+            Duration::from_micros(result.get().map_or(0, |it| it.get_delay_micros()).into());
+        self.results.push(result);
         self.bytes_in_flight -= bytes;
         link.bulk_in_flight.update(|count| count - bulk_messages);
         if let (Some(since), Some(delivery)) = (since, &link.delivery) {
-            delivery.observe(since.elapsed().as_secs_f64());
+            delivery.observe(since.elapsed().saturating_sub(delay).as_secs_f64());
         }
         self.window = WINDOW;
         if !link.connected.replace(true) {
@@ -348,6 +372,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
     fn deliver(&mut self, batch: OutgoingBatch<C>, bulk_messages: usize) {
         let OutgoingBatch { bytes, since, messages } = batch;
         let PeerSender { link, cluster, from, to, .. } = self.sender;
+        self.results.clear();
         let mut request = deliver_request(&self.client, bytes);
         let route = (*cluster, *from, *to);
         peer_messages::write_batch::<C>(route, messages.iter(), request.get().init_batch());
@@ -359,7 +384,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         let returned = tokio::time::timeout(limit, request.send().promise);
         self.calls.push(Box::pin(async move {
             match returned.await {
-                Ok(Ok(_)) => Ok(Delivered { bytes, bulk_messages, since }),
+                Ok(Ok(result)) => Ok(Delivered { bytes, bulk_messages, since, result }),
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err(format!("a message was not accepted within {limit:?}")),
             }

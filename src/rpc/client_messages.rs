@@ -18,6 +18,9 @@ use kvraft_schema::client_capnp as schema;
 /// machine are lower, so users encounter those.
 pub const MAX_REQUEST_BYTES: usize = 2 << 20;
 
+/// Version of the protocol from which a node takes batches and announces leaders.
+pub const BATCH_PROTOCOL: u16 = 1;
+
 /// Timeout of requests that specify none.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
