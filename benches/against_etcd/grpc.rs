@@ -1,26 +1,24 @@
 //! The load generator's gRPC client for etcd's API. It uses the same code and the same kind of
 //! connections for etcd and for kvraft.
 //!
-//! It calls the HTTP/2 library directly, without load balancing, retries or a task per request. The
-//! generator shares the machine with the servers, so its CPU time reduces every ratio.
+//! It is an ordinary client: a tonic channel to each member, as the crate etcd-client makes them.
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
-use bytes::{BufMut, Bytes, BytesMut};
-use h2::RecvStream;
-use h2::client::SendRequest;
-use http::header::{CONTENT_TYPE, TE};
-use http::uri::{self, Authority, PathAndQuery, Scheme, Uri};
-use http::{HeaderMap, HeaderValue, Request, Response};
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
 use kvraft::client::load_generator::Target;
-use kvraft::grpc::Unvectored;
 use kvraft::grpc::pb::etcdserverpb as pb;
 use kvraft::grpc::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use kvraft::grpc::pb::etcdserverpb::{request_op, response_op};
 use kvraft::tls::Protocol;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::transport::{Channel, Endpoint};
+use tonic_prost::ProstCodec;
 
 use crate::system::CompareAndSwap;
 use crate::{network, users};
@@ -34,22 +32,11 @@ const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 /// Timeout of a call.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Length of a message's prefix: a compression flag of one byte, and a length of four.
-const PREFIX_BYTES: usize = 5;
-
-/// Flow-control windows in bytes, the same as in hyper's clients.
-const STREAM_WINDOW: u32 = 2 * 1024 * 1024;
-const CONNECTION_WINDOW: u32 = 5 * 1024 * 1024;
-
-/// Number of connections per member. All clients share them; gRPC multiplexes their requests.
-const CONNECTIONS_PER_MEMBER: usize = 4;
-
 /// HTTP/2 connection, which can have many requests in flight.
 #[derive(Clone)]
 pub struct Connection {
-    requests: SendRequest<Bytes>,
-    authority: Authority,
-    token: Option<HeaderValue>,
+    channel: Channel,
+    token: Option<AsciiMetadataValue>,
 }
 
 /// Opens connections for `clients` clients, to each of `addresses` in turn. The leader comes first,
@@ -61,48 +48,38 @@ pub async fn connections(
 ) -> Result<Vec<Connection>> {
     addresses.rotate_left(leader);
     let mut connections = Vec::new();
-    for address in
-        addresses.iter().cycle().take(clients.min(CONNECTIONS_PER_MEMBER * addresses.len()))
-    {
+    for address in addresses.iter().take(clients) {
         connections.push(Connection::open_as_user(address).await?);
     }
     Ok(connections)
 }
 
-async fn handshake(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> Result<SendRequest<Bytes>> {
-    let (requests, connection) = h2::client::Builder::new()
-        .initial_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .handshake(Unvectored(stream))
-        .await?;
-    // If the connection fails, the pending calls report the error.
-    tokio::spawn(connection);
-    Ok(requests)
-}
-
 impl Connection {
     /// Connects to `address`, such as `127.0.0.1:…`.
     pub async fn open(address: &str) -> Result<Connection> {
-        let connect = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
-            let requests = match network::credentials() {
-                Some(tls) => {
-                    handshake(tls.connect(stream, "127.0.0.1", Protocol::Grpc).await?).await?
-                }
-                None => handshake(stream).await?,
-            };
-            anyhow::Ok(Connection { requests, authority: address.parse()?, token: None })
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.connect_timeout(TIMEOUT);
+        let channel = match network::credentials() {
+            None => endpoint.connect().await,
+            Some(tls) => {
+                let address: std::net::SocketAddr = address.parse()?;
+                let connect = move |_| {
+                    let tls = tls.clone();
+                    async move {
+                        let stream = TcpStream::connect(address).await?;
+                        stream.set_nodelay(true)?;
+                        tls.connect(stream, "127.0.0.1", Protocol::Grpc).await.map(TokioIo::new)
+                    }
+                };
+                endpoint.connect_with_connector(tower::service_fn(connect)).await
+            }
         };
-        let connected = tokio::time::timeout(TIMEOUT, connect).await;
-        connected.with_context(|| format!("{address} does not answer"))?
+        let channel = channel.with_context(|| format!("connecting to {address}"))?;
+        Ok(Connection { channel, token: None })
     }
 
     /// Connects, and logs in if this run has authentication.
     pub async fn open_as_user(address: &str) -> Result<Connection> {
-        let token = users::token(address).await?.map(HeaderValue::try_from).transpose()?;
+        let token = users::token(address).await?.map(|token| token.parse()).transpose()?;
         Ok(Connection { token, ..Connection::open(address).await? })
     }
 
@@ -128,80 +105,24 @@ impl Connection {
         self.call(STATUS, pb::StatusRequest {}).await
     }
 
-    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
+    async fn call<Q, A>(&self, path: &'static str, message: Q) -> Result<A, String>
     where
-        Q: prost::Message,
-        A: prost::Message + Default,
+        Q: prost::Message + 'static,
+        A: prost::Message + Default + 'static,
     {
-        let answer = tokio::time::timeout(TIMEOUT, self.exchange(path, request));
-        answer.await.map_err(|_| format!("{path} was not answered within {TIMEOUT:?}"))?
-    }
-
-    async fn exchange<Q, A>(&self, path: &'static str, request: Q) -> Result<A, String>
-    where
-        Q: prost::Message,
-        A: prost::Message + Default,
-    {
-        let message = encode_frame(&request)?;
-        let answer = self.send(path, message).await.map_err(|error| format!("{path}: {error}"))?;
-        let message = read_message(answer).await.map_err(|error| format!("{path}: {error}"))?;
-        A::decode(&message[..]).map_err(|error| format!("{path}: {error}"))
-    }
-
-    /// Sends a message to a method and returns the response.
-    async fn send(&self, path: &'static str, message: Bytes) -> Result<Response<RecvStream>> {
-        let mut parts = uri::Parts::default();
-        parts.scheme = Some(Scheme::HTTP);
-        parts.authority = Some(self.authority.clone());
-        parts.path_and_query = Some(PathAndQuery::from_static(path));
-        let mut request = Request::post(Uri::from_parts(parts)?)
-            .header(CONTENT_TYPE, HeaderValue::from_static("application/grpc"))
-            .header(TE, HeaderValue::from_static("trailers"))
-            .body(())?;
+        let mut request = tonic::Request::new(message);
         if let Some(token) = &self.token {
-            request.headers_mut().insert("token", token.clone());
+            request.metadata_mut().insert("token", token.clone());
         }
-        let mut requests = self.requests.clone().ready().await?;
-        let (response, mut body) = requests.send_request(request, false)?;
-        body.send_data(message, true)?;
-        Ok(response.await?)
-    }
-}
-
-/// Reads the message in a response.
-async fn read_message(answer: Response<RecvStream>) -> Result<Bytes> {
-    let (head, mut body) = answer.into_parts();
-    let mut whole = Bytes::new();
-    while let Some(piece) = body.data().await {
-        let piece = piece?;
-        body.flow_control().release_capacity(piece.len())?;
-        // Nearly all messages arrive in one piece.
-        whole = if whole.is_empty() { piece } else { [whole, piece].concat().into() };
-    }
-    let trailers = body.trailers().await?;
-    if let Some(refused) = grpc_error(trailers.as_ref().unwrap_or(&head.headers)) {
-        bail!(refused);
-    }
-    ensure!(whole.len() >= PREFIX_BYTES, "the response has no message");
-    Ok(whole.split_off(PREFIX_BYTES))
-}
-
-/// Encodes a message with gRPC's framing.
-fn encode_frame(message: &impl prost::Message) -> Result<Bytes, String> {
-    let length = message.encoded_len();
-    let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
-    bytes.put_u8(0);
-    bytes.put_u32(u32::try_from(length).map_err(|_| "a message is too large".to_owned())?);
-    message.encode(&mut bytes).map_err(|error| error.to_string())?;
-    Ok(bytes.freeze())
-}
-
-/// Returns the error of a failed call.
-fn grpc_error(trailers: &HeaderMap) -> Option<String> {
-    let text = |name| trailers.get(name).and_then(|it| it.to_str().ok()).unwrap_or("missing");
-    match text("grpc-status") {
-        "0" => None,
-        code => Some(format!("status {code}: {}", text("grpc-message"))),
+        let mut grpc = Grpc::new(self.channel.clone());
+        let answer = async {
+            grpc.ready().await?;
+            let path = PathAndQuery::from_static(path);
+            anyhow::Ok(grpc.unary(request, path, ProstCodec::default()).await?.into_inner())
+        };
+        let answer = tokio::time::timeout(TIMEOUT, answer).await;
+        let answer = answer.map_err(|_| format!("{path} was not answered within {TIMEOUT:?}"))?;
+        answer.map_err(|error| format!("{path}: {error}"))
     }
 }
 

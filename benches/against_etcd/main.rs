@@ -10,10 +10,9 @@
 //! time that went to the host's other guests ("steal") and to other local processes ("others"). If
 //! that exceeds a few percent, measure again.
 //!
-//! **Two protocols.** `--over native` reaches kvraft through Cap'n Proto on Unix sockets, as its
-//! own clients do, and etcd through gRPC, its only option. `--over grpc` reaches both through
-//! etcd's API, with the same code and the same kind of connections. It also measures a no-op
-//! server, to show the limit of gRPC itself.
+//! **Two protocols.** By default, the same gRPC client reaches all members of both stores. Gets are
+//! also sent to a no-op server, to show the limit of gRPC itself. `--over native` reaches kvraft
+//! through Cap'n Proto, as its own clients do.
 //!
 //! **The caveats.** The load generator shares two cores with the nodes, so every result includes
 //! its cost. The idle cluster keeps sending heartbeats. etcd runs with its defaults: its election
@@ -27,6 +26,7 @@ mod many_keys;
 mod network;
 mod noop_server;
 mod over_grpc;
+mod plot;
 mod relay;
 mod report;
 mod retention_memory;
@@ -62,10 +62,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[command(name = "make bench ARGS=…", no_binary_name = false)]
 pub struct Options {
     /// Protocol used to reach kvraft.
-    #[arg(long, default_value = "native")]
+    #[arg(long, default_value = "grpc")]
     over: Protocol,
     /// Transport of kvraft's peers and native clients; etcd always uses TCP.
-    #[arg(long, default_value = "unix", value_name = "unix|tcp")]
+    #[arg(long, default_value = "tcp", value_name = "unix|tcp")]
     transport: Transport,
     /// Require TLS and client certificates on every TCP port of both systems.
     #[arg(long, conflicts_with = "watchers")]
@@ -74,13 +74,13 @@ pub struct Options {
     #[arg(long, conflicts_with_all = ["watchers", "forgetting"])]
     auth: bool,
     /// Sizes of the clusters.
-    #[arg(long, value_delimiter = ',', default_values_t = [3, 5])]
+    #[arg(long, value_delimiter = ',', default_values_t = [3])]
     members: Vec<usize>,
     /// Numbers of clients, each with one request in flight.
-    #[arg(long, value_delimiter = ',', default_values_t = [1, 64])]
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 64, 256])]
     clients: Vec<usize>,
     /// Operations to measure; a stale get reads from whichever member it reaches.
-    #[arg(long, value_delimiter = ',', default_values = ["put", "get"])]
+    #[arg(long, value_delimiter = ',', default_values = ["put", "get", "swap"])]
     ops: Vec<Op>,
     /// Length of a round in seconds.
     #[arg(long, default_value_t = 3.0)]
@@ -123,6 +123,9 @@ pub struct Options {
     /// Also write everything, round by round, to this file.
     #[arg(long)]
     json: Option<PathBuf>,
+    /// Draw the throughput and p99 of puts over the numbers of clients into this SVG file.
+    #[arg(long)]
+    plot: Option<PathBuf>,
     /// Run as a no-op server that returns values of this many bytes.
     #[arg(long, hide = true)]
     serve_nothing: Option<usize>,
@@ -131,7 +134,7 @@ pub struct Options {
 /// Protocol used to reach kvraft.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub enum Protocol {
-    /// kvraft's own client, over Unix sockets.
+    /// kvraft's own client.
     Native,
     /// etcd's API.
     Grpc,
@@ -209,6 +212,10 @@ async fn run_all(options: &Options) -> Result<()> {
     ensure!(options.keys > 0, "--keys must be positive");
     ensure!(!options.clients.contains(&0), "--clients must be positive");
     ensure!(!options.members.contains(&0), "--members must be positive");
+    ensure!(
+        options.plot.is_none() || options.members.len() == 1,
+        "--plot requires a single size in --members"
+    );
     let only_grpc = options.forgetting > 0 || options.many_keys > 0 || options.watchers > 0;
     ensure!(
         !only_grpc || options.over == Protocol::Grpc,
@@ -239,6 +246,11 @@ async fn run_all(options: &Options) -> Result<()> {
     }
     if let Some(path) = &options.json {
         report.write_json(path)?;
+    }
+    if let Some(path) = &options.plot {
+        let svg =
+            plot::draw(&report.puts).context("a plot needs puts of two numbers of clients")?;
+        std::fs::write(path, svg).with_context(|| format!("writing {}", path.display()))?;
     }
     Ok(())
 }

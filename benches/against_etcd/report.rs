@@ -9,6 +9,7 @@ use kvraft::retention::Retention;
 use serde_json::{Value, json};
 
 use crate::machine::{Machine, ResourceUsage};
+use crate::plot::Point;
 use crate::{Op, Options};
 
 /// The rounds of one operation with one number of clients.
@@ -129,6 +130,7 @@ pub struct Report {
     comparisons: Vec<Value>,
     times: Vec<Value>,
     memory: Vec<Value>,
+    pub puts: Vec<Point>,
     /// Results of the other measurements, each in its own format.
     pub forgetting: Value,
     pub many_keys: Value,
@@ -144,6 +146,7 @@ impl Report {
             comparisons: Vec::new(),
             times: Vec::new(),
             memory: Vec::new(),
+            puts: Vec::new(),
             forgetting: Value::Null,
             many_keys: Value::Null,
             watchers: Value::Null,
@@ -182,6 +185,10 @@ impl Report {
             "{:>18}{:>9}{:>9}{:>11}{:>9}{:>8}{:>8}{:>8}   range",
             "ops/s", "p50 ms", "p99 ms", "CPU µs/op", "RSS MiB", "errors", "steal", "others"
         );
+        if op == Op::Put {
+            let figures = [[a.per_second, b.per_second], [a.p99, b.p99]];
+            self.puts.push(Point { clients: clients as f64, figures });
+        }
         a.print("kvraft");
         b.print("etcd");
         println!(

@@ -40,10 +40,9 @@ pub async fn run<O: System>(
     fill(&ours, &workload).await?;
     fill(&etcd, &workload).await?;
     for &op in &options.ops {
-        // The no-op server is only comparable with stale reads, which need almost no work. It
-        // has no TLS and no users.
+        // The no-op server answers only reads, and has no TLS and no users.
         let noop = match (options.over, op) {
-            (Protocol::Grpc, Op::StaleGet) if !options.tls && !options.auth => {
+            (Protocol::Grpc, Op::Get | Op::StaleGet) if !options.tls && !options.auth => {
                 Some(NoopCluster::start(members, options.value_bytes).await?)
             }
             _ => None,

@@ -11,6 +11,7 @@
 //!   the gap between two acknowledgements (99.9th percentile and maximum).
 //! - *catch-up*: a follower is down for `--missed` entries and comes back under load: see
 //!   [`catch_up`].
+//! - *growth*: disk writes, pauses and catch-up with a state of `--state-mib`: see [`growth`].
 //! - *dead follower*: `--dead` entries with one follower down. Reports the leader's resident memory
 //!   and log size.
 //! - *watched*: puts without and with metric scrapes and open console pages: see [`monitoring`].
@@ -19,6 +20,8 @@
 //! measured on the same file system, with one writer that syncs after each MiB.
 
 mod catch_up;
+mod growth;
+mod instructions;
 mod monitoring;
 
 use std::process::Command;
@@ -37,11 +40,11 @@ use kvraft::types::{LogIndex, NodeId};
 #[derive(Parser, Debug)]
 #[command(name = "make bench-housekeeping ARGS=…")]
 struct Options {
-    /// Parts to run: snapshot, catch-up, dead-follower, watched.
+    /// Parts to run: snapshot, catch-up, growth, dead-follower, watched.
     #[arg(long, value_delimiter = ',',
-          default_values = ["snapshot", "catch-up", "dead-follower", "watched"])]
+          default_values = ["snapshot", "catch-up", "growth", "dead-follower", "watched"])]
     parts: Vec<String>,
-    /// Size of the state while snapshots are taken, in MiB.
+    /// Size of the state for snapshot and growth, in MiB.
     #[arg(long, default_value_t = 1024)]
     state_mib: u64,
     /// Entries that a follower misses.
@@ -84,6 +87,8 @@ fn main() -> Result<()> {
         match part.as_str() {
             "snapshot" => snapshot(&options)?,
             "catch-up" => catch_up::measure(&options)?,
+            "growth" => growth::measure_costs(&options)?,
+            "instructions" => instructions::compare()?,
             "dead-follower" => dead_follower(&options)?,
             "watched" => monitoring::measure_pairs(&options)?,
             other => bail!("unknown part `{other}`"),
