@@ -1,6 +1,7 @@
 //! Limits on the log kept for slow followers: in bytes, not only in entries.
 
-use kvraft::replica::{AdminRequest, AdminResult};
+use kvraft::kv::{Command, Operation};
+use kvraft::replica::{AdminRequest, AdminResult, Request};
 use kvraft::storage::LogStatus;
 use kvraft::types::NodeId;
 
@@ -82,5 +83,32 @@ fn a_follower_behind_the_compacted_log_needs_only_one_snapshot() -> TestResult {
         installed += times;
     }
     assert!(installed >= 15, "only {installed} followers needed a snapshot");
+    Ok(())
+}
+
+/// The follower misses half as much as the state holds, far more than the settings keep.
+#[test]
+fn the_leader_of_a_large_state_keeps_the_log_that_a_follower_needs() -> TestResult {
+    let fill = |world: &mut World, leader, keys: u32| {
+        (0..keys).try_for_each(|key| {
+            let operation =
+                Operation::Put { key: key.to_string().into(), value: vec![0; 2000].into() };
+            let command = Command { session: None, operation }.encode();
+            world.ask(leader, Request::Write { command }).map(drop)
+        })
+    };
+    let mut world = world(1)?;
+    let leader = world.leader()?;
+    let (late, other) = (NodeId(leader.0 % 3 + 1), NodeId((leader.0 + 1) % 3 + 1));
+    fill(&mut world, leader, 100)?;
+    world.idle(std::time::Duration::from_secs(1))?;
+    let had = log(&world, late).last_index;
+    world.crash(late)?;
+    fill(&mut world, leader, 60)?;
+    assert!(log(&world, leader).first_index <= had.next());
+    assert!(log(&world, other).first_index > had.next(), "other nodes keep only a quarter");
+    world.start(late)?;
+    world.heal()?;
+    assert_eq!(world.total(|counters| counters.snapshots_installed), 0);
     Ok(())
 }

@@ -153,3 +153,22 @@ proptest! {
         prop_assert!(!survives, "bit {}", bit);
     }
 }
+
+#[test]
+fn only_small_groups_get_zeros_written_ahead() {
+    // Returns the steps of the disk for 100 groups, once their size is known.
+    let steps = |bytes: usize| {
+        let disk = new_disk();
+        let options = LogOptions { zero_ahead_bytes: 256 << 10, ..LogOptions::default() };
+        let (mut log, _) = SegmentLog::open(disk.handle(), IDENTITY, options).unwrap();
+        let mut steps = Vec::new();
+        for seq in 1..=200 {
+            log.append(&entries(seq, vec![command(seq + 1, 1, vec![7; bytes])]));
+            settle(&mut log, Instant::default()).unwrap();
+            steps.push(disk.steps());
+        }
+        steps[199] - steps[99]
+    };
+    assert_eq!(steps(32 << 10) % 100, 0, "every group takes the same steps");
+    assert!(steps(8 << 10) > steps(32 << 10));
+}
