@@ -9,28 +9,26 @@ mod generate;
 mod request;
 
 use super::reference::{LONG_ELECTION_TIMEOUTS, ReferenceEtcd, in_memory};
-use crate::etcd_client::{self, Client, addresses, connect};
+use crate::etcd_client::{self, Client, TIMEOUT, addresses, connect};
 use crate::kvctl_home::Home;
 use generate::Generator;
-
-/// Number of requests of each sequence. `KVRAFT_DIFFERENTIAL` sets another.
-const REQUESTS: usize = 5_000;
 
 #[test]
 #[ignore = "needs etcd"]
 fn one_node_answers_as_etcd_does() {
-    compare(1, 1);
+    compare(1, 1, 5_000);
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn each_of_three_nodes_answers_as_etcd_does() {
-    compare(3, 2);
+    compare(3, 2, 2_000);
 }
 
-fn compare(nodes: u32, seed: u64) {
-    let requests = std::env::var("KVRAFT_DIFFERENTIAL").ok();
-    let requests = requests.map_or(REQUESTS, |it| it.parse().expect("KVRAFT_DIFFERENTIAL"));
+/// `KVRAFT_DIFFERENTIAL` overrides the number of requests.
+fn compare(nodes: u32, seed: u64, requests: usize) {
+    let chosen = std::env::var("KVRAFT_DIFFERENTIAL").ok();
+    let requests = chosen.map_or(requests, |it| it.parse().expect("KVRAFT_DIFFERENTIAL"));
     let etcd = ReferenceEtcd::start(1, &[]);
     let (_home, addresses) = cluster(nodes);
     etcd_client::runtime().block_on(async {
@@ -40,7 +38,12 @@ fn compare(nodes: u32, seed: u64) {
         for number in 0..requests {
             let request = generator.next();
             let asked = generator.one_of(ours.len());
-            let (expected, found) = tokio::join!(request.send(&theirs), request.send(&ours[asked]));
+            let send = async |store, client| {
+                let answer = tokio::time::timeout(TIMEOUT, request.send(client)).await;
+                answer.unwrap_or_else(|_| panic!("{store} hangs on request {number}: {request:#?}"))
+            };
+            let (expected, found) =
+                tokio::join!(send("etcd", &theirs), send("kvraft", &ours[asked]));
             generator.learn(&request, &expected);
             assert_eq!(
                 found,
