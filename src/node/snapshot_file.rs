@@ -15,6 +15,7 @@ use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_control::{MAX_CHUNK, SnapshotDescription};
 use kvraft_grpc::SnapshotBytes;
 use kvraft_schema::control_capnp::snapshot as schema;
+use kvraft_storage::file_disk::open_shared;
 use kvraft_storage::snapshot_format::parse_snapshot_name;
 
 /// Open file of a snapshot.
@@ -37,7 +38,7 @@ impl SnapshotFile {
             let Some((path, index, term)) = find_newest(&directory.join("log"))? else {
                 return Err("this node has no snapshot yet".into());
             };
-            let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
+            let opened = open_shared(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
             match opened {
                 Ok((bytes, file)) => {
                     let facts = SnapshotDescription { index, term, bytes };

@@ -99,6 +99,7 @@ impl FileDisk {
             random: Random::from_seed(u64::from(std::process::id())),
             open: Vec::new(),
             held: BTreeMap::new(),
+            reclaimer: Default::default(),
         };
         let stop = Arc::clone(&stopping);
         let thread = std::thread::Builder::new()
@@ -246,10 +247,12 @@ fn list_files(directory: &Path) -> io::Result<Vec<(FileName, u64)>> {
 
 mod fault_injector;
 mod read_only;
+mod reclaimer;
 mod worker;
 
 pub use fault_injector::DiskFaultInjector;
 pub use read_only::ReadOnlyDisk;
+pub use reclaimer::open_shared;
 
 #[doc(hidden)]
 impl FileDisk {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use super::super::disk::{
     Completion, Disk, DiskError, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
-use super::{describe, list_files};
+use super::{describe, list_files, open_shared};
 
 /// Read-only view of a directory. Operations that would change something have no effect.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl ReadOnlyDisk {
     }
 
     fn read(&self, name: &FileName, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-        let file = File::open(self.directory.join(name))?;
+        let file = open_shared(&self.directory.join(name))?;
         let left = file.metadata()?.len().saturating_sub(offset);
         let mut buffer = vec![0; left.min(length as u64) as usize];
         let mut done = 0;

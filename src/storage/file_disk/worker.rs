@@ -13,15 +13,13 @@ use rustix::fs::{FallocateFlags, SeekFrom};
 use super::super::disk::{
     Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
+use super::reclaimer::Reclaimer;
 use super::{DiskFaultInjector, describe, list_files};
 use kvraft_config::Durability;
 use kvraft_consensus::types::Random;
 
 /// Maximum number of files that are kept open.
 const MAX_OPEN_FILES: usize = 8;
-
-/// Size from which another thread frees a deleted file.
-const LARGE_FILE_BYTES: u64 = 16 << 20;
 
 /// Failure of a sync or of any other system call.
 enum IoFailure {
@@ -54,6 +52,7 @@ pub(super) struct Worker {
     pub(super) open: Vec<(FileName, File)>,
     /// Writes held back since the last sync, by file. They are lost if the process exits.
     pub(super) held: BTreeMap<FileName, Vec<(u64, Bytes)>>,
+    pub(super) reclaimer: Reclaimer,
 }
 
 impl Worker {
@@ -127,11 +126,11 @@ impl Worker {
             }
             Operation::Delete { file } => {
                 let path = self.directory.join(file);
-                let handle = File::open(&path);
+                let handle = OpenOptions::new().write(true).open(&path);
                 std::fs::remove_file(path)?;
                 self.open.retain(|(name, _)| name != file);
                 self.held.remove(file);
-                handle.into_iter().for_each(close_deleted);
+                handle.into_iter().for_each(|file| self.reclaimer.free(&self.directory, file));
             }
         }
         Ok(Outcome::Done)
@@ -262,15 +261,6 @@ impl Worker {
             Err(rustix::io::Errno::INVAL) => Ok(offset),
             Err(error) => Err(error.into()),
         }
-    }
-}
-
-/// Closes the last handle of a deleted file. The kernel then frees its pages and blocks, which
-/// takes too long for this thread if the file is large.
-fn close_deleted(file: File) {
-    if file.metadata().is_ok_and(|it| it.len() >= LARGE_FILE_BYTES) {
-        // If no thread can be started, the file is closed here.
-        let _ = std::thread::Builder::new().name("log-delete".to_owned()).spawn(|| drop(file));
     }
 }
 
