@@ -81,6 +81,14 @@ impl AppliedState {
         Some((SnapshotMetadata { index, term: self.term, configuration }, parts))
     }
 
+    /// Drops the keys to make room for a snapshot, and returns the old state machine. The state
+    /// then counts as that of index 0, but keeps its users and members for requests of its status.
+    pub fn clear(&mut self) -> StateMachine {
+        let (applied, store) = Default::default();
+        let empty = StateMachine { applied, store, ..self.machine.clone() };
+        std::mem::replace(&mut self.machine, empty)
+    }
+
     pub fn begin_restore(&self) -> Restore {
         self.machine.restore()
     }

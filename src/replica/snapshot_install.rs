@@ -13,6 +13,9 @@
 //! over [wait](super::apply) too. Then the second machine replaces the first, and the waiting
 //! entries are applied.
 //!
+//! The two machines share the values that have not changed. A replica that has served nothing
+//! [since its start](super::start_barrier) needs no first machine, and frees its keys beforehand.
+//!
 //! The snapshot also covers writes that were proposed here at or before its index. Their outcomes
 //! are part of the state but cannot be determined from it, so their clients get "unknown".
 //!

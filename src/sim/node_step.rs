@@ -237,7 +237,10 @@ impl<C: SimulatedCore> Simulation<C> {
             let machine = replica.machine();
             let (index, hash) = (machine.applied_index(), machine.state_hash());
             self.mix(index.0 ^ hash as u64);
-            self.properties.state(id, index, hash)?;
+            // A node that has freed its keys for a snapshot is at index 0, with its old users.
+            if index.0 > 0 {
+                self.properties.state(id, index, hash)?;
+            }
         }
         Ok(())
     }

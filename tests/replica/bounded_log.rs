@@ -1,11 +1,14 @@
 //! Limits on the log kept for slow followers: in bytes, not only in entries.
 
+use std::time::Duration;
+
 use kvraft::kv::{Command, Operation};
 use kvraft::replica::{AdminRequest, AdminResult, Request};
+use kvraft::sim::schedule::SimFaultKind;
 use kvraft::storage::LogStatus;
 use kvraft::types::NodeId;
 
-use crate::replica::world::{TestResult, World};
+use crate::replica::world::{FOREVER, TestResult, World};
 
 /// Bytes of a segment in these tests.
 const SEGMENT: u64 = 8 << 10;
@@ -101,7 +104,7 @@ fn the_leader_of_a_large_state_keeps_the_log_that_a_follower_needs() -> TestResu
     let leader = world.leader()?;
     let (late, other) = (NodeId(leader.0 % 3 + 1), NodeId((leader.0 + 1) % 3 + 1));
     fill(&mut world, leader, 100)?;
-    world.idle(std::time::Duration::from_secs(1))?;
+    world.idle(Duration::from_secs(1))?;
     let had = log(&world, late).last_index;
     world.crash(late)?;
     fill(&mut world, leader, 60)?;
@@ -110,5 +113,35 @@ fn the_leader_of_a_large_state_keeps_the_log_that_a_follower_needs() -> TestResu
     world.start(late)?;
     world.heal()?;
     assert_eq!(world.total(|counters| counters.snapshots_installed), 0);
+    Ok(())
+}
+
+#[test]
+fn only_a_follower_that_has_served_nothing_frees_its_keys_for_a_snapshot() -> TestResult {
+    for has_restarted in [false, true] {
+        let mut world = world(1)?;
+        world.write(200)?;
+        let leader = world.leader()?;
+        let late = NodeId(leader.0 % 3 + 1);
+        let split = world.fault(SimFaultKind::Split { group: [late].into() }, FOREVER)?;
+        while log(&world, leader).first_index <= log(&world, late).last_index.next() {
+            world.write(50)?;
+        }
+        if has_restarted {
+            world.crash(late)?;
+            world.start(late)?;
+        }
+        world.end_fault(split)?;
+        let keys = |world: &World| world.replica(late).map_or(0, |it| it.machine().keys());
+        assert!(keys(&world) > 0);
+        let (mut was_empty, until) = (false, world.now() + Duration::from_secs(5));
+        while world.step(until)? {
+            was_empty |= keys(&world) == 0;
+        }
+        assert_eq!(world.total(|counters| counters.snapshots_installed), 1);
+        assert_eq!(was_empty, has_restarted);
+        world.heal()?;
+        world.check()?;
+    }
     Ok(())
 }

@@ -55,6 +55,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             Effect::InstallSnapshot { index } => {
                 self.snapshots.abandon(cx, log);
                 self.backlog.clear();
+                if !router.barrier.is_passed(cx) {
+                    (cx.options.discard)(cx.state.clear());
+                }
                 self.installer.begin(cx, log, index);
             }
             Effect::Compact { to } => {

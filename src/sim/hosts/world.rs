@@ -228,7 +228,8 @@ impl<C: SimulatedCore> World<C> {
             return Ok(());
         };
         let (index, hash) = (replica.machine().applied_index(), replica.machine().state_hash());
-        if *self.histories[log.history].states.entry(index).or_insert(hash) != hash {
+        // A node that has freed its keys for a snapshot is at index 0, with its old users.
+        if index.0 > 0 && *self.histories[log.history].states.entry(index).or_insert(hash) != hash {
             return ONE_HISTORY
                 .violated(format!("{} has another state at index {index}", host.name));
         }
