@@ -6,7 +6,10 @@
 //! drops the [`Restore`]. The previous machine remains untouched, because the restored one is
 //! separate.
 
+mod recent_versions;
 mod records;
+
+use std::sync::Arc;
 
 use bytes::{Buf, TryGetError};
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,10 +26,11 @@ use super::snapshot::{
     KEYS, LEASES, OLD_VERSIONS, PART_HEADER, PIECE, SESSIONS, SnapshotError, format_of,
 };
 use super::state_machine::{StateMachine, StateMachineOptions};
-use super::store::{RevisionLog, Store};
+use super::store::{KeyVersion, RevisionLog, Store, StoredChange};
 use super::version::FIRST_VERSION;
 use kvraft_consensus::known_bugs::AccessBug;
 use kvraft_consensus::types::{LeaseId, LogIndex, NodeId, Revision};
+use recent_versions::RecentVersions;
 use records::{alarm, boolean, change, item, member, outcome};
 
 /// Maximum bytes of a part that came in pieces: it holds a single record, at most the largest
@@ -39,6 +43,7 @@ pub struct Restore {
     machine: StateMachine,
     /// Store that the restored one will replace.
     old: Store,
+    recent: RecentVersions,
     /// Number of parts taken so far.
     parts: u64,
     /// Kind of the last part taken; zero before the first.
@@ -95,6 +100,7 @@ impl Restore {
         Restore {
             machine: StateMachine::with(options),
             old: Store::default(),
+            recent: RecentVersions::default(),
             parts: 0,
             kind: 0,
             pieces: Vec::new(),
@@ -297,10 +303,19 @@ impl Restore {
         Ok(())
     }
 
+    fn take_version(&mut self, rest: &mut &[u8]) -> Result<Arc<KeyVersion>, PartError> {
+        let version = self.old.share(item(rest, self.format)?);
+        let is_recent = |history: &RevisionLog| history.compacted() <= version.kv.mod_revision;
+        if !version.is_tombstone() && self.machine.store.history().is_some_and(is_recent) {
+            self.recent.add(&version);
+        }
+        Ok(version)
+    }
+
     fn take_old_versions(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
-            let item = item(rest, self.format)?;
-            self.machine.store.restore_past_version(self.old.share(item))?;
+            let version = self.take_version(rest)?;
+            self.machine.store.restore_past_version(version)?;
         }
         Ok(())
     }
@@ -308,15 +323,21 @@ impl Restore {
     fn take_changes(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
             let (at, change) = change(rest, self.format)?;
-            self.machine.store.restore_change(at, change)?;
+            if let StoredChange::Known(key) = &change
+                && let Some(version) = self.recent.find(at.0, key)
+            {
+                self.machine.store.restore_change_to(at, version)?;
+            } else {
+                self.machine.store.restore_change(at, change)?;
+            }
         }
         Ok(())
     }
 
     fn take_keys(&mut self, rest: &mut &[u8]) -> Result<(), PartError> {
         while !rest.is_empty() {
-            let item = item(rest, self.format)?;
-            self.machine.store.restore_version(self.old.share(item))?;
+            let version = self.take_version(rest)?;
+            self.machine.store.restore_version(version)?;
         }
         Ok(())
     }

@@ -375,15 +375,20 @@ impl MachineSnapshot {
     fn changes(&mut self, after: Option<Position>) -> Option<Bytes> {
         let (mut body, mut last) = (empty_part(), None);
         let store = &self.machine.store;
-        for (at, item) in store.history().into_iter().flat_map(|it| it.log_after(after)) {
+        let mut changes = store.history().into_iter().flat_map(|it| it.log_after(after)).peekable();
+        while let Some((at, item)) = changes.next() {
             if last.is_some() && body.len() + change_bytes(item) > self.part_bytes {
                 break;
             }
-            put_change(&mut body, *at, item, store.is_known(item));
+            // Only a later change of the same revision can undo a put, so most need no search.
+            let ends_revision = changes.peek().is_none_or(|(next, _)| next.0 > at.0);
+            debug_assert!(!ends_revision || item.is_tombstone() || store.is_known(item));
+            put_change(&mut body, *at, item, ends_revision || store.is_known(item));
             last = Some(*at);
         }
         self.next =
             last.map_or(SnapshotCursor::Sessions(None), |last| SnapshotCursor::Changes(Some(last)));
+        drop(changes);
         last.map(|_| self.part(CHANGES, &mut body))
     }
 

@@ -305,7 +305,7 @@ impl KeyIndex {
     /// Restores a key. Keys must come in ascending order.
     pub fn restore(&mut self, item: Arc<KeyVersion>) {
         let key = InlineKey::from(&item.kv.key);
-        self.live.insert(key, LiveKey { item, history: OldVersions::default() });
+        self.live.push(key, LiveKey { item, history: OldVersions::default() });
     }
 
     /// Restores a past version of a key, which must be newer than those restored before.

@@ -129,6 +129,15 @@ impl Store {
                 KeyVersion::new(kv)
             }
         };
+        self.restore_change_to(at, item)
+    }
+
+    /// Restores the change that made `item`.
+    pub(crate) fn restore_change_to(
+        &mut self,
+        at: Position,
+        item: Arc<KeyVersion>,
+    ) -> Result<(), &'static str> {
         if at.0.0 < 2 || at.0 > self.revision || item.kv.key.is_empty() {
             return Err("a change's numbers contradict each other");
         }

@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 use super::inline_key::InlineKey;
 use node::{
-    Branch, Child, Inserted, Leaf, Node, child_index, find, insert, push_back, push_front, remove,
-    split,
+    Branch, Child, Inserted, Leaf, Node, Place, child_index, find, insert, push_back, push_front,
+    remove, split,
 };
 
 mod node;
@@ -173,11 +173,21 @@ impl<V: Clone> Tree<V> {
 
     /// Sets a key. Returns its previous value.
     pub fn insert(&mut self, key: InlineKey, value: V) -> Option<V> {
+        self.insert_at(Place::Unknown, key, value)
+    }
+
+    /// Adds a key that is greater than all others, without a search.
+    pub fn push(&mut self, key: InlineKey, value: V) {
+        debug_assert!(self.last().is_none_or(|(last, _)| *last < key), "the keys are in order");
+        self.insert_at(Place::End, key, value);
+    }
+
+    fn insert_at(&mut self, place: Place, key: InlineKey, value: V) -> Option<V> {
         let Some(root) = &mut self.root else {
             *self = Tree::of_leaf(vec![(key, value)]);
             return None;
         };
-        match insert(Arc::make_mut(root), key, value) {
+        match insert(Arc::make_mut(root), place, key, value) {
             Inserted::Replaced(before) => return Some(before),
             Inserted::Added => self.len += 1,
             Inserted::Split(right) => {

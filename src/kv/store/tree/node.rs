@@ -22,6 +22,13 @@ pub(super) struct Child<V> {
     pub(super) node: Arc<Node<V>>,
 }
 
+/// Place of a new key, as far as the caller knows it.
+#[derive(Clone, Copy)]
+pub(super) enum Place {
+    Unknown,
+    End,
+}
+
 /// Result of an insertion into a node.
 pub(super) enum Inserted<V> {
     Replaced(V),
@@ -58,28 +65,46 @@ impl<V> Child<V> {
 
 /// Returns the index of the child that holds a key, if any does.
 pub(super) fn child_index<V>(children: &[Child<V>], key: &[u8]) -> usize {
-    children[1..].partition_point(|child| child.from.as_bytes() <= key)
+    children[1..].iter().take_while(|child| child.from.as_bytes() <= key).count()
 }
 
 /// Returns the index of a key, or else the one at which to insert it.
+///
+/// Searches in a node are linear, so that the processor loads its keys in parallel. A binary search
+/// waits for one cache miss after the other.
 pub(super) fn find<V>(entries: &[(InlineKey, V)], key: &[u8]) -> Result<usize, usize> {
-    entries.binary_search_by(|(it, _)| it.as_bytes().cmp(key))
+    let at = entries.iter().take_while(|(it, _)| it.as_bytes() < key).count();
+    if entries.get(at).is_some_and(|(it, _)| it.as_bytes() == key) { Ok(at) } else { Err(at) }
 }
 
-pub(super) fn insert<V: Clone>(node: &mut Node<V>, key: InlineKey, value: V) -> Inserted<V> {
+pub(super) fn insert<V: Clone>(
+    node: &mut Node<V>,
+    place: Place,
+    key: InlineKey,
+    value: V,
+) -> Inserted<V> {
     match node {
-        Node::Leaf(entries) => match find(entries, key.as_bytes()) {
-            Ok(at) => Inserted::Replaced(std::mem::replace(&mut entries[at].1, value)),
-            Err(at) => match insert_or_split(entries, at, (key, value)) {
-                None => Inserted::Added,
-                Some(right) => Inserted::Split(Child::of_leaf(right)),
-            },
-        },
+        Node::Leaf(entries) => {
+            let found = match place {
+                Place::Unknown => find(entries, key.as_bytes()),
+                Place::End => Err(entries.len()),
+            };
+            match found {
+                Ok(at) => Inserted::Replaced(std::mem::replace(&mut entries[at].1, value)),
+                Err(at) => match insert_or_split(entries, at, (key, value)) {
+                    None => Inserted::Added,
+                    Some(right) => Inserted::Split(Child::of_leaf(right)),
+                },
+            }
+        }
         Node::Branch(children) => {
-            let at = child_index(children, key.as_bytes());
+            let at = match place {
+                Place::Unknown => child_index(children, key.as_bytes()),
+                Place::End => children.len() - 1,
+            };
             let child = &mut children[at];
             child.len += 1;
-            match insert(Arc::make_mut(&mut child.node), key, value) {
+            match insert(Arc::make_mut(&mut child.node), place, key, value) {
                 Inserted::Added => Inserted::Added,
                 Inserted::Split(right) => {
                     child.len -= right.len;
@@ -101,17 +126,27 @@ pub(super) fn insert<V: Clone>(node: &mut Node<V>, key: InlineKey, value: V) -> 
 /// never empty.
 pub(super) fn insert_or_split<T>(list: &mut Vec<T>, at: usize, one: T) -> Option<Vec<T>> {
     if list.len() < MAX_FANOUT {
-        list.insert(at, one);
+        insert_tightly(list, at, one);
         return None;
     }
     // Keys often arrive in order; this cut then leaves the left node nearly full.
     let cut = if at == MAX_FANOUT { MAX_FANOUT - MIN_FANOUT } else { MAX_FANOUT / 2 };
     let mut right = list.split_off(cut);
     match at.checked_sub(cut).filter(|at| *at > 0) {
-        Some(at) => right.insert(at, one),
+        Some(at) => insert_tightly(&mut right, at, one),
         None => list.insert(at, one),
     }
+    list.shrink_to_fit();
     Some(right)
+}
+
+/// Inserts an element without doubling the list's capacity, which would leave a third of all
+/// slots empty.
+fn insert_tightly<T>(list: &mut Vec<T>, at: usize, one: T) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(MIN_FANOUT.min(MAX_FANOUT - list.len()));
+    }
+    list.insert(at, one);
 }
 
 pub(super) fn remove<V: Clone>(node: &mut Node<V>, key: &[u8]) -> Option<(InlineKey, V)> {
