@@ -13,7 +13,7 @@
 //!    snapshot, according to the replica's own seed, so that replicas drift apart. A snapshot also
 //!    starts if an operator requests one, or if the state has shrunk by as much, to less than half.
 //!    In that case the last snapshot uses far more disk space than the next one will.
-//!    A large state waits for more: 60 to 100 % of its own size. With a fixed threshold, the bytes
+//!    A large state waits for more: 80 to 100 % of its own size. With a fixed threshold, the bytes
 //!    written to fill a store would grow with the square of its size.
 //! 2. *Content*: a clone of the state machine as of the last applied entry. The clone takes O(1).
 //! 3. *Writing*: one part at a time; the next part follows when the previous one is durable. So the
@@ -223,7 +223,8 @@ impl Snapshots {
         let Snapshots { applied_bytes, threshold, log_bytes, state_bytes, .. } = *self;
         let state = u128::from(state_bytes.unwrap_or(0).saturating_sub(SMALL_STATE_BYTES));
         // The share varies as the threshold does, so that large replicas also drift apart.
-        let share = || state * 4 / 5 * u128::from(threshold) / u128::from(log_bytes.max(1));
+        let share =
+            || state / 2 + state * 2 / 5 * u128::from(threshold) / u128::from(log_bytes.max(1));
         applied_bytes >= threshold && u128::from(applied_bytes) >= share()
     }
 
@@ -337,7 +338,7 @@ mod tests {
 
     #[test]
     fn the_log_between_snapshots_is_proportional_to_a_large_state() {
-        for (state_mib, expected_mib) in [(0, 48..=80), (50, 48..=80), (1_000, 599..=1_000)] {
+        for (state_mib, expected_mib) in [(0, 48..=80), (50, 48..=80), (1_000, 799..=1_000)] {
             for seed in 0..50 {
                 let mut snapshots = Snapshots::starting_from(LogIndex(0), 64 << 20, seed);
                 snapshots.state_bytes = Some(state_mib << 20);
