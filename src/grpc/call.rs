@@ -29,6 +29,7 @@ use futures::Stream;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Request};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::error::Elapsed;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::server::{Grpc, StreamingService};
@@ -120,12 +121,7 @@ impl Call {
         A: Reply + 'static,
     {
         let limit = self.limit;
-        let mut answered = pin!(self.unary_without_deadline(answer));
-        // Many calls complete at once and need no timer.
-        if let Poll::Ready(response) = futures::poll!(&mut answered) {
-            return response;
-        }
-        let answered = tokio::time::timeout(limit, answered).await;
+        let answered = within(limit, pin!(self.unary_without_deadline(answer))).await;
         answered.unwrap_or_else(|_| status::timed_out().into_http())
     }
 
@@ -141,7 +137,7 @@ impl Call {
     {
         let timeout = self.timeout();
         let (head, body) = self.request.into_parts();
-        let received = tokio::time::timeout(self.limit, unary::receive(&head.headers, body)).await;
+        let received = within(self.limit, pin!(unary::receive(&head.headers, body))).await;
         let answered = async {
             let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
             self.meter.iter().for_each(|meter| meter.count_bytes(message.encoded_len()));
@@ -206,6 +202,14 @@ impl Call {
             serve(message, replies).await
         })
         .await
+    }
+}
+
+/// Limits the time of `work`. Most work completes at once and needs no timer.
+async fn within<W: Future>(limit: Duration, mut work: Pin<&mut W>) -> Result<W::Output, Elapsed> {
+    match futures::poll!(&mut work) {
+        Poll::Ready(output) => Ok(output),
+        Poll::Pending => tokio::time::timeout(limit, work).await,
     }
 }
 

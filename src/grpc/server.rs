@@ -316,7 +316,7 @@ impl Server {
                     Ok(permit) => {
                         let trace = kvraft_observe::from_headers(request.headers());
                         let request = request.map(Body::new);
-                        let answer = routes.answer(request, limit, Arc::clone(&permit));
+                        let answer = pin!(routes.answer(request, limit, Arc::clone(&permit)));
                         (trace::within(trace, answer).await, Some(permit))
                     }
                     Err(refusal) => (refusal.into_http(), None),

@@ -8,6 +8,7 @@ mod batch;
 pub(crate) mod local_replica;
 mod state_reader;
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -113,7 +114,7 @@ impl ClientServer {
         let (kind, result) = match call {
             Ok((ReceivedRequest { request, timeout, trace }, token)) => (
                 RequestKind::of(&request),
-                within(trace, self.admit(request, token, timeout)).await,
+                within(trace, pin!(self.admit(request, token, timeout))).await,
             ),
             Err(error) => {
                 let message = format!("the request cannot be read: {error}");

@@ -77,7 +77,8 @@ pub enum Stage {
 /// All requests in flight, by request ID and by deadline.
 #[derive(Debug, Default)]
 pub struct PendingRequests {
-    requests: BTreeMap<RequestId, PendingRequest>,
+    /// Boxed, because the map moves its values whenever the oldest one leaves.
+    requests: BTreeMap<RequestId, Box<PendingRequest>>,
     deadlines: BTreeSet<(Instant, RequestId)>,
     waiting: BTreeSet<RequestId>,
     /// Several requests may wait for the same entry: see [`unapplied`].
@@ -120,12 +121,12 @@ impl PendingRequests {
         if pending.is_traced() {
             self.traced.insert(request_id);
         }
-        self.requests.insert(request_id, pending);
+        self.requests.insert(request_id, Box::new(pending));
         request_id
     }
 
     pub fn get(&self, request_id: RequestId) -> Option<&PendingRequest> {
-        self.requests.get(&request_id)
+        self.requests.get(&request_id).map(Box::as_ref)
     }
 
     /// Moves a request to `stage`.
@@ -147,7 +148,7 @@ impl PendingRequests {
         if pending.is_traced() {
             self.traced.remove(&request_id);
         }
-        Some(pending)
+        Some(*pending)
     }
 
     fn index(&mut self, request_id: RequestId, stage: Stage) {
@@ -175,9 +176,7 @@ impl PendingRequests {
 
     /// Returns the traced requests.
     pub fn traced(&self) -> impl Iterator<Item = (RequestId, &PendingRequest)> {
-        self.traced
-            .iter()
-            .filter_map(|request_id| Some((*request_id, self.requests.get(request_id)?)))
+        self.traced.iter().filter_map(|request_id| Some((*request_id, self.get(*request_id)?)))
     }
 
     /// Returns the requests that wait for a leader.
@@ -188,12 +187,13 @@ impl PendingRequests {
     /// Returns the requests that were relayed to another node than `leader` or in another term than
     /// `term`, with their recipients.
     pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
-        let elsewhere = |(request_id, pending): (&RequestId, &PendingRequest)| match pending.stage {
-            Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
-                Some((*request_id, to))
-            }
-            _ => None,
-        };
+        let elsewhere =
+            |(request_id, pending): (&RequestId, &Box<PendingRequest>)| match pending.stage {
+                Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
+                    Some((*request_id, to))
+                }
+                _ => None,
+            };
         self.requests.iter().filter_map(elsewhere).collect()
     }
 
@@ -208,7 +208,7 @@ impl PendingRequests {
             }
             _ => None,
         };
-        self.requests.values().filter_map(relayed_in).collect()
+        self.requests.values().map(Box::as_ref).filter_map(relayed_in).collect()
     }
 
     /// Returns the requests proposed at `index` in any term. Their result is known once the entry
