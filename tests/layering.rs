@@ -3,7 +3,7 @@
 //! - Crates depend on each other in the documented order, and modules form no cycles.
 //! - Deterministic code uses no clock, thread, socket, file, global randomness or hash order.
 //! - Outside `consensus`, only a few adapter files name Raft.
-//! - Only the simulator, and nodes built with the feature `museum`, enable a known bug.
+//! - Only the simulator, scripts, and nodes built with the feature `museum`, enable a known bug.
 //! - Log statements name their target, so that moving a file does not break `KVRAFT_LOG` filters.
 //! - Lines have at most 100 columns. A file of more than 500 lines gives its reason in the first
 //!   ten, after `Why this file is long:`.
@@ -33,6 +33,7 @@ const DETERMINISTIC: &[&str] = &[
     "src/scenario/",
     "src/sim/",
     "src/simplex/",
+    "src/stepper/",
     "src/text/units",
 ];
 
@@ -100,7 +101,7 @@ fn the_core_is_deterministic() {
 
 /// Code that may enable a known bug.
 const ENABLES_BUGS: &[&str] =
-    &["src/consensus/known_bugs", "src/sim/", "src/cli/sim/", ONLY_WITH_MUSEUM];
+    &["src/consensus/known_bugs", "src/sim/", "src/cli/sim/", "src/stepper/", ONLY_WITH_MUSEUM];
 
 /// The only file that enables a bug in a real node. It needs the feature `museum`.
 const ONLY_WITH_MUSEUM: &str = "src/node/known_bug.rs";

@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../tests/raft"]
+#[path = "../../src/stepper"]
 mod raft {
     pub mod log;
 }

@@ -6,8 +6,8 @@
 //! also watch what happens without a rule (`kvctl sim --bug figure-8`).
 //!
 //! # Protection of real nodes
-//! A bug is enabled by a value in the options of a core, a log or a replica. Only the simulator and
-//! tests create any value other than [`EnabledBug::none`], and `kvnode` always uses
+//! A bug is enabled by a value in the options of a core, a log or a replica. Only the simulator,
+//! lessons and tests create any value other than [`EnabledBug::none`], and `kvnode` always uses
 //! [`EnabledBug::none`]. `tests/layering.rs` reads the source, and refuses the name [`Bug`] in all
 //! modules except those that implement the bugs.
 //!

@@ -7,6 +7,7 @@ use super::sources;
 const ADAPTERS: &[(&str, &str)] = &[
     ("src/peer/raft_messages.rs", "encodes its messages"),
     ("src/sim/raft/", "checks its properties"),
+    ("src/stepper/", "explains its steps, and checks its properties"),
     ("src/cli/sim/known_bugs.rs", "lists its known bugs"),
     ("src/cli/replay/core_choice.rs", "chooses the core"),
     ("src/node/core_choice.rs", "chooses the core"),

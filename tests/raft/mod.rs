@@ -4,147 +4,27 @@
 //! `UPDATE_GOLDENFILES=1 cargo test --test deterministic raft::` updates the expected output.
 //! Review the changes like code.
 
-mod disk;
-mod forge;
-mod group;
-pub mod log;
 mod random_runs;
 
 use std::error::Error;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use goldenscript::{Command, Context, Runner};
-use group::{Group, Setup};
-use kvraft::consensus::MembershipChange;
-use kvraft::known_bugs::{Bug, EnabledBug};
-use kvraft::record::panic_message;
-use kvraft::types::{NodeId, RequestId};
+use kvraft::known_bugs::Bug;
+use kvraft_stepper::Interpreter;
+pub use kvraft_stepper::log;
 
-/// Runs a script's commands on one group.
+/// Passes the lines of a script to the interpreter that `kvctl learn` uses.
 #[derive(Default)]
-struct Script {
-    group: Group,
-    next_request_id: u64,
-}
+struct Script(Interpreter);
 
 impl Runner for Script {
     type Command = Command;
 
     fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
-        if command.name == "expect-break" {
-            return self.expect_break(command);
-        }
-        self.execute(command)?;
-        Ok(self.group.take_trace())
+        let line = command.args.iter().fold(command.name.clone(), |all, it| format!("{all} {it}"));
+        let outcome = self.0.execute(&line)?;
+        if outcome.has_unexpected_violation { Err(outcome.trace.into()) } else { Ok(outcome.trace) }
     }
-}
-
-impl Script {
-    fn execute(&mut self, command: &Command) -> Result<(), Box<dyn Error>> {
-        let mut args = command.consume_args();
-        let setup = setup(&mut args)?;
-        let logs = args.take_key("logs").map(str::to_owned);
-        let words: Vec<&str> = std::iter::from_fn(|| args.next_pos()).collect();
-        let word = |position: usize| words.get(position).copied().ok_or("a word is missing");
-        let node = |position: usize| -> Result<NodeId, Box<dyn Error>> {
-            Ok(NodeId(words.get(position).ok_or("which node?")?.parse()?))
-        };
-        let group = &mut self.group;
-        let mut request_id = || {
-            self.next_request_id += 1;
-            RequestId(self.next_request_id)
-        };
-        match command.name.as_str() {
-            "cluster" => *group = Group::new(word(0)?.parse()?, setup, logs.as_deref())?,
-            "campaign" => group.campaign(node(0)?)?,
-            "hint" => group.hint(node(0)?)?,
-            "propose" => {
-                for arg in &command.args[1..] {
-                    // `x=1` is parsed as a key and a value, and printed as it was written.
-                    group.propose(node(0)?, request_id(), &arg.to_string())?;
-                }
-            }
-            "join" => group.join(node(0)?),
-            "member" => {
-                let changes: Result<Vec<_>, _> = words[1..].chunks(2).map(change).collect();
-                group.change(node(0)?, request_id(), changes?)?;
-            }
-            "transfer" => {
-                let to = words.get(1).map(|_| node(1)).transpose()?;
-                group.transfer(node(0)?, request_id(), to)?;
-            }
-            "snapshot" => group.snapshot(node(0)?)?,
-            "read" => group.read(node(0)?, request_id())?,
-            "deliver" if words.is_empty() => group.deliver_all()?,
-            "deliver" => group.deliver(node(0)?, node(1)?)?,
-            "duplicate" => group.duplicate(node(0)?, node(1)?),
-            "hold" => group.hold(node(0)?, node(1)?),
-            "release" => group.release(),
-            "drop" if words.is_empty() => group.drop_all(),
-            "drop" => group.drop_link(node(0)?, node(1)?),
-            "reverse" => group.reverse(node(0)?, node(1)?),
-            "partition" => group.partition(word(0)?)?,
-            "cut" => group.cut(node(0)?, node(1)?),
-            "heal" => group.heal(),
-            "persist" => group.persist(node(0)?)?,
-            "crash" => group.crash(node(0)?)?,
-            "restart" => group.restart(node(0)?)?,
-            "elapse" => group.elapse(word(0)?.parse()?)?,
-            "run" => group.run(word(0)?.parse()?)?,
-            "forge" => {
-                group.forge(node(0)?, node(1)?, forge::message(words.get(2..).unwrap_or(&[]))?)?;
-            }
-            "status" => group.trace_status(),
-            "messages" => group.trace_messages(),
-            other => return Err(format!("unknown command {other}").into()),
-        }
-        Ok(())
-    }
-
-    /// Runs a command that must violate a property, such as `expect-break deliver 1 2`, and reports
-    /// the property.
-    fn expect_break(&mut self, command: &Command) -> Result<String, Box<dyn Error>> {
-        let mut command = command.clone();
-        let name = command.args.first().ok_or("expect-break of what?")?;
-        command.name = name.to_string();
-        command.args.remove(0);
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.execute(&command)));
-        let Err(panic) = outcome else {
-            return Err(format!("nothing broke: {outcome:?}").into());
-        };
-        let text = panic_message(&*panic).unwrap_or_default();
-        let first = text.lines().next().unwrap_or_default();
-        // Removes the details that `assert_eq` adds.
-        let property = first.split_once("failed: ").map_or(first, |(_, property)| property);
-        Ok(format!("{}BROKEN: {property}\n", self.group.take_trace()))
-    }
-}
-
-/// Parses the options of the command `cluster`.
-fn setup(args: &mut goldenscript::ArgumentConsumer) -> Result<Setup, Box<dyn Error>> {
-    Ok(Setup {
-        manual_disks: args.take_key("disks") == Some("by-hand"),
-        leases: args.take_key("reads") == Some("by-lease"),
-        keep_entries: args.take_key("keep").map_or(Ok(0), str::parse)?,
-        chunk: args.take_key("chunk").map(str::parse).transpose()?,
-        bugs: match args.take_key("bug") {
-            Some(bug) => EnabledBug::only(bug.parse::<Bug>()?),
-            None => EnabledBug::none(),
-        },
-    })
-}
-
-/// Parses a membership change: `add 4`, `promote 4`, `demote 4` or `remove 4`.
-fn change(words: &[&str]) -> Result<MembershipChange, Box<dyn Error>> {
-    let [verb, id] = words else { return Err("change whom, and how?".into()) };
-    let node = NodeId(id.parse()?);
-    Ok(match *verb {
-        "add" => MembershipChange::AddLearner { node, address: format!("unix:/{id}") },
-        "promote" => MembershipChange::Promote { node },
-        "demote" => MembershipChange::Demote { node },
-        "remove" => MembershipChange::Remove { node },
-        other => return Err(format!("{other} is no change").into()),
-    })
 }
 
 /// Declares one test per script, so that a failure names the script.
@@ -252,20 +132,11 @@ fn every_script_is_run() {
 fn every_known_bug_of_the_core_has_a_script() {
     for bug in Bug::ALL {
         let slug = bug.slug();
-        let elsewhere = [
-            "sync-retried",
-            "ack-before-disk",
-            "corruption-cut",
-            "snapshot-ahead-of-state",
-            "compaction-gap",
-            "wiped-node-returns",
-            "no-sessions",
-            "divergent-apply",
-        ];
+        let is_in_core = Interpreter::default().execute(&format!("cluster 3 bug={slug}")).is_ok();
         let script = format!("tests/raft/scripts/museum_{}", slug.replace('-', "_"));
         let has_script =
             std::fs::read_to_string(&script).is_ok_and(|s| s.contains(&format!("bug={slug}")));
-        assert!(has_script != elsewhere.contains(&slug), "{script} for {slug}: {has_script}");
+        assert_eq!(has_script, is_in_core, "{script} for {slug}");
     }
 }
 

@@ -6,24 +6,24 @@
 
 use std::error::Error;
 
-use kvraft::consensus::MembershipChange;
+use kvraft::consensus::raft::Raft;
+use kvraft::consensus::{Consensus, MembershipChange, Role, Status};
 use kvraft::known_bugs::{Bug, EnabledBug};
-use kvraft::types::{NodeId, Random, RequestId};
-
-use crate::raft::group::{Group, Setup};
+use kvraft::types::{LogIndex, NodeId, Random};
+use kvraft_stepper::{Group, Selection, Setup};
 
 const STEPS: u64 = 600;
 
 /// Single run: a phase with faults, then one without.
 struct RandomRun {
-    group: Group,
+    group: Group<Raft>,
     random: Random,
-    last_request_id: u64,
+    writes: u64,
     nodes: Vec<NodeId>,
 }
 
 impl RandomRun {
-    fn of(seed: u64, bugs: EnabledBug) -> Result<RandomRun, Box<dyn Error>> {
+    fn of(seed: u64, bugs: EnabledBug) -> RandomRun {
         let mut random = Random::from_seed(seed);
         let size = 3 + random.below(3);
         let setup = Setup {
@@ -33,9 +33,9 @@ impl RandomRun {
             bugs,
             ..Setup::default()
         };
-        let group = Group::new(size, setup, None)?;
+        let group = Group::new(size, setup, &[]);
         let nodes = group.node_ids();
-        Ok(RandomRun { group, random, last_request_id: 0, nodes })
+        RandomRun { group, random, writes: 0, nodes }
     }
 
     fn random_node(&mut self) -> NodeId {
@@ -43,66 +43,72 @@ impl RandomRun {
         self.nodes[index]
     }
 
-    fn next_request_id(&mut self) -> RequestId {
-        self.last_request_id += 1;
-        RequestId(self.last_request_id)
+    /// Returns the leader of the latest term that has one.
+    fn leader(&self) -> Option<NodeId> {
+        let all = self.nodes.iter().filter_map(|id| self.status(*id));
+        all.filter(|it| it.role == Role::Leader).max_by_key(|it| it.term).map(|it| it.id)
     }
 
-    fn random_step(&mut self) -> Result<(), Box<dyn Error>> {
+    fn status(&self, id: NodeId) -> Option<Status> {
+        self.group.core(id).map(Raft::status)
+    }
+
+    /// Returns the last entry that all members of the leader's configuration have applied.
+    fn applied_by_all_members(&self) -> Option<LogIndex> {
+        let members = self.status(self.leader()?)?.configuration.members();
+        members.into_iter().map(|id| Some(self.status(id)?.applied_index)).min()?
+    }
+
+    fn random_step(&mut self) {
         let id = self.random_node();
         match self.random.below(100) {
-            0..45 => self.deliver_any()?,
-            45..69 => drop(self.group.persist_one(id)?),
-            69..70 => self.group.hint(id)?,
-            70..71 => self.group.snapshot(id)?,
-            71..72 => self.change_members(id)?,
+            0..45 => self.deliver_any(),
+            45..69 => self.group.persist_one(id),
+            69..70 => self.group.hint(id),
+            70..71 => self.group.snapshot(id),
+            71..72 => self.change_members(id),
             72..73 => {
-                let (request_id, to) = (self.next_request_id(), self.random_node());
-                let at = self.group.leader().unwrap_or(id);
-                self.group.transfer(at, request_id, Some(to))?;
+                let to = self.random_node();
+                let at = self.leader().unwrap_or(id);
+                self.group.transfer(at, Some(to));
             }
             73..78 => {
-                let request_id = self.next_request_id();
-                let at = self.group.leader().unwrap_or(id);
-                self.group.propose(at, request_id, &format!("c{request_id}"))?;
+                let at = self.leader().unwrap_or(id);
+                self.writes += 1;
+                self.group.propose(at, &format!("c{}", self.writes));
             }
             78..83 => {
                 // All nodes receive a read, including any that wrongly believe to be the leader.
                 for id in self.nodes.clone() {
-                    let request_id = self.next_request_id();
-                    self.group.read(id, request_id)?;
+                    self.group.read(id);
                 }
             }
-            83..90 => self.group.elapse(10 + 10 * self.random.below(8))?,
+            83..90 => (0..=self.random.below(8)).for_each(|_| _ = self.group.tick()),
             90..92 => {
                 let other = self.random_node();
-                self.group.duplicate(id, other);
+                self.group.network.duplicate(Selection { link: Some((id, other)), nth: None });
             }
             92..94 => {
                 let other = self.random_node();
-                self.group.drop_link(id, other);
+                self.group.network.take(Selection { link: Some((id, other)), nth: None });
             }
-            94..95 => self.group.campaign(id)?,
-            95..97 if self.group.is_up(id) => self.group.crash(id)?,
-            95..97 => self.group.restart(id)?,
+            94..95 => self.group.campaign(id),
+            95..97 if self.group.core(id).is_some() => self.group.crash(id),
+            95..97 => self.group.restart(id),
             97..98 => {
                 let cut = 1 + self.random.below(self.nodes.len() as u64 - 1);
-                let words = |ids: &[NodeId]| {
-                    ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(",")
-                };
                 let (some, others) = self.nodes.split_at(cut as usize);
-                self.group.partition(&format!("{}|{}", words(some), words(others)))?;
+                self.group.network.partition =
+                    [some, others].map(|side| side.iter().copied().collect()).into();
             }
-            _ => self.group.heal(),
+            _ => self.group.network.heal(),
         }
-        Ok(())
     }
 
     /// Requests a random membership change, usually of one member, from the leader or from `id` if
     /// there is none.
-    fn change_members(&mut self, id: NodeId) -> Result<(), Box<dyn Error>> {
-        let request_id = self.next_request_id();
-        let at = self.group.leader().unwrap_or(id);
+    fn change_members(&mut self, id: NodeId) {
+        let at = self.leader().unwrap_or(id);
         let node = self.random_node();
         let change = match self.random.below(4) {
             0 if self.nodes.len() < 7 => {
@@ -118,13 +124,13 @@ impl RandomRun {
         };
         let other = MembershipChange::Remove { node: self.random_node() };
         let changes = if self.random.chance(0.2) { vec![change, other] } else { vec![change] };
-        self.group.change(at, request_id, changes)
+        self.group.change(at, changes);
     }
 
     /// Delivers a random message: the network keeps no order.
-    fn deliver_any(&mut self) -> Result<(), Box<dyn Error>> {
-        match self.group.messages() as u64 {
-            0 => Ok(()),
+    fn deliver_any(&mut self) {
+        match self.group.network.in_flight.len() as u64 {
+            0 => {}
             // Usually the oldest message is delivered, because otherwise the group would make no
             // progress.
             n if self.random.chance(0.2) => self.group.deliver_at(self.random.below(n) as usize),
@@ -132,28 +138,37 @@ impl RandomRun {
         }
     }
 
+    fn deliver_all(&mut self) -> Result<(), Box<dyn Error>> {
+        for _ in 0..10_000 {
+            if self.group.network.in_flight.is_empty() {
+                return Ok(());
+            }
+            self.group.deliver_at(0);
+        }
+        Err("the messages never end".into())
+    }
+
     /// Repairs all nodes and links, and checks that all members apply a new command.
     fn recovery_phase(&mut self) -> Result<(), Box<dyn Error>> {
-        self.group.heal();
+        self.group.network.heal();
         for id in self.nodes.clone() {
-            if !self.group.is_up(id) {
-                self.group.restart(id)?;
+            if self.group.core(id).is_none() {
+                self.group.restart(id);
             }
         }
-        let before = self.group.last_applied();
+        let before = self.group.checks.last_applied();
         for round in 0..400 {
             for id in self.nodes.clone() {
-                self.group.persist(id)?;
+                self.group.persist(id);
             }
-            self.group.deliver_all()?;
-            self.group.elapse(10)?;
+            self.deliver_all()?;
+            self.group.tick();
             if round % 40 == 0
-                && let Some(leader) = self.group.leader()
+                && let Some(leader) = self.leader()
             {
-                let request_id = self.next_request_id();
-                self.group.propose(leader, request_id, "peace")?;
+                self.group.propose(leader, "peace");
             }
-            if self.group.applied_by_all_members() > before {
+            if self.applied_by_all_members() > Some(before) {
                 return Ok(());
             }
         }
@@ -161,15 +176,18 @@ impl RandomRun {
     }
 }
 
-fn run_seed(seed: u64, bugs: EnabledBug) -> Result<[u64; 4], Box<dyn Error>> {
-    let mut run = RandomRun::of(seed, bugs)?;
-    for _ in 0..STEPS {
-        run.random_step()?;
-        run.group.take_trace();
+/// Events that the runs must contain: runs in which nothing happened would prove nothing.
+const EVENTS: [&str; 4] = [" applies ", " serves read ", " installs the snapshot ", " + learners "];
+
+/// Returns the trace of a run.
+fn run_seed(seed: u64, bugs: EnabledBug) -> Result<String, Box<dyn Error>> {
+    let mut run = RandomRun::of(seed, bugs);
+    (0..STEPS).for_each(|_| run.random_step());
+    let recovery = run.recovery_phase();
+    match run.group.checks.violations.first() {
+        Some(violation) => Err(violation.to_string().into()),
+        None => recovery.map(|()| run.group.take_trace()),
     }
-    run.recovery_phase()?;
-    let Group { served, installed, changed, .. } = run.group;
-    Ok([run.group.last_applied().0, served, installed, changed])
 }
 
 #[test]
@@ -178,22 +196,13 @@ fn random_runs_violate_no_property() {
         Some(seed) => seed..seed + 1,
         None => 0..1_000u64,
     };
-    let mut totals = [0; 4];
+    let mut missing = EVENTS.to_vec();
     for seed in seeds {
-        let outcome = std::panic::catch_unwind(|| {
-            run_seed(seed, EnabledBug::none()).map_err(|error| error.to_string())
-        });
-        match outcome {
-            Ok(Ok(counts)) => totals.iter_mut().zip(counts).for_each(|(sum, n)| *sum += n),
-            Ok(Err(error)) => panic!("RAFT_SEED={seed}: {error}"),
-            Err(_) => panic!("RAFT_SEED={seed} replays what is printed above"),
-        }
+        let trace = run_seed(seed, EnabledBug::none())
+            .unwrap_or_else(|error| panic!("RAFT_SEED={seed}: {error}"));
+        missing.retain(|event| !trace.contains(event));
     }
-    // A run in which nothing happened would prove nothing.
-    assert!(
-        totals.iter().all(|total| *total > 0),
-        "entries applied, reads served, snapshots installed, memberships changed: {totals:?}"
-    );
+    assert!(missing.is_empty(), "no run has {missing:?}");
 }
 
 /// Known bugs that these random runs can find. The others need whole replicas or a guided search,
@@ -207,10 +216,7 @@ fn random_runs_catch_known_bugs() {
         (Bug::SingleServerChange, 400),
     ];
     for (bug, runs) in within {
-        let caught = (0..runs).any(|seed| {
-            let run = std::panic::catch_unwind(|| run_seed(seed, EnabledBug::only(bug)).is_err());
-            run.unwrap_or(true)
-        });
+        let caught = (0..runs).any(|seed| run_seed(seed, EnabledBug::only(bug)).is_err());
         assert!(caught, "{runs} runs did not detect {bug}");
     }
 }

@@ -7,6 +7,11 @@ use crate::types::{Instant, LogIndex, NodeId};
 use crate::{Consensus, GroupCommit, PeerStatus, Status};
 
 impl Raft {
+    /// Returns the data of the current role, such as the election timer and the votes so far.
+    pub fn role_state(&self) -> &RoleState {
+        &self.role
+    }
+
     pub(super) fn describe(&self) -> Status {
         let leader = self.leading();
         Status {

@@ -1,18 +1,18 @@
 //! Simulated disk of a node: its contents and its pending writes.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 
-use kvraft::consensus::raft::{HardState, Raft};
-use kvraft::consensus::{Persist, PersistedState, SnapshotChunk, SnapshotMetadata};
-use kvraft::types::{LogIndex, WriteId};
+use kvraft_consensus::types::{LogIndex, WriteId};
+use kvraft_consensus::{Persist, SnapshotChunk, SnapshotMetadata};
 
-use crate::raft::log::Log;
+use crate::log::Log;
 
 #[derive(Clone, Default)]
-pub struct Disk {
-    pub hard_state: HardState,
+pub struct Disk<H> {
+    pub hard_state: H,
     pub log: Log,
-    pub writing: VecDeque<Persist<HardState>>,
+    pub writing: VecDeque<Persist<H>>,
     /// Complete snapshots by index.
     pub snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
     /// Index and data of the snapshot that is being received.
@@ -31,14 +31,14 @@ pub fn content(index: LogIndex) -> Vec<u8> {
     format!("the state as of entry {index}").into_bytes()
 }
 
-fn checked_write(log: &mut Log, write: &Persist<HardState>) {
+fn checked_write<H>(log: &mut Log, write: &Persist<H>) {
     if let Some(snapshot) = &write.snapshot {
         assert!(snapshot.index > log.snapshot.index, "snapshots never go back");
     }
     log.write(write);
 }
 
-impl Disk {
+impl<H> Disk<H> {
     /// Completes the oldest write and returns its number.
     pub fn finish_one(&mut self) -> Option<WriteId> {
         let write = self.writing.pop_front()?;
@@ -53,9 +53,9 @@ impl Disk {
     }
 
     /// Returns the log as it will be after all pending writes.
-    pub fn effective_log(&self) -> Log {
-        let mut log = self.log.clone();
-        self.writing.iter().for_each(|write| checked_write(&mut log, write));
+    pub fn effective_log(&self) -> Cow<'_, Log> {
+        let mut log = Cow::Borrowed(&self.log);
+        self.writing.iter().for_each(|write| checked_write(log.to_mut(), write));
         log
     }
 
@@ -105,9 +105,5 @@ impl Disk {
     pub fn crash(&mut self) {
         self.writing.clear();
         self.received = None;
-    }
-
-    pub fn saved(&self) -> PersistedState<Raft> {
-        self.log.saved(self.hard_state.clone())
     }
 }

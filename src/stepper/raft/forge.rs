@@ -1,25 +1,26 @@
 //! Forged messages, which scripts send to a core.
 
-use std::error::Error;
+use kvraft_consensus::raft::{AppendResult, Message, SnapshotResult};
+use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_consensus::{Entry, Payload};
 
-use kvraft::consensus::raft::{AppendResult, Message, SnapshotResult};
-use kvraft::consensus::{Entry, Payload};
-use kvraft::types::{LogIndex, Term};
+const KINDS: &str = "the message is one of: append TERM PREV-INDEX PREV-TERM INDEX ENTRY-TERM, \
+    matched TERM INDEX, confirmed TERM INDEX ROUND, conflict TERM REJECTED INDEX, vote TERM, \
+    received TERM INDEX BYTES, timeout-now TERM";
 
 /// Parses a message: its kind, and its numbers in the order of its fields.
-pub fn message(words: &[&str]) -> Result<Message, Box<dyn Error>> {
-    let (kind, numbers) = words.split_first().ok_or("forge what?")?;
-    let number = |position: usize| -> Result<u64, Box<dyn Error>> {
-        let word =
-            numbers.get(position).ok_or_else(|| format!("forge {kind}: number {position}?"))?;
-        Ok(word.parse()?)
+pub fn message(words: &[String]) -> Result<Message, String> {
+    let (kind, numbers) = words.split_first().ok_or(KINDS)?;
+    let number = |position: usize| -> Result<u64, String> {
+        let number = numbers.get(position).and_then(|word| word.parse().ok());
+        number.ok_or_else(|| format!("`{kind}` lacks a number; {KINDS}"))
     };
     let term = |position| number(position).map(Term);
     let index = |position| number(position).map(LogIndex);
-    let reply = |round, result| -> Result<Message, Box<dyn Error>> {
+    let reply = |round, result| -> Result<Message, String> {
         Ok(Message::AppendEntriesReply { term: term(0)?, round, result })
     };
-    Ok(match *kind {
+    Ok(match kind.as_str() {
         "append" => Message::AppendEntries {
             term: term(0)?,
             prev_log_index: index(1)?,
@@ -41,6 +42,6 @@ pub fn message(words: &[&str]) -> Result<Message, Box<dyn Error>> {
             result: SnapshotResult::Received { bytes: number(2)? },
         },
         "timeout-now" => Message::TimeoutNow { term: term(0)? },
-        other => return Err(format!("{other} cannot be forged").into()),
+        other => return Err(format!("`{other}` cannot be forged; {KINDS}")),
     })
 }

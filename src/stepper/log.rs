@@ -1,8 +1,9 @@
 //! Log on a simulated disk, shared by the scripts, the model checker and the fuzzer.
 
-use kvraft::consensus::raft::{HardState, Raft};
-use kvraft::consensus::{Configuration, Entry, Payload, Persist, PersistedState, SnapshotMetadata};
-use kvraft::types::{LogIndex, Term};
+use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_consensus::{
+    Configuration, Consensus, Entry, Payload, Persist, PersistedState, SnapshotMetadata,
+};
 
 /// Log entries after `start`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -33,7 +34,7 @@ impl Log {
         self.entries.iter().filter(|e| e.index >= from && e.index <= to).cloned().collect()
     }
 
-    pub fn write(&mut self, write: &Persist<HardState>) {
+    pub fn write<H>(&mut self, write: &Persist<H>) {
         if let Some(snapshot) = &write.snapshot {
             if write.discard_log {
                 self.entries.clear();
@@ -70,7 +71,7 @@ impl Log {
     }
 
     /// Returns the state from which a node with this log starts.
-    pub fn saved(&self, hard_state: HardState) -> PersistedState<Raft> {
+    pub fn saved<C: Consensus>(&self, hard_state: C::HardState) -> PersistedState<C> {
         let mut term_runs: Vec<(LogIndex, Term)> = Vec::new();
         let mut configurations = Vec::new();
         for entry in &self.entries {

@@ -1,0 +1,341 @@
+//! The execution of one line of a script, split into steps.
+
+use std::mem;
+
+use bytes::Bytes;
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::types::NodeId;
+
+use crate::command::{Command, NodeAction, Tampering};
+use crate::frame::{Frame, Sentence, node_list};
+use crate::group::{Group, TICK_MILLIS};
+use crate::limits;
+use crate::network::{Envelope, Selection};
+use crate::stepped_core::SteppedCore;
+
+/// Longest time that `next` waits for a timer.
+const NEXT_TICKS: u64 = 100;
+
+/// Number of sentences in the summary of a quiet step.
+const SUMMARY_SENTENCES: usize = 8;
+
+/// What a script has used of its limits.
+#[derive(Clone, Default)]
+pub struct Usage {
+    steps: usize,
+    moves: usize,
+}
+
+pub struct Execution<'a, C: SteppedCore> {
+    group: &'a mut Group<C>,
+    usage: &'a mut Usage,
+    line: &'a str,
+    frames: Vec<Frame>,
+    is_quiet: bool,
+    old_violations: usize,
+}
+
+impl<'a, C: SteppedCore> Execution<'a, C> {
+    pub fn new(group: &'a mut Group<C>, usage: &'a mut Usage, line: &'a str) -> Self {
+        let old_violations = group.checks.violations.len();
+        Execution { group, usage, line, frames: Vec::new(), is_quiet: false, old_violations }
+    }
+
+    /// Returns a frame for each step of the command.
+    pub fn step_by_step(mut self, command: &Command) -> Result<Vec<Frame>, String> {
+        self.execute(command)?;
+        Ok(self.frames)
+    }
+
+    /// Returns one frame for all commands.
+    pub fn at_once(mut self, commands: &[Command]) -> Result<Frame, String> {
+        self.is_quiet = true;
+        commands.iter().try_for_each(|command| self.execute(command))?;
+        let mut frame = self.take_frame(self.line.to_owned())?;
+        let highest = frame.sentences.iter().map(|it| it.weight).max();
+        frame.sentences.retain(|it| Some(it.weight) == highest);
+        let omitted = frame.sentences.len().saturating_sub(SUMMARY_SENTENCES);
+        if omitted > 1 {
+            let notice = Sentence::detail(None, format!("{omitted} earlier events are not shown."));
+            frame.sentences.splice(..omitted, [notice]);
+        }
+        Ok(frame)
+    }
+
+    fn take_frame(&mut self, command: String) -> Result<Frame, String> {
+        self.usage.steps += 1;
+        if self.usage.steps > limits::STEPS {
+            let limit = limits::STEPS;
+            return Err(format!("a run has at most {limit} steps; `quietly` makes one of several"));
+        }
+        let mut frame = self.group.take_frame(command);
+        if frame.sentences.is_empty() {
+            frame.sentences.push(Sentence::detail(None, "Nothing changes."));
+        }
+        Ok(frame)
+    }
+
+    /// Ends a step, which `command` would repeat.
+    fn end_step(&mut self, command: String) -> Result<(), String> {
+        self.count_move()?;
+        if !self.is_quiet {
+            let frame = self.take_frame(command)?;
+            self.frames.push(frame);
+        }
+        Ok(())
+    }
+
+    fn count_move(&mut self) -> Result<(), String> {
+        use limits::{ENTRIES, MESSAGES, MOVES};
+        self.usage.moves += 1;
+        let group = &self.group;
+        let mut cores = group.node_ids().into_iter().filter_map(|id| group.core(id));
+        if self.usage.moves > MOVES {
+            Err(format!("a run has at most {MOVES} deliveries and ticks; let less time pass"))
+        } else if group.network.in_flight.len() + group.network.held.len() > MESSAGES {
+            Err(format!("at most {MESSAGES} messages can be in flight; deliver or drop some"))
+        } else if cores.any(|core| core.checkpoint().last_index.0 > ENTRIES) {
+            Err(format!("a log has at most {ENTRIES} entries"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// True if this line has broken a property. It then delivers no more, to show that moment.
+    fn is_broken(&self) -> bool {
+        self.group.checks.violations.len() > self.old_violations
+    }
+
+    fn say(&mut self, text: impl Into<String>) {
+        self.group.say(Sentence::notable(None, text));
+    }
+
+    fn check_nodes(&self, command: &Command) -> Result<(), String> {
+        let known = self.group.node_ids();
+        let named = match command {
+            Command::Join(_) | Command::Node(_, NodeAction::Snapshot)
+                if C::FAULT_MODEL != FaultModel::Crash =>
+            {
+                return Err(format!("scripts for {} have no snapshots or new nodes", C::NAME));
+            }
+            Command::Join(id) if known.contains(id) => {
+                return Err(format!("node {id} exists already; choose another number"));
+            }
+            Command::Node(id, _) | Command::Forge(_, id, _) => vec![*id],
+            Command::Cut(from, to) => vec![*from, *to],
+            // Messages also go to a member that has not joined yet.
+            Command::Deliver(it) | Command::Tamper(it, _)
+                if self.group.network.find(*it).is_empty() =>
+            {
+                it.link.into_iter().flat_map(|(from, to)| [from, to]).collect()
+            }
+            Command::Partition(sides) => sides.iter().flatten().copied().collect(),
+            _ => Vec::new(),
+        };
+        match named.into_iter().find(|id| !known.contains(id)) {
+            Some(id) => Err(format!("there is no node {id}; the cluster has {}", node_list(known))),
+            None => Ok(()),
+        }
+    }
+
+    fn execute(&mut self, command: &Command) -> Result<(), String> {
+        self.check_nodes(command)?;
+        let network = &mut self.group.network;
+        match command {
+            Command::Deliver(it) | Command::Tamper(it, _) if network.find(*it).is_empty() => {
+                self.group.say(Sentence::detail(None, "No such message is in flight."));
+            }
+            Command::Deliver(selection) => return self.deliver(*selection),
+            Command::Elapse { ticks, delivers } => return self.elapse(*ticks, *delivers),
+            Command::Next => return self.next(),
+            Command::Status => {
+                self.group.trace_status();
+                return self.count_move();
+            }
+            Command::Messages => {
+                self.usage.moves += network.in_flight.len();
+                self.group.trace_messages();
+                return self.count_move();
+            }
+            Command::Node(id, action) => self.act(*id, action)?,
+            Command::Tamper(selection, tampering) => self.tamper(*selection, tampering)?,
+            Command::Join(id) => {
+                self.group.join(*id);
+                self.say(format!("Node {id} starts with an empty disk, and waits for a leader."));
+            }
+            Command::Forge(from, to, words) => {
+                let envelope = network.register(*from, *to, C::forge(words)?);
+                let text = C::text(&envelope.message);
+                self.say(format!("A forged message arrives in the name of node {from}: {text}."));
+                self.group.receive(envelope);
+            }
+            Command::Release => {
+                network.in_flight.append(&mut network.held);
+                self.say("The delayed messages are in flight again.");
+            }
+            Command::Partition(sides) => {
+                network.partition.clone_from(sides);
+                let sides: Vec<_> = sides.iter().map(|it| node_list(it.iter().copied())).collect();
+                self.say(format!("The network separates {}.", sides.join(" from ")));
+            }
+            Command::Cut(from, to) => {
+                network.cuts.insert((*from, *to));
+                self.say(format!("New messages from node {from} to node {to} are lost."));
+            }
+            Command::Heal => {
+                network.heal();
+                self.say("All links work again.");
+            }
+        }
+        self.end_step(self.line.to_owned())
+    }
+
+    fn act(&mut self, id: NodeId, action: &NodeAction) -> Result<(), String> {
+        let group = &mut *self.group;
+        let about_disk =
+            |text: &str| Sentence::notable(C::RESTART_CHAPTER, format!("Node {id} {text}."));
+        match action {
+            NodeAction::Propose(writes) => {
+                for write in writes {
+                    self.group.propose(id, write);
+                    self.count_move()?;
+                }
+            }
+            NodeAction::Read => group.read(id),
+            NodeAction::Timeout => group.time_out(id),
+            NodeAction::Campaign => group.campaign(id),
+            NodeAction::Hint => group.hint(id),
+            NodeAction::Snapshot => group.snapshot(id),
+            NodeAction::Change(changes) => group.change(id, changes.clone()),
+            NodeAction::Transfer(to) => group.transfer(id, *to),
+            NodeAction::Crash => {
+                group
+                    .say(about_disk(&format!("crashes. Its disk keeps {}", group.saved_state(id))));
+                group.crash(id);
+            }
+            NodeAction::Restart => {
+                group.say(about_disk(&format!("restarts with {}", group.saved_state(id))));
+                group.restart(id);
+            }
+            NodeAction::Persist => {
+                group.say(about_disk("has everything on disk, so its messages need not wait"));
+                group.persist(id);
+            }
+        }
+        Ok(())
+    }
+
+    fn tamper(&mut self, selection: Selection, tampering: &Tampering) -> Result<(), String> {
+        let network = &mut self.group.network;
+        let what = match network.find(selection)[..] {
+            [only] => {
+                let Envelope { from, to, message, .. } = &network.in_flight[only];
+                format!("“{}” from node {from} to node {to}", C::label(message))
+            }
+            ref several => format!("{} messages", several.len()),
+        };
+        let verb = match tampering {
+            Tampering::Lie(write) => return self.lie(selection, write),
+            Tampering::Drop => {
+                network.take(selection);
+                "loses"
+            }
+            Tampering::Duplicate => {
+                self.usage.moves += network.find(selection).len();
+                network.duplicate(selection);
+                "duplicates"
+            }
+            Tampering::Hold => {
+                let taken = network.take(selection);
+                network.held.extend(taken);
+                "delays"
+            }
+            Tampering::Reverse => {
+                let taken = network.take(selection);
+                network.in_flight.extend(taken.into_iter().rev());
+                "reorders"
+            }
+        };
+        self.group.say(Sentence::detail(None, format!("The network {verb} {what}.")));
+        Ok(())
+    }
+
+    fn lie(&mut self, selection: Selection, write: &str) -> Result<(), String> {
+        let (network, mut link) = (&mut self.group.network, None);
+        for position in network.find(selection) {
+            let Envelope { from, to, ref message, .. } = network.in_flight[position];
+            if let Some(altered) = C::with_write(message, &Bytes::from(write.to_owned())) {
+                network.in_flight[position] = network.register(from, to, altered);
+                link = Some((from, to));
+            }
+        }
+        let (from, to) = link.ok_or("these messages carry no write; `propose` one first")?;
+        self.say(format!("Node {from} lies: it tells node {to} that the client wrote {write}."));
+        Ok(())
+    }
+
+    fn deliver(&mut self, selection: Selection) -> Result<(), String> {
+        while !self.is_broken()
+            && let Some(&position) = self.group.network.find(selection).first()
+        {
+            self.deliver_at(position)?;
+            if selection.nth.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn deliver_at(&mut self, position: usize) -> Result<(), String> {
+        let Envelope { from, to, .. } = self.group.network.in_flight[position];
+        let on_link = self.group.network.find(Selection { link: Some((from, to)), nth: None });
+        let nth = on_link.partition_point(|other| *other <= position);
+        self.group.deliver_at(position);
+        self.end_step(match on_link.len() {
+            1 => format!("deliver {from} {to}"),
+            _ => format!("deliver {from} {to} nth={nth}"),
+        })
+    }
+
+    /// Lets time pass. Ticks in which nothing happens belong to the step of the next event.
+    fn elapse(&mut self, ticks: u64, delivers: bool) -> Result<(), String> {
+        let mut waited = 0;
+        for tick in 1..=ticks {
+            if self.is_broken() {
+                break;
+            }
+            self.count_move()?;
+            waited += 1;
+            let has_expired = self.group.tick();
+            let has_messages = delivers && !self.group.network.in_flight.is_empty();
+            if has_expired || has_messages || tick == ticks {
+                self.end_wait(mem::take(&mut waited), has_expired)?;
+            }
+            if has_messages {
+                self.deliver(Selection::default())?;
+            }
+        }
+        Ok(())
+    }
+
+    fn end_wait(&mut self, ticks: u64, has_expired: bool) -> Result<(), String> {
+        let millis = ticks * TICK_MILLIS;
+        if !has_expired && !self.is_quiet {
+            self.say(format!("{millis} ms pass, and no timer expires."));
+        }
+        self.end_step(format!("elapse {millis}"))
+    }
+
+    fn next(&mut self) -> Result<(), String> {
+        if let Some(id) = self.group.node_ids().into_iter().find(|id| self.group.is_writing(*id)) {
+            self.act(id, &NodeAction::Persist)?;
+            return self.end_step(format!("persist {id}"));
+        }
+        if !self.group.network.in_flight.is_empty() {
+            return self.deliver_at(0);
+        }
+        let ticks = (1..=NEXT_TICKS).find(|_| self.group.tick());
+        self.usage.moves += ticks.unwrap_or(NEXT_TICKS) as usize;
+        self.end_wait(ticks.unwrap_or(NEXT_TICKS), ticks.is_some())
+    }
+}

@@ -1,0 +1,304 @@
+//! Group of cores in which every message and every disk write is moved by hand.
+//!
+//! After each step the group checks the invariants of the core, and the safety properties across
+//! all cores. It continues after a violation, so that the damage can be seen.
+
+mod effects;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kvraft_consensus::known_bugs::EnabledBug;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term, WriteId};
+use kvraft_consensus::{
+    Config, Configuration, Consensus, Entry, Input, Lease, MembershipChange, Payload, Proposal,
+    SnapshotMetadata, Status,
+};
+use kvraft_record::panic_message;
+
+use crate::disk::Disk;
+use crate::frame::Sentence;
+use crate::log::Log;
+use crate::network::{Envelope, Network};
+use crate::properties::{Checks, Property};
+use crate::stepped_core::SteppedCore;
+
+pub const TICK_MILLIS: u64 = 10;
+
+/// Settings for the cores of a group.
+#[derive(Clone, Copy, Default)]
+pub struct Setup {
+    /// True if writes are pending until the script completes them.
+    pub manual_disks: bool,
+    /// True if leaders use leases for reads.
+    pub leases: bool,
+    /// Number of entries kept in the log although a snapshot covers them.
+    pub keep_entries: u64,
+    /// Bytes of a snapshot per message; ten by default.
+    pub chunk: Option<usize>,
+    pub bugs: EnabledBug,
+    /// True if the cores' steps are explained. Random tests save that time.
+    pub explains: bool,
+}
+
+/// Cores, their disks, and the messages between them.
+#[derive(Clone)]
+pub struct Group<C: Consensus> {
+    now: Instant,
+    setup: Setup,
+    nodes: BTreeMap<NodeId, Node<C>>,
+    pub network: Network<C::Message>,
+    pub checks: Checks,
+    /// All snapshots so far, of any node.
+    snapshots: BTreeMap<LogIndex, SnapshotMetadata>,
+    last_request: u64,
+    trace: String,
+    journal: Journal,
+}
+
+#[derive(Clone)]
+struct Node<C: Consensus> {
+    /// `None` if the node has crashed.
+    core: Option<C>,
+    disk: Disk<C::HardState>,
+    /// Messages that wait for a disk write.
+    held: Vec<(WriteId, NodeId, C::Message)>,
+    /// The core's own votes, which it receives once the effects of its step are carried out.
+    signed: VecDeque<C::Message>,
+    restarts: u64,
+}
+
+/// Events since the last frame.
+#[derive(Clone, Default)]
+struct Journal {
+    sentences: Vec<Sentence>,
+    nodes: BTreeSet<NodeId>,
+    delivered: Vec<u64>,
+    /// Number of violations in earlier frames.
+    old_violations: usize,
+}
+
+impl<C: SteppedCore> Group<C> {
+    /// Creates a group of `size` nodes. `logs` gives them existing entries: for each node the terms
+    /// of the entries after the first.
+    pub fn new(size: u64, setup: Setup, logs: &[Vec<Term>]) -> Group<C> {
+        let (now, nodes, snapshots, last_request, trace, journal) = Default::default();
+        let (network, checks) = (Network::new(), Checks::of(C::PROPERTIES));
+        let mut group =
+            Group { now, setup, nodes, network, checks, snapshots, last_request, trace, journal };
+        let voters = (1..=size).map(NodeId).collect();
+        let members = Payload::Configuration(Configuration { voters, ..Configuration::default() });
+        let first = Entry { term: Term(1), index: LogIndex(1), payload: members };
+        for id in 1..=size {
+            let mut entries = vec![first.clone()];
+            for (&term, index) in logs.get(id as usize - 1).into_iter().flatten().zip(2..) {
+                let payload = Payload::Command(Bytes::from(format!("old{index}-t{term}")));
+                entries.push(Entry { term, index: LogIndex(index), payload });
+            }
+            group.add(NodeId(id), Log { entries, ..Log::default() });
+        }
+        // The greetings of a new group tell nothing.
+        group.network = Network::new();
+        group
+    }
+
+    fn add(&mut self, id: NodeId, log: Log) {
+        let (core, held, signed, restarts) = Default::default();
+        let disk = Disk { log, ..Disk::default() };
+        self.nodes.insert(id, Node { core, disk, held, signed, restarts });
+        self.check_log_matching(id);
+        self.start(id);
+    }
+
+    /// Adds a node with an empty disk, which waits for messages from a leader.
+    pub fn join(&mut self, id: NodeId) {
+        self.add(id, Log::default());
+    }
+
+    fn start(&mut self, id: NodeId) {
+        let (now, Setup { leases, keep_entries, chunk, bugs, .. }) = (self.now, self.setup);
+        self.guarded(id, |group| {
+            let Node { core, disk, restarts, .. } = group.node(id);
+            let config = Config {
+                lease: leases.then_some(Lease { clock_error: Duration::from_millis(10) }),
+                keep_entries,
+                snapshot_chunk_bytes: chunk.unwrap_or(10),
+                bugs,
+                ..Config::new(id, id.0 * 1000 + *restarts)
+            };
+            *core = Some(C::recover(now, config, disk.log.saved(disk.hard_state.clone())));
+            // Simplex needs a first step before it accepts messages.
+            if core.as_ref().and_then(C::next_deadline) == Some(now) {
+                group.step(id, Input::Elapsed);
+            }
+        });
+    }
+
+    fn node(&mut self, id: NodeId) -> &mut Node<C> {
+        self.journal.nodes.insert(id);
+        self.nodes.get_mut(&id).expect("callers name only nodes that exist")
+    }
+
+    pub fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes.keys().copied().collect()
+    }
+
+    /// Returns the core of a node that is up.
+    pub fn core(&self, id: NodeId) -> Option<&C> {
+        self.nodes.get(&id)?.core.as_ref()
+    }
+
+    pub(crate) fn is_writing(&self, id: NodeId) -> bool {
+        !self.nodes[&id].disk.writing.is_empty()
+    }
+
+    pub(crate) fn say(&mut self, sentence: Sentence) {
+        self.journal.sentences.push(sentence);
+    }
+
+    /// Lets a node work. A failed assertion stops it, as it stops a real node.
+    fn guarded(&mut self, id: NodeId, work: impl FnOnce(&mut Self)) {
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
+            work(self);
+            while let Some(message) = self.node(id).signed.pop_front() {
+                self.step(id, Input::Receive { from: id, message });
+            }
+        }));
+        let Err(panic) = outcome else { return };
+        let first = panic_message(&*panic).and_then(|it| it.lines().next()).unwrap_or_default();
+        // Removes the details that `assert_eq` adds.
+        let rule = first.split_once("failed: ").map_or(first, |(_, rule)| rule);
+        self.checks.report(Property::Invariants, format!("node {id} fails its check: {rule}"));
+        self.say(Sentence::notable("safety", format!("Node {id} stops: its state is not valid.")));
+        self.crash(id);
+    }
+
+    fn input(&mut self, id: NodeId, input: Input<C>) {
+        match self.core(id) {
+            Some(_) => self.guarded(id, |group| group.step(id, input)),
+            None => self.say(Sentence::detail(None, format!("Node {id} is down, and misses it."))),
+        }
+    }
+
+    fn next_request(&mut self) -> RequestId {
+        self.last_request += 1;
+        RequestId(self.last_request)
+    }
+
+    pub fn propose(&mut self, id: NodeId, write: &str) {
+        let (ticket, command) = (self.next_request(), Bytes::from(write.to_owned()));
+        self.input(id, Input::Propose(vec![Proposal { ticket, command }]));
+    }
+
+    pub fn read(&mut self, id: NodeId) {
+        let ticket = self.next_request();
+        self.checks.begin_read(ticket);
+        self.input(id, Input::Read { ticket });
+    }
+
+    pub fn transfer(&mut self, id: NodeId, to: Option<NodeId>) {
+        let ticket = self.next_request();
+        self.input(id, Input::Transfer { ticket, to });
+    }
+
+    pub fn change(&mut self, id: NodeId, changes: Vec<MembershipChange>) {
+        let ticket = self.next_request();
+        self.input(id, Input::ChangeMembership { ticket, changes });
+    }
+
+    pub fn campaign(&mut self, id: NodeId) {
+        self.input(id, Input::Campaign);
+    }
+
+    /// Tells `id` that its leader seems to have exited.
+    pub fn hint(&mut self, id: NodeId) {
+        if let Some(message) = self.core(id).and_then(|core| core.exit_hint(core.leader()?)) {
+            self.input(id, Input::Receive { from: id, message });
+        }
+    }
+
+    /// Makes `id` take a snapshot, if it has new entries that are applied and durable.
+    pub fn snapshot(&mut self, id: NodeId) {
+        let Some(Status { applied_index, durable_index, snapshot_index, .. }) =
+            self.core(id).map(C::status)
+        else {
+            return;
+        };
+        let index = applied_index.min(durable_index);
+        self.guarded(id, |group| {
+            let log = group.node(id).disk.effective_log();
+            let Some(&Entry { term, .. }) = log.get(index).filter(|_| index > snapshot_index)
+            else {
+                let text = format!("Node {id} has applied nothing new that a snapshot could hold.");
+                return group.say(Sentence::detail("snapshot", text));
+            };
+            let mark = SnapshotMetadata { index, term, configuration: log.members_at(index) };
+            let known = group.snapshots.entry(index).or_insert_with(|| mark.clone());
+            assert_eq!(*known, mark, "all nodes take the same snapshot");
+            group.node(id).disk.snapshots.insert(index, mark);
+            group.trace_line(format!("{id} takes a snapshot of {index}/{term}"));
+            group.step(id, Input::SnapshotSaved { index });
+        });
+    }
+
+    /// Delivers the message at this position among those in flight.
+    pub fn deliver_at(&mut self, position: usize) {
+        let envelope = self.network.in_flight.remove(position);
+        self.receive(envelope);
+    }
+
+    pub(crate) fn receive(&mut self, Envelope { number, from, to, message }: Envelope<C::Message>) {
+        if self.core(to).is_none() {
+            let text = format!("The message from node {from} is lost: node {to} is down.");
+            return self.say(Sentence::routine(None, text));
+        }
+        self.journal.delivered.push(number);
+        self.input(to, Input::Receive { from, message });
+    }
+
+    /// Advances the time by ten milliseconds. Returns true if a timer expires.
+    pub fn tick(&mut self) -> bool {
+        self.now = self.now + Duration::from_millis(TICK_MILLIS);
+        let mut due = self.node_ids();
+        due.retain(|id| self.core(*id).and_then(C::next_deadline).is_some_and(|at| at <= self.now));
+        due.iter().for_each(|id| self.input(*id, Input::Elapsed));
+        !due.is_empty()
+    }
+
+    /// Advances the time to the timer of `id`, and fires only that one. The others are then late.
+    pub(crate) fn time_out(&mut self, id: NodeId) {
+        let Some((_, deadline)) = self.core(id).and_then(C::timer) else {
+            return self.say(Sentence::detail(None, format!("Node {id} has no timer running.")));
+        };
+        self.now = self.now.max(deadline);
+        self.input(id, Input::Elapsed);
+    }
+
+    /// Completes all pending writes of `id`.
+    pub fn persist(&mut self, id: NodeId) {
+        self.guarded(id, |group| while group.finish_write(id) {});
+    }
+
+    /// Completes the oldest pending write of `id`.
+    pub fn persist_one(&mut self, id: NodeId) {
+        self.guarded(id, |group| _ = group.finish_write(id));
+    }
+
+    /// Crashes `id`, which loses its pending writes.
+    pub fn crash(&mut self, id: NodeId) {
+        let node = self.node(id);
+        node.core = None;
+        node.held.clear();
+        node.signed.clear();
+        node.disk.crash();
+    }
+
+    pub fn restart(&mut self, id: NodeId) {
+        self.crash(id);
+        self.node(id).restarts += 1;
+        self.start(id);
+    }
+}

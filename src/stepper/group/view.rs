@@ -1,0 +1,123 @@
+//! Descriptions of a group: frames for lessons, and a trace for golden scripts.
+
+use std::mem;
+
+use bytes::Bytes;
+use kvraft_consensus::types::{Instant, LogIndex, NodeId};
+use kvraft_consensus::{Consensus, TermAndVote};
+use kvraft_sim::format;
+
+use super::{Group, Journal, Node};
+use crate::frame::{Frame, MessageView, NodeView};
+use crate::network::Envelope;
+use crate::stepped_core::SteppedCore;
+
+impl<C: SteppedCore> Group<C> {
+    /// Describes the changes since the last call.
+    pub(crate) fn take_frame(&mut self, command: String) -> Frame {
+        let next = Journal { old_violations: self.checks.violations.len(), ..Journal::default() };
+        let journal = mem::replace(&mut self.journal, next);
+        let numbers = |all: &[Envelope<_>]| all.iter().map(|it| it.number).collect();
+        Frame {
+            command,
+            millis: millis(self.now),
+            sentences: journal.sentences,
+            nodes: journal.nodes.iter().map(|id| node_view(*id, &self.nodes[id])).collect(),
+            sent: self.network.sent.drain(..).map(message_view::<C>).collect(),
+            delivered: journal.delivered,
+            in_flight: numbers(&self.network.in_flight),
+            held: numbers(&self.network.held),
+            partition: self.network.partition.clone(),
+            cuts: self.network.cuts.clone(),
+            violations: self.checks.violations[journal.old_violations..].to_vec(),
+            ..Frame::default()
+        }
+    }
+
+    /// Describes what a node would have after a restart.
+    pub(crate) fn saved_state(&self, id: NodeId) -> String {
+        let disk = &self.nodes[&id].disk;
+        let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
+        let vote = voted_for.map(|it| format!("its vote for node {it} in {} {term}", C::TERM_NAME));
+        let vote = vote.as_deref().unwrap_or("no vote");
+        format!("its log up to entry {}, and {vote}", disk.log.last_index())
+    }
+
+    /// Returns one line for each event since the last call.
+    pub fn take_trace(&mut self) -> String {
+        mem::take(&mut self.trace)
+    }
+
+    pub(super) fn trace_line(&mut self, line: String) {
+        self.trace.push_str(&line);
+        self.trace.push('\n');
+    }
+
+    pub(crate) fn trace_status(&mut self) {
+        self.trace.extend(self.nodes.iter().map(|(id, node)| status(*id, node) + "\n"));
+    }
+
+    pub(crate) fn trace_messages(&mut self) {
+        for Envelope { from, to, message, .. } in &self.network.in_flight {
+            self.trace += &format!("{from} → {to}: {}\n", C::text(message));
+        }
+    }
+}
+
+fn millis(time: Instant) -> u64 {
+    time.0.as_millis() as u64
+}
+
+fn message_view<C: SteppedCore>(envelope: Envelope<C::Message>) -> MessageView {
+    let Envelope { number, from, to, message } = envelope;
+    let has_write = C::with_write(&message, &Bytes::new()).is_some();
+    MessageView { number, from, to, label: C::label(&message), text: C::text(&message), has_write }
+}
+
+fn node_view<C: SteppedCore>(id: NodeId, Node { core, disk, .. }: &Node<C>) -> NodeView {
+    let log = disk.effective_log();
+    let TermAndVote { term, voted_for } = C::term_and_vote(&disk.hard_state);
+    let on_disk = NodeView {
+        id,
+        role: "down".to_owned(),
+        term: term.max(log.entries.last().map_or(log.start.1, |entry| entry.term)),
+        vote: voted_for,
+        discarded: log.start.0,
+        log: log.entries.iter().map(|entry| entry.term).zip(C::contents(&log.entries)).collect(),
+        durable: log.last_index(),
+        ..NodeView::default()
+    };
+    let Some(core) = core else { return on_disk };
+    let status = core.status();
+    let peers = status.peers.iter().filter(|_| C::HAS_LEADER);
+    NodeView {
+        role: C::role_name(&status),
+        term: status.term,
+        vote: status.voted_for,
+        timer: core.timer().map(|(name, deadline)| (name, millis(deadline))),
+        commit: status.commit_index,
+        durable: status.durable_index,
+        is_writing: !disk.writing.is_empty(),
+        members: format::configuration(&status.configuration),
+        progress: peers.map(|(id, peer)| (*id, (peer.match_index, peer.next_index))).collect(),
+        ..on_disk
+    }
+}
+
+fn status<C: Consensus>(id: NodeId, node: &Node<C>) -> String {
+    let entries = &node.disk.log.entries;
+    let mut terms: Vec<_> = entries.iter().map(|entry| entry.term.to_string()).collect();
+    let (start, term) = node.disk.log.start;
+    if start > LogIndex(0) {
+        terms.insert(0, format!("…{start}/{term}"));
+    }
+    let log = terms.join(" ");
+    let Some(core) = &node.core else { return format!("{id} crashed    disk [{log}]") };
+    let status = core.status();
+    let vote = status.voted_for.map_or("-".to_owned(), |id| id.to_string());
+    let role = status.role.to_string();
+    format!(
+        "{id} {role:9}  term {} vote {vote}  last {} commit {}  disk [{log}]",
+        status.term, status.last_index, status.commit_index
+    )
+}

@@ -1,0 +1,139 @@
+//! The interpreter, which runs a script line by line.
+
+use kvraft_consensus::known_bugs::{EnabledBug, describe};
+use kvraft_consensus::raft::Raft;
+use kvraft_simplex::Simplex;
+
+use crate::command::{Cluster, Command, Line, Tampering};
+use crate::execution::{Execution, Usage};
+use crate::frame::{ClusterView, Frame, Sentence, node_list};
+use crate::group::{Group, Setup};
+use crate::properties::Property;
+use crate::stepped_core::SteppedCore;
+
+#[derive(Clone, Default)]
+pub struct Interpreter {
+    group: Option<AnyGroup>,
+    usage: Usage,
+    /// True if `bug=` is ignored.
+    keeps_all_rules: bool,
+    has_bug: bool,
+    goal: Option<Property>,
+}
+
+#[derive(Clone)]
+enum AnyGroup {
+    Raft(Group<Raft>),
+    Simplex(Group<Simplex>),
+}
+
+/// Result of one line.
+pub struct Outcome {
+    pub frames: Vec<Frame>,
+    /// The events in the form of golden scripts.
+    pub trace: String,
+    /// True if a property broke, and the line does not begin with `expect-break`.
+    pub has_unexpected_violation: bool,
+}
+
+impl Interpreter {
+    pub(crate) fn with_all_rules() -> Interpreter {
+        Interpreter { keeps_all_rules: true, ..Interpreter::default() }
+    }
+
+    /// Returns true if one of the frames breaks the property that a challenge has named.
+    pub(crate) fn is_solved_by(&self, frames: &[Frame]) -> bool {
+        frames.iter().flat_map(|it| &it.violations).any(|it| Some(it.property) == self.goal)
+    }
+
+    /// Runs one line. After an error, a part of it may have taken effect.
+    pub fn execute(&mut self, text: &str) -> Result<Outcome, String> {
+        let (expects_break, text) = match text.trim().split_once([' ', '\t']) {
+            Some(("expect-break", rest)) => (true, rest.trim()),
+            _ => (false, text.trim()),
+        };
+        let mut line = Line::parse(text)?;
+        self.prepare(&mut line)?;
+        let (frames, mut trace) = match &mut self.group {
+            Some(AnyGroup::Raft(group)) => run(group, &mut self.usage, &line, text)?,
+            Some(AnyGroup::Simplex(group)) => run(group, &mut self.usage, &line, text)?,
+            None => return Err("start a cluster first, for example with `cluster 3`".to_owned()),
+        };
+        let violations: Vec<_> = frames.iter().flat_map(|frame| &frame.violations).collect();
+        if expects_break && violations.is_empty() {
+            return Err("no property broke; remove `expect-break`, or change the moves".to_owned());
+        }
+        trace.extend(violations.iter().map(|violation| format!("BROKEN: {violation}\n")));
+        let has_unexpected_violation = !expects_break && !violations.is_empty();
+        Ok(Outcome { frames, trace, has_unexpected_violation })
+    }
+
+    /// Starts the cluster or the challenge that a line asks for.
+    fn prepare(&mut self, line: &mut Line) -> Result<(), String> {
+        if self.goal.is_some() && !is_allowed_in_challenge(line) {
+            return Err("a challenge allows no `lie`, `forge`, `cluster` or `challenge`".to_owned());
+        }
+        match line {
+            Line::Cluster(Cluster { size, setup, logs, bug, is_simplex }) => {
+                self.has_bug = bug.is_some();
+                bug.take_if(|_| self.keeps_all_rules);
+                let bugs = bug.map_or(EnabledBug::none(), EnabledBug::only);
+                let setup = Setup { bugs, explains: true, ..*setup };
+                self.group = Some(match is_simplex {
+                    true => AnyGroup::Simplex(Group::new(*size, setup, logs)),
+                    false => AnyGroup::Raft(Group::new(*size, setup, logs)),
+                });
+            }
+            Line::Challenge(_) if !self.has_bug => {
+                return Err("a challenge needs a cluster with `bug=NAME`".to_owned());
+            }
+            Line::Challenge(goal) => self.goal = Some(*goal),
+            Line::Quietly(_) | Line::Command(_) => {}
+        }
+        Ok(())
+    }
+}
+
+/// Lies break Raft with all its rules, so they would solve any challenge.
+fn is_allowed_in_challenge(line: &Line) -> bool {
+    let is_honest =
+        |it: &Command| !matches!(it, Command::Forge(..) | Command::Tamper(_, Tampering::Lie(_)));
+    match line {
+        Line::Cluster(_) | Line::Challenge(_) => false,
+        Line::Quietly(commands) => commands.iter().all(is_honest),
+        Line::Command(command) => is_honest(command),
+    }
+}
+
+/// Returns the frames and the trace of a line.
+fn run<C: SteppedCore>(
+    group: &mut Group<C>,
+    usage: &mut Usage,
+    line: &Line,
+    text: &str,
+) -> Result<(Vec<Frame>, String), String> {
+    let nodes = group.node_ids();
+    let execution = Execution::new(group, usage, text);
+    let frames = match line {
+        Line::Command(command) => execution.step_by_step(command)?,
+        Line::Quietly(commands) => vec![execution.at_once(commands)?],
+        Line::Challenge(goal) => {
+            let task = format!("The goal is to break {}: “{}”", goal.name(), goal.meaning());
+            let sentences = vec![Sentence::notable(None, task)];
+            vec![Frame { goal: Some(*goal), sentences, ..execution.at_once(&[])? }]
+        }
+        Line::Cluster(Cluster { bug, .. }) => {
+            let cluster = Some(ClusterView {
+                core: C::NAME,
+                term_name: C::TERM_NAME,
+                properties: C::PROPERTIES.iter().map(|it| (*it, it.meaning())).collect(),
+                rule_off: bug.map(|bug| describe(bug).rule),
+            });
+            let (core, nodes) = (C::NAME, node_list(nodes));
+            let start = format!("A {core} cluster starts with {nodes}. Entry 1 lists the members.");
+            let sentences = vec![Sentence::notable(C::RESTART_CHAPTER, start)];
+            vec![Frame { cluster, sentences, ..execution.at_once(&[])? }]
+        }
+    };
+    Ok((frames, group.take_trace()))
+}

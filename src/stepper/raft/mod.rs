@@ -1,0 +1,107 @@
+//! Raft in the stepper.
+
+mod explain;
+mod forge;
+
+use bytes::Bytes;
+use kvraft_consensus::known_bugs::Bug;
+use kvraft_consensus::raft::state::RoleState;
+use kvraft_consensus::raft::{AppendResult, Message, Raft};
+use kvraft_consensus::types::Instant;
+use kvraft_consensus::{Consensus, Entry, Payload, Role, Status};
+use kvraft_sim::raft::RaftPrinter;
+
+use crate::frame::{Sentence, content, entry_range};
+use crate::properties::Property;
+use crate::stepped_core::{SteppedCore, Transition};
+
+/// Known bugs of the log and the replica, which scripts do not run.
+const OUTSIDE_THE_CORE: &[Bug] = &[
+    Bug::SyncRetried,
+    Bug::AckBeforeDisk,
+    Bug::CorruptionCut,
+    Bug::SnapshotAheadOfState,
+    Bug::CompactionGap,
+    Bug::WipedNodeReturns,
+    Bug::NoSessions,
+    Bug::DivergentApply,
+];
+
+/// Returns the known bug of the core that has this name.
+pub fn known_bug(name: &str) -> Result<Bug, String> {
+    let bugs = Bug::ALL.iter().copied().filter(|bug| !OUTSIDE_THE_CORE.contains(bug));
+    bugs.clone().find(|bug| bug.slug() == name).ok_or_else(|| {
+        let names: Vec<_> = bugs.map(Bug::slug).collect();
+        format!("`{name:.40}` is not a known bug of the core; choose one of {}", names.join(", "))
+    })
+}
+
+impl SteppedCore for Raft {
+    const TERM_NAME: &'static str = "term";
+    const PROPERTIES: &'static [Property] = Property::ALL;
+    const RESTART_CHAPTER: &'static str = "state";
+
+    fn explain(transition: &Transition<'_, Raft>) -> Vec<Sentence> {
+        explain::explain(transition)
+    }
+
+    fn role_name(status: &Status) -> String {
+        status.role.to_string()
+    }
+
+    fn timer(&self) -> Option<(&'static str, Instant)> {
+        match self.role_state() {
+            _ if self.checkpoint().role == Role::Learner => None,
+            RoleState::Leader(leader) => Some(("heartbeat", leader.heartbeat_due)),
+            RoleState::Follower { deadline, .. }
+            | RoleState::PreCandidate { deadline, .. }
+            | RoleState::Candidate { deadline, .. } => Some(("election", *deadline)),
+        }
+    }
+
+    fn contents(entries: &[Entry]) -> Vec<String> {
+        entries.iter().map(content).collect()
+    }
+
+    fn label(message: &Message) -> String {
+        let name = match message {
+            Message::PreVote { .. } => "PreVote",
+            Message::PreVoteReply { granted: true, .. } => "would vote",
+            Message::PreVoteReply { .. } => "would not vote",
+            Message::RequestVote { .. } => "RequestVote",
+            Message::RequestVoteReply { granted: true, .. } => "vote granted",
+            Message::RequestVoteReply { .. } => "vote denied",
+            Message::AppendEntries { entries, .. } => match entries.first().zip(entries.last()) {
+                Some((first, last)) => return entry_range(first.index, last.index),
+                None => "heartbeat",
+            },
+            Message::AppendEntriesReply { result, .. } => match result {
+                AppendResult::Matched(index) => return format!("matched {index}"),
+                AppendResult::Stale => "stale term",
+                AppendResult::Conflict { .. } => "conflict",
+            },
+            Message::InstallSnapshot { .. } => "snapshot",
+            Message::InstallSnapshotReply { .. } => "received",
+            Message::TimeoutNow { .. } => "TimeoutNow",
+            Message::ReadIndex { .. } => "ReadIndex",
+            Message::ReadIndexReply { at, .. } => return format!("read at {at}"),
+        };
+        name.to_owned()
+    }
+
+    fn text(message: &Message) -> String {
+        RaftPrinter::CORE.message(message)
+    }
+
+    fn with_write(message: &Message, write: &Bytes) -> Option<Message> {
+        let mut altered = message.clone();
+        let Message::AppendEntries { entries, .. } = &mut altered else { return None };
+        let last = entries.iter_mut().rfind(|it| matches!(it.payload, Payload::Command(_)))?;
+        last.payload = Payload::Command(write.clone());
+        Some(altered)
+    }
+
+    fn forge(words: &[String]) -> Result<Message, String> {
+        forge::message(words)
+    }
+}

@@ -1,0 +1,109 @@
+use kvraft_consensus::types::Random;
+
+use crate::{COMMANDS, Frame, Interpreter, Replayer, Run, Script};
+
+fn run(script: &str) -> Result<Run, String> {
+    Script::parse(script).run("test").map_err(|error| error.to_string())
+}
+
+fn commands(frames: &[Frame]) -> Vec<String> {
+    frames.iter().map(|frame| frame.command.clone()).collect()
+}
+
+#[test]
+fn an_error_names_its_line_and_what_is_possible() {
+    for (line, expected) in [
+        ("delver 1 2", "`delver` is not a command; choose one of cluster, propose"),
+        ("deliver 1", "`deliver [FROM TO [nth=N]]`"),
+        ("deliver 1 4", "there is no node 4; the cluster has nodes 1, 2 and 3"),
+        ("crash 1 2", "`crash NODE`"),
+        ("crash one", "a node from 1 to 9, found `one`"),
+        ("join 2", "node 2 exists already"),
+        ("propose 1 'x", "a quote is not closed"),
+        ("partition 1,2|2,3", "node 2 is named twice"),
+        ("member 1 add", "add|promote|demote|remove"),
+        ("run 99999999999999999999", "from 10 to 10000"),
+        ("forge 1 2 vote", "vote TERM"),
+        ("cluster 10", "a number of nodes from 1 to 9"),
+        ("cluster 3 disk=slow", "disks=by-hand"),
+        ("cluster 3 logs=3,2", "never decrease"),
+        ("cluster 3 bug=no-sessions", "choose one of figure-8"),
+        ("challenge fresh-reads", "needs a cluster with `bug=NAME`"),
+        ("expect-break heal", "no property broke"),
+    ] {
+        let error = run(&format!("# A note.\r\ncluster 3\r\n\r\n{line}\r\n")).unwrap_err();
+        assert!(error.starts_with("line 4: ") && error.contains(expected), "{line}: {error}");
+    }
+    assert!(run("heal").unwrap_err().contains("start a cluster first"));
+    assert!(run("# Only a note.").unwrap_err().contains("no commands"));
+}
+
+#[test]
+fn every_limit_ends_a_run() {
+    for (lines, expected) in [
+        ("heal\n".repeat(3000), "line 3003: a run has at most 3000 steps"),
+        ("crash 1\ncrash 2\n".to_owned() + &"elapse 10000\n".repeat(20), "at most 20000"),
+        ("read 1\n".to_owned() + &"duplicate\n".repeat(10), "at most 500 messages"),
+        ("propose 1".to_owned() + &" x".repeat(200), "at most 200 entries"),
+        (format!("propose 1 {}", "x".repeat(41)), "1 to 40 characters"),
+    ] {
+        let error =
+            run(&format!("cluster 2\n\n\nquietly campaign 1; deliver\n{lines}")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_lie_does_not_solve_a_challenge() {
+    let script =
+        "cluster 3 bug=figure-8\nchallenge election-safety\nquietly heal; forge 2 1 vote 2";
+    assert!(run(script).unwrap_err().starts_with("line 3: a challenge allows no"));
+}
+
+#[test]
+fn a_late_leader_of_an_old_term_may_lack_later_commits() {
+    let script = "cluster 3\ncampaign 1\ndeliver 1 2\nhold 2 1\ndrop\npartition 1|2,3\ncampaign 2\n\
+                  deliver\nrelease\ndeliver 2 1";
+    let run = run(script).unwrap();
+    assert_eq!(run.frames.last().unwrap().nodes[0].role, "leader");
+    assert_eq!(run.unexpected_violation, None);
+}
+
+#[test]
+fn a_run_continues_from_any_step_as_a_script_would() {
+    let mut replayer = Replayer::default();
+    for (leader, length) in [(1, 40), (1, 17), (1, 33), (2, 24), (1, 40), (1, 1)] {
+        let frames = run(&format!("cluster 3\ncampaign {leader}\nrun 500")).unwrap().frames;
+        let steps = commands(&frames[..length]);
+        let continued = replayer.continue_after(&steps, "run 100").unwrap().frames;
+        assert_eq!(continued, run(&(steps.join("\n") + "\nrun 100")).unwrap().frames[length..]);
+    }
+}
+
+/// A student must not see a broken property while all rules are on.
+#[test]
+fn random_moves_break_nothing_and_their_frames_repeat_them() {
+    let names = COMMANDS.iter().filter_map(|(form, _)| form.split(' ').next());
+    let names: Vec<_> =
+        names.filter(|it| !["cluster", "lie", "expect-break"].contains(it)).collect();
+    for (seed, option) in (0..24).zip(["", "disks=by-hand", "core=simplex"].iter().cycle()) {
+        let (mut random, mut interpreter) = (Random::from_seed(seed), Interpreter::default());
+        let mut frames = interpreter.execute(&format!("cluster 4 {option}")).unwrap().frames;
+        while frames.len() < 400 {
+            let [a, b] = [(); 2].map(|()| 1 + random.below(4));
+            let name = names[random.below(names.len() as u64) as usize];
+            let line = match random.below(10) {
+                0 => name.to_owned(),
+                1 | 2 => format!("{name} {a}"),
+                3 | 4 => format!("{name} {a} {b}"),
+                5 => format!("deliver {a} {b} nth=2"),
+                _ => "next".to_owned(),
+            };
+            // Most commands refuse some of these arguments.
+            let Ok(outcome) = interpreter.execute(&line) else { continue };
+            assert!(!outcome.has_unexpected_violation, "seed {seed}: {}", outcome.trace);
+            frames.extend(outcome.frames);
+        }
+        assert!(run(&commands(&frames).join("\n")).unwrap().frames == frames, "seed {seed}");
+    }
+}
