@@ -37,7 +37,7 @@ pub struct TokenError {
 }
 
 impl Token {
-    fn random() -> Token {
+    pub(super) fn random() -> Token {
         Token(hex::encode(rand::random::<[u8; TOKEN_BYTES]>()))
     }
 

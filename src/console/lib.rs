@@ -28,8 +28,10 @@
 mod actions;
 mod auth;
 mod backend;
+mod chapter;
 mod page;
 mod response;
+pub mod site;
 mod stream;
 
 use std::cell::RefCell;
@@ -42,8 +44,8 @@ use futures::future::LocalBoxFuture;
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode};
 
-use kvraft_observe::{ExtraRoutes, RequestScheme, RouteBody};
-use response::{error_response, json, not_allowed, reply};
+use kvraft_observe::{ExtraRoutes, RouteBody};
+use response::{error_response, json, not_allowed};
 
 pub use auth::{Token, TokenError};
 pub use backend::{Backend, Reply};
@@ -85,20 +87,10 @@ impl Console {
         token: Token,
         request: Request<Incoming>,
     ) -> Response<RouteBody> {
-        if let Err(refusal) = auth::check_host(request.headers()) {
-            return error_response(StatusCode::FORBIDDEN, refusal);
-        }
         let path = request.uri().path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
         let method = request.method().clone();
-        if let Some((kind, text)) = page::file(&path) {
-            return match method {
-                Method::GET | Method::HEAD => reply(StatusCode::OK, kind, text),
-                _ => not_allowed("GET, HEAD"),
-            };
-        }
-        let scheme = request.extensions().get().map_or("http", |RequestScheme(it)| it);
-        if let Err(refusal) = auth::check_origin(request.headers(), scheme) {
-            return error_response(StatusCode::FORBIDDEN, refusal);
+        if let Some(response) = site::serve_or_refuse(&request, site::file(&path)) {
+            return response;
         }
         if path == "/proof" && method == Method::GET {
             let port = supervisor.status().http_address.port();

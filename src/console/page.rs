@@ -1,8 +1,8 @@
 //! Static files of the page, embedded in this program.
 
-const HTML: &str = "text/html; charset=utf-8";
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-const STYLE: &str = "text/css; charset=utf-8";
+pub const HTML: &str = "text/html; charset=utf-8";
+pub const SCRIPT: &str = "text/javascript; charset=utf-8";
+pub const STYLE: &str = "text/css; charset=utf-8";
 
 /// Maps names to the stylesheet and the script modules.
 macro_rules! files {
@@ -23,7 +23,7 @@ pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
         STYLE: "console.css";
         SCRIPT: "console.js" "actions.js" "captions.js" "charts.js" "dom.js" "links.js"
                 "messages.js" "model.js" "net.js" "panels.js" "quorum.js" "ring.js"
-                "state_diff.js" "steps.js" "timeline.js";
+                "state_diff.js" "steps.js" "theme.js" "timeline.js";
     }
 }
 

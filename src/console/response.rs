@@ -19,7 +19,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       connect-src 'self'; img-src 'self' data:; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
-pub(super) fn reply(
+pub fn reply(
     status: StatusCode,
     kind: &'static str,
     body: impl Into<Bytes>,
@@ -48,7 +48,7 @@ pub(super) fn with_headers(
     response
 }
 
-pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Response<RouteBody> {
+pub fn json(status: StatusCode, value: &impl Serialize) -> Response<RouteBody> {
     match serde_json::to_vec(value) {
         Ok(text) => reply(status, JSON, text),
         Err(error) => error_response(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
@@ -63,13 +63,13 @@ pub(super) struct RefusalBody<'w> {
     pub(super) may_insist: bool,
 }
 
-pub(crate) fn error_response(status: StatusCode, why: &str) -> Response<RouteBody> {
+pub fn error_response(status: StatusCode, why: &str) -> Response<RouteBody> {
     let text =
         serde_json::to_vec(&RefusalBody { refused: why, may_insist: false }).unwrap_or_default();
     reply(status, JSON, text)
 }
 
-pub(super) fn not_allowed(methods: &'static str) -> Response<RouteBody> {
+pub fn not_allowed(methods: &'static str) -> Response<RouteBody> {
     let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "method not allowed");
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     response

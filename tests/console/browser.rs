@@ -101,6 +101,12 @@ impl Browser {
         }
     }
 
+    /// Opens the target of a link. After a click, the next command could still reach the old page.
+    pub fn follow(&mut self, selector: &str) {
+        let url = self.evaluate(&format!("document.querySelector({selector:?}).href"));
+        self.command("Page.navigate", json!({ "url": url }));
+    }
+
     /// Clicks with the mouse on the centre of the element that a selector matches.
     pub fn click(&mut self, selector: &str) {
         self.until(&format!("document.querySelector({selector:?})"));

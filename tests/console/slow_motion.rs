@@ -49,7 +49,7 @@ fn an_election_and_a_write_are_explained_step_by_step() {
         &mut page,
         &["appends", "stores", "stores", "answers", "commits", "applies", "learns"],
     );
-    let replication = "kvraft::consensus::raft::replication, in cargo doc";
+    let replication = "kvraft::consensus::raft::replication";
     assert_eq!(chapters(&mut page, "appends")[0], replication);
 
     let old = home.leader();
@@ -66,8 +66,11 @@ fn an_election_and_a_write_are_explained_step_by_step() {
     // The old leader steps down when it sees the newer term, or earlier, when its own clock shows
     // that it has lost contact with a majority.
     let chapter = chapters(&mut page, "steps-down")[0].as_str().unwrap().to_owned();
-    let may_be = ["state", "election"].map(|it| format!("::raft::{it}, in cargo doc"));
+    let may_be = ["state", "election"].map(|it| format!("::raft::{it}"));
     assert!(may_be.iter().any(|it| chapter.ends_with(it)), "{chapter}");
+
+    page.follow("#steps [data-step=leads] a");
+    page.until("document.querySelector('article h1').textContent.startsWith('Leader election')");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 // One-sentence captions for events and ongoing conditions, each with the chapter of the Raft course
-// that explains it. The chapters are modules: `cargo doc` has their text.
+// that explains it.
 
 import { count, make, setAttributes, setHidden, setText } from "./dom.js";
 import { quorumOf } from "./quorum.js";
@@ -9,9 +9,9 @@ const COURSE = "kvraft::consensus::raft";
 // A node that lags by more entries than this is catching up. A smaller lag is normal.
 const FAR_BEHIND = 200;
 
-// Returns an element for the name of a chapter.
+// Returns a link to a chapter.
 export function chapterLabel() {
-  return make("span", { class: "chapter" });
+  return make("a", { class: "chapter", target: "_blank", rel: "noopener" });
 }
 
 export function setChapter(label, chapter) {
@@ -19,7 +19,7 @@ export function setChapter(label, chapter) {
   if (chapter === null) return;
   setText(label, chapter);
   const module = chapter.toLowerCase().replaceAll(" ", "_");
-  setAttributes(label, { title: `${COURSE}::${module}, in cargo doc` });
+  setAttributes(label, { title: `${COURSE}::${module}`, href: `/console/chapters/${module}` });
 }
 
 // Chapter (or `null`) and caption for each kind of event.

@@ -2,19 +2,18 @@
 
 import { Actions } from "./actions.js";
 import { Charts } from "./charts.js";
-import { byId, clock, setAttribute, setHidden, setText } from "./dom.js";
+import { byId, clock, setHidden, setText } from "./dom.js";
 import { Rates, isSlow, phaseOf, viewOf } from "./model.js";
 import { follow, takeToken, throughput } from "./net.js";
 import { Panels } from "./panels.js";
 import { setQuorums } from "./quorum.js";
 import { Ring } from "./ring.js";
 import { Steps } from "./steps.js";
+import { otherTheme, startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
 
 // Redraw interval. The displayed ages advance even without updates.
 const TICK = 1000;
-
-const THEME = "kvraft-console-theme";
 
 class Page {
   constructor() {
@@ -113,29 +112,6 @@ class Page {
   }
 }
 
-function shownTheme() {
-  const chosen = document.documentElement.dataset.theme;
-  return chosen ?? (matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light");
-}
-
-function showTheme(theme) {
-  if (theme) document.documentElement.dataset.theme = theme;
-  const other = shownTheme() === "dark" ? "Light" : "Dark";
-  setText(byId("theme"), other);
-  setAttribute(byId("theme"), "aria-label", `${other} colours`);
-}
-
-// Until the user picks a theme, the page follows the system's, even when it changes.
-function followSystem() {
-  matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => showTheme(null));
-}
-
-function otherTheme() {
-  const theme = shownTheme() === "dark" ? "light" : "dark";
-  localStorage.setItem(THEME, theme);
-  showTheme(theme);
-}
-
 function listenToKeys(page) {
   const keys = {
     "?": () => byId("help").showModal(),
@@ -149,7 +125,6 @@ function listenToKeys(page) {
     else keys[event.key]?.();
   });
   byId("keys").addEventListener("click", keys["?"]);
-  byId("theme").addEventListener("click", otherTheme);
   byId("help-close").addEventListener("click", () => byId("help").close());
 }
 
@@ -158,8 +133,7 @@ function lock() {
 }
 
 function begin() {
-  showTheme(localStorage.getItem(THEME));
-  followSystem();
+  startTheme();
   if (!takeToken()) return lock();
   const page = new Page();
   listenToKeys(page);

@@ -16,6 +16,7 @@ let verified = false;
 let serverPort = null;
 
 // Takes the token out of the URL, so that neither a bookmark nor a shared screen shows it.
+// Returns it, or `null` if there is none.
 export function takeToken() {
   const given = new URLSearchParams(location.hash.slice(1)).get("token");
   if (given) {
@@ -23,7 +24,7 @@ export function takeToken() {
     history.replaceState(null, "", location.pathname + location.search);
   }
   token = given ?? sessionStorage.getItem(KEPT_AS);
-  return token !== null;
+  return token;
 }
 
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
