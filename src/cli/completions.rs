@@ -1,9 +1,7 @@
 //! `kvctl completions`: shell completions for kvctl.
 
-use clap::CommandFactory;
-
 use super::failure::CommandResult;
-use super::{Arguments, output};
+use super::{command_line, output};
 
 /// Print shell completions
 #[derive(Debug, clap::Args)]
@@ -19,7 +17,7 @@ pub struct Completions {
 
 pub fn run(command: &Completions) -> CommandResult {
     let mut text = Vec::new();
-    clap_complete::generate(command.shell, &mut Arguments::command(), "kvctl", &mut text);
+    clap_complete::generate(command.shell, &mut command_line(), "kvctl", &mut text);
     output::write(&text)?;
     Ok(0)
 }

@@ -10,6 +10,7 @@ mod alarm;
 mod audit;
 mod auth;
 mod bench;
+mod browser;
 mod cas;
 mod certs;
 mod chaos;
@@ -35,6 +36,7 @@ mod interrupt;
 mod key_encoding;
 mod key_range;
 mod leader;
+mod learn;
 mod lease;
 mod listing;
 mod lock;
@@ -69,7 +71,7 @@ mod tests;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::task::LocalSet;
 
 use failure::{CommandResult, Failure};
@@ -97,6 +99,7 @@ Examples:
   kvctl cluster status
   kvctl cluster down                   stop the cluster and keep its data
   kvctl --endpoints h1,h2,h3 top       a cluster on other machines
+  kvctl learn                          step through Raft in the browser
 
 Exit codes: 0 done, 1 failed, 2 usage error, 3 no quorum or timed out, 4 an expectation was
 violated, 5 a check could not decide, 130 interrupted. A command that wraps another returns that
@@ -244,8 +247,12 @@ pub enum Command {
 
 /// Entry point of kvctl: parses the command line, runs the command and returns its exit code.
 pub fn main() -> ExitCode {
-    let Arguments { global, command } = Arguments::parse();
-    match run(global, command) {
+    let matches = command_line().get_matches();
+    let outcome = match matches.subcommand_matches("learn") {
+        Some(learn) => run(parsed(&matches), async |it| learn::run(it, parsed(learn)).await),
+        None => run(parsed(&matches), async |it| remote::run(it, parsed(&matches)).await),
+    };
+    match outcome {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
             failure.print();
@@ -254,12 +261,24 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(global: GlobalArguments, command: Command) -> CommandResult {
+/// Returns all commands. [`Command`] is released, so it gains no variant for a new one.
+fn command_line() -> clap::Command {
+    Arguments::command().subcommand(learn::Learn::command())
+}
+
+fn parsed<T: FromArgMatches>(matches: &clap::ArgMatches) -> T {
+    T::from_arg_matches(matches).unwrap_or_else(|error| error.format(&mut command_line()).exit())
+}
+
+fn run(
+    global: GlobalArguments,
+    command: impl AsyncFnOnce(&Global) -> CommandResult,
+) -> CommandResult {
     let global =
         global.resolve(std::env::var_os("KVRAFT_NAME"), std::env::var("KVRAFT_ENDPOINTS").ok())?;
     let runtime = runtime()?;
     let local = LocalSet::new();
-    let outcome = local.block_on(&runtime, trace_context::traced(remote::run(&global, command)));
+    let outcome = local.block_on(&runtime, trace_context::traced(command(&global)));
     drop(local);
     // Do not wait for blocking tasks: an unfinished read of standard input would hang the process.
     runtime.shutdown_background();

@@ -65,7 +65,7 @@ impl Remote {
         Ok(Remote { endpoints, arguments, attachment: None })
     }
 
-    fn is_on_command_line(&self) -> bool {
+    pub(crate) fn is_on_command_line(&self) -> bool {
         !self.arguments.endpoints.is_empty() || !self.arguments.ssh.is_empty()
     }
 

@@ -1,10 +1,10 @@
 //! Tests of the command line as a contract: parsing, help texts and rejection of invalid input.
 
-use clap::{CommandFactory, Parser};
+use clap::Parser;
 
 use super::cluster::Cluster;
 use super::node::{Node, Nodes};
-use super::{Arguments, Command, Format};
+use super::{Arguments, Command, Format, command_line};
 use kvraft_chaos::{LINK_KINDS, NODE_KINDS, NodeSelector};
 use kvraft_consensus::types::NodeId;
 
@@ -14,7 +14,7 @@ fn parse(line: &str) -> Result<Arguments, clap::Error> {
 
 #[test]
 fn argument_definitions_are_consistent() {
-    Arguments::command().debug_assert();
+    command_line().debug_assert();
 }
 
 /// Collects every command with its full name.
@@ -29,7 +29,7 @@ fn commands(command: &clap::Command, words: &str, found: &mut Vec<(String, clap:
 #[test]
 fn every_command_has_a_description_and_examples() {
     let mut all = Vec::new();
-    commands(&Arguments::command(), "kvctl", &mut all);
+    commands(&command_line(), "kvctl", &mut all);
     assert!(all.len() >= 27, "{}", all.len());
     for (words, command) in all {
         assert!(command.get_about().is_some(), "{words} has no description");
@@ -49,8 +49,8 @@ fn every_command_has_a_description_and_examples() {
 
 #[test]
 fn examples_in_the_help_parse() {
-    let mut all = vec![("kvctl".to_owned(), Arguments::command())];
-    commands(&Arguments::command(), "kvctl", &mut all);
+    let mut all = vec![("kvctl".to_owned(), command_line())];
+    commands(&command_line(), "kvctl", &mut all);
     let mut seen = 0;
     for (_, command) in all {
         let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -59,7 +59,7 @@ fn examples_in_the_help_parse() {
             let line = line.trim_start();
             let end = ["   ", " | ", " > ", " < "].iter().filter_map(|s| line.find(s)).min();
             let line = line[..end.unwrap_or(line.len())].replace(['\'', '"'], "");
-            if let Err(error) = parse(&line) {
+            if let Err(error) = command_line().try_get_matches_from(line.split_whitespace()) {
                 panic!("{line}: {error}");
             }
             seen += 1;
@@ -71,7 +71,7 @@ fn examples_in_the_help_parse() {
 #[test]
 fn every_fault_kind_is_named_after_its_command() {
     let mut found = Vec::new();
-    commands(&Arguments::command(), "kvctl", &mut found);
+    commands(&command_line(), "kvctl", &mut found);
     for kind in LINK_KINDS.iter().chain(&NODE_KINDS) {
         let asked = |(words, _): &(String, clap::Command)| {
             words.strip_prefix("kvctl chaos ").is_some_and(|words| words.replace(' ', "-") == *kind)
@@ -188,8 +188,8 @@ fn arguments_after_two_dashes_are_passed_through() {
 /// change, run `UPDATE_GOLDENFILES=1 cargo test -p kvraft-cli tests::help`.
 #[test]
 fn help_matches_the_golden_file() {
-    let mut text = Arguments::command().term_width(100).render_long_help().to_string();
-    let mut root = Arguments::command().term_width(100);
+    let mut text = command_line().term_width(100).render_long_help().to_string();
+    let mut root = command_line().term_width(100);
     root.build();
     let mut built = Vec::new();
     commands(&root, "kvctl", &mut built);

@@ -8,6 +8,7 @@ mod dashboards;
 mod drill;
 mod endpoints;
 mod fork;
+mod learn;
 mod limits;
 mod log;
 mod logs;

@@ -7,6 +7,7 @@ mod page;
 
 mod api;
 mod auth;
+mod learn;
 mod open_browser;
 mod performance;
 mod pictures;

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use crate::console::browser::Browser;
+use crate::console::learn::{Lessons, press};
 use crate::console::slow_motion::slow_page;
 use crate::kvctl_home::Home;
 
@@ -65,4 +66,13 @@ fn picture_of_slow_motion() {
     page.until("document.querySelector('#steps li').dataset.step === 'stores'");
     screenshot(&mut page, "slow-dark", "dark");
     put.wait().unwrap();
+}
+
+#[test]
+#[ignore = "it writes files, for people to look at"]
+fn picture_of_a_lesson() {
+    let lessons = Lessons::start(&["figure-8"]);
+    let mut page = lessons.open();
+    (0..22).for_each(|_| press(&mut page, "ArrowRight"));
+    screenshot(&mut page, "learn-light", "light");
 }

@@ -1,0 +1,114 @@
+// @ts-check
+// The page of `kvctl learn`: loads a run, and connects the controls and the keys to its player.
+
+import { exported, post } from "./backend.js";
+import { chosenLesson, loadCatalog } from "./catalog.js";
+import { drawCluster } from "./cluster.js";
+import { make } from "./dom.js";
+import { startEditor } from "./editor.js";
+import { dialog, element, field, fill, reporting } from "./elements.js";
+import { openNetworkMoves, openNodeMoves } from "./moves.js";
+import { Player } from "./player.js";
+import { drawSequence } from "./sequence.js";
+import { drawStory } from "./story.js";
+import { otherTheme, startTheme } from "./theme.js";
+
+/** @import { RunData } from "./run.js" */
+
+/** @type {Player | undefined} */
+let player;
+
+const forward = () => player?.seek(player.at + 1);
+const back = () => player?.seek(player.at - 1);
+const play = () => player?.playOrPause();
+const help = () => dialog("help").showModal();
+
+/** @type {Record<string, (() => unknown) | undefined>} */
+const KEYS = {
+  ArrowRight: forward,
+  PageDown: forward,
+  ArrowLeft: back,
+  PageUp: back,
+  Home: () => player?.seek(0),
+  End: () => player?.seek(Infinity),
+  " ": play,
+  n: () => player?.move("next"),
+  t: otherTheme,
+  "?": help,
+};
+
+/** @param {Player} shown */
+function draw(shown) {
+  const { at, run, step } = shown;
+  document.body.classList.toggle("watching", !shown.canMove);
+  field("slider").max = `${run.last}`;
+  field("slider").value = `${at}`;
+  fill("notes", run.data.frames.flatMap(({ note }, value) =>
+    note.length > 0 ? [make("option", { value })] : []));
+  element("position").textContent = `step ${at} of ${run.last} · ${step.frame.millis} ms`;
+  element("play").textContent = shown.timer === undefined ? "Play" : "Pause";
+  element("back").ariaDisabled = `${at === 0}`;
+  element("forward").ariaDisabled = `${at === run.last}`;
+  drawStory(shown);
+  drawSequence(shown);
+  drawCluster(shown);
+}
+
+/** @param {RunData} data */
+function open(data) {
+  player?.seek(0);
+  player = new Player(data, draw);
+  document.title = element("title").textContent = data.title;
+  element("question").textContent = data.frames[0].note.find((it) => it.endsWith("?")) ?? "";
+  element("catalog").hidden = element("banner").hidden = true;
+  element("stepper").hidden = false;
+  fill("nodes", []);
+  draw(player);
+  return player.prepare();
+}
+
+/** @param {KeyboardEvent} event */
+function onKey(event) {
+  const { key, target, ctrlKey, altKey, metaKey } = event;
+  const usesKey = key === " " ? "#line, select, button:not(#back, #forward)" : "#line, select";
+  const isTaken = target instanceof Element && target.matches(usesKey);
+  if (ctrlKey || altKey || metaKey || isTaken || document.querySelector("dialog[open]")) return;
+  const act = /^\d$/.test(key) ? () => player && openNodeMoves(player, Number(key)) : KEYS[key];
+  if (!act) return;
+  if (player) event.preventDefault();
+  reporting("banner", act);
+}
+
+function connectControls() {
+  const network = () => player && openNetworkMoves(player);
+  for (const [id, act] of Object.entries({ forward, back, play, network, keys: help })) {
+    element(id).addEventListener("click", () => reporting("banner", act));
+  }
+  for (const button of document.querySelectorAll("[data-line]")) {
+    const move = () => player?.move(button.getAttribute("data-line") ?? "");
+    button.addEventListener("click", () => reporting("banner", move));
+  }
+  field("slider").addEventListener("input", () => player?.seek(field("slider").valueAsNumber));
+  element("moves").addEventListener("submit", (event) => {
+    event.preventDefault();
+    reporting("banner", async () => {
+      await player?.move(field("line").value);
+      field("line").value = "";
+    });
+  });
+  document.addEventListener("keydown", onKey);
+}
+
+async function load() {
+  if (exported) return open(exported[0]);
+  const name = chosenLesson();
+  await loadCatalog();
+  if (name) await open(await (await post("lesson", name)).json());
+  else element("catalog").hidden = false;
+}
+
+document.body.classList.toggle("offline", exported !== null);
+startTheme();
+connectControls();
+startEditor(() => player?.comparing?.ruleOff ?? player?.run, open);
+reporting("banner", load);

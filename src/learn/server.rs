@@ -1,0 +1,131 @@
+//! The server of the page, with the console's checks of host, origin and token.
+//!
+//! The page owns its run, and sends all steps with each move. So tabs do not disturb each other.
+
+use std::cell::RefCell;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode};
+use kvraft_console::Token;
+use kvraft_console::site::{self, error_response, json};
+use kvraft_observe::{
+    ExtraRoutes, HttpError, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody,
+};
+use kvraft_stepper::{COMMANDS, Replayer, limits};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::source::{Source, on_stepper_thread, run_script, too_large};
+use crate::{catalog, export, page};
+
+const PREFIX: &str = "/learn/";
+
+/// Name under which the page asks for the file on the command line. It can ask for no other file.
+const FILE: &str = "file";
+
+/// Title of a script from the page that has none.
+const UNTITLED: &str = "Your script";
+
+/// Leaves room for the steps of a script of the largest size, written as JSON.
+const MAX_BODY: usize = 4 * limits::SCRIPT_BYTES;
+
+#[derive(Clone)]
+struct Routes {
+    token: Token,
+    first: Option<Source>,
+    replayer: Rc<RefCell<Replayer>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Move {
+    steps: Vec<String>,
+    line: String,
+}
+
+/// Listens on loopback. Returns the server, and the address that opens `first` or the list.
+pub fn serve(port: u16, first: Option<Source>) -> Result<(HttpServer, String), String> {
+    let query = match &first {
+        Some(Source::BuiltIn(name)) => format!("?lesson={name}"),
+        Some(Source::File(_)) => format!("?lesson={FILE}"),
+        None => String::new(),
+    };
+    let token = site::temporary_token();
+    let routes = Rc::new(Routes { token: token.clone(), first, replayer: Rc::default() });
+    let registry = Rc::new(Registry::new("kvctl").map_err(|error| error.to_string())?);
+    let (address, limits) = ((Ipv4Addr::LOCALHOST, port).into(), HttpLimits::default());
+    match HttpServer::start(address, limits, registry, routes.clone(), Some(routes)) {
+        Ok(server) => {
+            let url =
+                format!("http://{}{PREFIX}{query}#token={}", server.address(), token.as_str());
+            Ok((server, url))
+        }
+        Err(HttpError::Listen { source, .. }) => {
+            Err(format!("cannot listen on {address}: {source}"))
+        }
+        Err(other) => Err(other.to_string()),
+    }
+}
+
+impl Routes {
+    async fn handle(self, request: Request<Incoming>) -> Response<RouteBody> {
+        let path = request.uri().path().strip_prefix(PREFIX).unwrap_or_default().to_owned();
+        if let Some(response) = site::serve_or_refuse(&request, page::file(&path)) {
+            return response;
+        }
+        if !site::has_token(&request, &self.token) {
+            let how = "the token is missing or old: open the address that `kvctl learn` printed";
+            return error_response(StatusCode::UNAUTHORIZED, how);
+        }
+        if request.method() != Method::POST {
+            return site::not_allowed("POST");
+        }
+        let body = Limited::new(request.into_body(), MAX_BODY).collect().await;
+        body.map_err(|_| too_large())
+            .and_then(|body| self.call(&path, &body.to_bytes()))
+            .unwrap_or_else(|why| error_response(StatusCode::BAD_REQUEST, &why))
+    }
+
+    fn call(&self, path: &str, body: &[u8]) -> Result<Response<RouteBody>, String> {
+        let ok = StatusCode::OK;
+        Ok(match path {
+            "catalog" => json(ok, &json!({ "items": catalog::items(), "commands": COMMANDS })),
+            "lesson" => match (&*String::from_utf8_lossy(body), &self.first) {
+                (FILE, Some(file)) => json(ok, &file.run()?),
+                (name, _) => json(ok, &Source::BuiltIn(name.to_owned()).run()?),
+            },
+            "script" => json(ok, &run_script(UNTITLED, body)?),
+            "export" => site::reply(ok, site::HTML, export(&run_script(UNTITLED, body)?)?),
+            "move" => {
+                let Move { steps, line } = serde_json::from_slice(body)
+                    .map_err(|error| format!("invalid request: {error}"))?;
+                let replayer = &mut *self.replayer.borrow_mut();
+                json(ok, &on_stepper_thread(|| replayer.continue_after(&steps, &line))?)
+            }
+            _ => error_response(StatusCode::NOT_FOUND, "the lessons have no such path"),
+        })
+    }
+}
+
+impl ExtraRoutes for Routes {
+    fn has(&self, path: &str) -> bool {
+        path.starts_with(PREFIX)
+    }
+
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        self.clone().handle(request).boxed_local()
+    }
+}
+
+impl ProbeSource for Routes {
+    fn refresh(&self) {}
+
+    fn ready(&self) -> Result<(), String> {
+        Ok(())
+    }
+}
