@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Part of make lint: ruff, mypy, ShellCheck and ESLint, on all files that ops/lint/exempt.txt does
-# not list. That list holds the files of the release 808c060, and never grows.
+# Part of make lint: ruff, mypy, ShellCheck, ESLint and tsc, on all files that ops/lint/exempt.txt
+# does not list. That list holds the files of the release 808c060, and never grows.
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -32,3 +32,10 @@ mypy --strict --scripts-are-modules --cache-dir "$target/lint/mypy" "${typed[@]}
 shellcheck --external-sources "${shell[@]}"
 NODE_PATH=$target/lint/node/node_modules \
     eslint --config ops/lint/eslint.config.cjs --max-warnings 0 "${javascript[@]}"
+
+# tsc checks only the files that ask for it, because they import exempt ones.
+for file in "${javascript[@]}"; do
+    [[ $file = src/* ]] || continue
+    grep -qx '// @ts-check' "$file" || die "$file must begin with // @ts-check"
+done
+tsc --project ops/lint/tsconfig.json
