@@ -32,12 +32,14 @@ mod cluster;
 mod election;
 mod endpoint_probe;
 mod error;
+mod identify;
 mod keep_alive;
 mod kv;
 mod lease;
 mod lock;
 mod maintenance;
 mod pool;
+pub mod survey;
 mod watch;
 
 use std::rc::Rc;
@@ -51,6 +53,7 @@ use pool::{EndpointChannel, MAX_ENDPOINTS, Pool};
 
 pub use election::{ElectionEvent, Leadership, Observer};
 pub use error::{ConnectError, Error, Kind};
+pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
 pub use watch::{
