@@ -81,7 +81,15 @@ pub async fn perform(
             let then = change(&key(), None, lease);
             only_if(client, value_equals(&key(), Some(holder)), then, Outcome::Mismatch).await
         }
-        Call::Append(_) | Call::Watch { .. } => {
+        Call::Append(more) => {
+            let step = Step { key: 0, deed: TxnAction::Append(more.clone()) };
+            let mut ended = transaction(client, planned, &[step]).await;
+            if let Outcome::Ok { found, .. } = &mut ended.outcome {
+                *found = Found::Nothing;
+            }
+            return ended;
+        }
+        Call::Watch { .. } => {
             return failed(format!(
                 "the trial's etcd client does not support {}",
                 planned.call.name()

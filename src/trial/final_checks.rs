@@ -8,9 +8,8 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::check::{TrialCheck, Unmet};
-use super::client::perform;
-use super::credentials::{ClientCredentials, connect};
-use super::generator::{lease_id_range, lock_service_prefix};
+use super::connector::Connector;
+use super::generator::{KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, RecordedHistory};
 use super::leader_monitor::LeaderMonitor;
@@ -76,21 +75,40 @@ pub async fn run_final_checks(
 ) -> FinalChecks {
     let recovery = check_recovery(supervisor).await;
     let can_see = recovery.held != ExpectationResult::Unknown;
+    let may_lie = !load.connector.credentials.witnesses.is_empty();
+    let nodes = async { running(supervisor).await.unwrap_or_else(|| known.to_vec()) };
+    let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
+    checks.expectations.insert(0, recovery);
+    checks.expectations.push(replicas_agree(supervisor).await);
+    checks.expectations.push(match may_lie {
+        false => monitor.one_leader_a_term(),
+        true => TrialCheck::new("evidence", super::convictions::check(supervisor).await),
+    });
+    checks
+}
+
+/// Performs steps 2 to 5 of [`run_final_checks`], which need no supervisor. `can_see` is true if
+/// the nodes are known to run.
+pub(super) async fn stop_and_read(
+    load: LoadGenerator,
+    nodes: impl Future<Output = Vec<NodeEndpoints>>,
+    history_handle: &HistoryHandle,
+    can_see: bool,
+) -> FinalChecks {
     let worked = Duration::from_nanos(history_handle.now());
-    let credentials = &load.credentials.clone();
+    let (connector, prefixes) = (&load.connector.clone(), load.prefixes.clone());
     let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
-    let nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
-    let mut expectations = vec![recovery];
+    let (nodes, mut expectations) = (nodes.await, Vec::new());
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
-            check_leases_expire(&prefix, &nodes, credentials, history_handle).await,
+            check_leases_expire(&prefixes, &nodes, connector, history_handle).await,
         ));
     }
     let mut seen = None;
     if let Some(watchers) = watchers {
-        let last = match etcd(&nodes, credentials) {
-            Some(client) => last_revision(&client).await,
+        let last = match etcd(&nodes, connector) {
+            Some(client) => last_revision(&client, (prefix + "\0").into()).await,
             None => Err("no node serves etcd's API".to_owned()),
         };
         let watched = watchers.finish(last).await;
@@ -99,12 +117,7 @@ pub async fn run_final_checks(
     }
     let keys = history_handle.keys();
     expectations
-        .push(read_everywhere(&keys, &nodes, credentials, lane, history_handle, can_see).await);
-    expectations.push(replicas_agree(supervisor).await);
-    expectations.push(match credentials.witnesses.is_empty() {
-        true => monitor.one_leader_a_term(),
-        false => TrialCheck::new("evidence", super::convictions::check(supervisor).await),
-    });
+        .push(read_everywhere(&keys, &nodes, connector, lane, history_handle, can_see).await);
     FinalChecks { worked, expectations, seen }
 }
 
@@ -116,14 +129,13 @@ async fn running(supervisor: &Address) -> Option<Vec<NodeEndpoints>> {
 }
 
 /// Returns a client that tries all nodes with etcd's API, one after the other.
-fn etcd(nodes: &[NodeEndpoints], credentials: &ClientCredentials) -> Option<Client> {
-    let all = nodes.iter().filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
-    credentials.etcd_client(all, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
+fn etcd(nodes: &[NodeEndpoints], connector: &Connector) -> Option<Client> {
+    connector.etcd_client(nodes, Options { timeout: READ_TIMEOUT, ..Options::default() }).ok()
 }
 
-/// Returns the store's last revision, as confirmed by the leader.
-async fn last_revision(client: &Client) -> Result<Revision, String> {
-    let key = Bytes::from_static(b"\0");
+/// Returns the store's last revision, as confirmed by the leader. The user must be allowed to
+/// read `key`.
+async fn last_revision(client: &Client, key: Bytes) -> Result<Revision, String> {
     let request = pb::RangeRequest { key, count_only: true, ..Default::default() };
     let answer = client.range(request).await.map_err(|error| error.to_string())?;
     let revision = answer.header.map(|header| header.revision);
@@ -133,13 +145,13 @@ async fn last_revision(client: &Client) -> Result<Revision, String> {
 
 /// Checks that all leases end without keep-alives, and that their keys disappear.
 async fn check_leases_expire(
-    prefix: &str,
+    prefixes: &KeyPrefixes,
     nodes: &[NodeEndpoints],
-    credentials: &ClientCredentials,
+    connector: &Connector,
     history_handle: &HistoryHandle,
 ) -> Result<String, Unmet> {
     let began = Instant::now();
-    let Some(client) = etcd(nodes, credentials) else {
+    let Some(client) = etcd(nodes, connector) else {
         return Err(Unmet::Unseen("no node serves etcd's API".to_owned()));
     };
     let ours = lease_id_range(history_handle.began_unix_millis());
@@ -156,7 +168,7 @@ async fn check_leases_expire(
             living.extend(all.into_iter().filter(|lease| ours.contains(&lease.0)));
         }
         let mut keys = 0;
-        for prefix in [prefix.to_owned(), lock_service_prefix(prefix)] {
+        for prefix in [prefixes.keys.clone(), prefixes.lock_service.clone()] {
             let key = Bytes::from(prefix);
             let range_end = prefix_end(&key);
             let request =
@@ -176,6 +188,13 @@ async fn check_leases_expire(
             living.dedup();
             let count = living.len();
             let why = format!("{count} leases and {keys} keys remain without keep-alives");
+            // etcd lengthens leases according to its election timeout, which is not known here.
+            if let Some(lease) = living.last().filter(|_| connector.etcd_members.is_some())
+                && let Ok(Some(left)) = client.lease_ttl(*lease, false).await
+                && (!left.ttl.is_zero() || left.granted * 2 > LEASE_EXPIRY_TIMEOUT)
+            {
+                return Err(Unmet::Unseen(format!("{why}, but etcd has given them more time")));
+            }
             return Err(Unmet::Broken(why));
         }
         sleep(POLL_INTERVAL).await;
@@ -202,16 +221,15 @@ async fn check_recovery(supervisor: &Address) -> TrialCheck {
 async fn read_everywhere(
     keys: &[String],
     nodes: &[NodeEndpoints],
-    credentials: &ClientCredentials,
+    connector: &Connector,
     lane: u64,
     history_handle: &HistoryHandle,
     seen: bool,
 ) -> TrialCheck {
-    let readers =
-        (lane..).zip(nodes).map(|(lane, NodeEndpoints { node, client, .. })| async move {
-            let missing = read_at(keys, *node, client, credentials, lane, history_handle).await;
-            (missing > 0).then(|| format!("node {node} left {missing} unanswered"))
-        });
+    let readers = (lane..).zip(nodes).map(|(lane, node)| async move {
+        let missing = read_at(keys, node, connector, lane, history_handle).await;
+        (missing > 0).then(|| format!("node {} left {missing} unanswered", node.node))
+    });
     let missing: Vec<String> = join_all(readers).await.into_iter().flatten().collect();
     let (count, all) = (keys.len(), nodes.len());
     let done = match missing.is_empty() && !nodes.is_empty() {
@@ -230,21 +248,20 @@ async fn read_everywhere(
 /// reads, because it has already used up the time limit.
 async fn read_at(
     keys: &[String],
-    node: NodeId,
-    address: &Address,
-    credentials: &ClientCredentials,
+    node: &NodeEndpoints,
+    connector: &Connector,
     lane: u64,
     history_handle: &HistoryHandle,
 ) -> usize {
-    let Some(client) = connect(address, credentials, READ_TIMEOUT, READ_TIMEOUT).await else {
+    let Some(client) = connector.connect(node, READ_TIMEOUT, READ_TIMEOUT).await else {
         return keys.len();
     };
     let process = history_handle.process(lane);
     for (index, key) in keys.iter().enumerate() {
         let planned = PlannedOperation::of(WorkloadKind::Register, key, Call::Read);
-        let invocation = Invocation { process, node: node.0, wish: planned };
+        let invocation = Invocation { process, node: client.node.0, wish: planned };
         history_handle.invoke(&invocation);
-        let ended = perform(&client, &invocation.wish, WorkloadReads::Linearizable).await;
+        let ended = client.perform(&invocation.wish, WorkloadReads::Linearizable).await;
         history_handle.complete(&invocation, &ended);
         if !matches!(ended.outcome, Outcome::Ok { .. }) {
             return keys.len() - index;

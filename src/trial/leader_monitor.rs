@@ -11,9 +11,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use serde::Serialize;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::check::{TrialCheck, Unmet};
 use super::disruptions::Disruptions;
@@ -21,9 +22,12 @@ use super::history_handle::HistoryHandle;
 use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{ClusterStatus, ControlError, Event, Role, SupervisorClient};
+use kvraft_etcd_client::survey::{Contact, leadership};
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Time for which a silent member of etcd may delay a poll.
+const ETCD_STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of events per request.
 const MAX_EVENTS: u32 = 1_000;
 
@@ -88,6 +92,17 @@ impl LeaderMonitor {
         LeaderMonitor { seen, task }
     }
 
+    /// Starts a monitor that polls the members of an etcd, each with its number in the trial. It
+    /// records no claims: etcd updates the leader and the term in its status at different times.
+    pub(super) fn start_on_etcd(
+        members: Vec<(NodeId, Contact)>,
+        history_handle: &HistoryHandle,
+    ) -> LeaderMonitor {
+        let seen = Rc::default();
+        let monitor = poll_etcd(members, history_handle.clone(), Rc::clone(&seen));
+        LeaderMonitor { seen, task: tokio::task::spawn_local(monitor) }
+    }
+
     /// Returns every change of the leader so far.
     pub fn seen(&self) -> Vec<Leadership> {
         self.seen.borrow().leaderships.clone()
@@ -145,6 +160,27 @@ async fn poll_supervisor(
     }
 }
 
+async fn poll_etcd(
+    members: Vec<(NodeId, Contact)>,
+    history_handle: HistoryHandle,
+    seen: Rc<RefCell<LeaderObservations>>,
+) {
+    let number = |id| members.iter().find(|(_, it)| it.node() == id).map(|(node, _)| *node);
+    let ask = async |(_, member): &(_, Contact)| {
+        timeout(ETCD_STATUS_TIMEOUT, member.client.status()).await.ok()?.ok()
+    };
+    let mut last_leader = None;
+    loop {
+        let (leader, term) = leadership(join_all(members.iter().map(ask)).await.iter().flatten());
+        if leader.is_some_and(|new| last_leader.replace(new).is_some_and(|old| old != new)) {
+            seen.borrow_mut().disruptions.leader_changes += 1;
+        }
+        let (since, leader) = (history_handle.now(), leader.and_then(number));
+        seen.borrow_mut().record_leadership(Leadership { since, leader, term });
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 impl LeaderObservations {
     /// Processes the nodes' reports.
     fn record_reports(&mut self, status: &ClusterStatus, began_unix_millis: u64) {
@@ -165,12 +201,15 @@ impl LeaderObservations {
         }
     }
 
-    fn record_leader(&mut self, status: &ClusterStatus, since: u64) {
-        let now = Leadership { since, leader: status.leader, term: status.term.0 };
+    fn record_leadership(&mut self, now: Leadership) {
         let is_new = |last: &Leadership| (last.leader, last.term) != (now.leader, now.term);
         if self.leaderships.last().is_none_or(is_new) {
             self.leaderships.push(now);
         }
+    }
+
+    fn record_leader(&mut self, status: &ClusterStatus, since: u64) {
+        self.record_leadership(Leadership { since, leader: status.leader, term: status.term.0 });
         let reports = status.nodes.iter().filter_map(|state| state.report.as_ref());
         for report in reports.filter(|report| report.role == Role::Leader) {
             self.claims.record(report.node, report.term);

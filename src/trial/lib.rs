@@ -40,7 +40,8 @@
 //! scenario can combine the same clients with other faults. A [`Trial`] combines them all. If a
 //! [scenario](kvraft_scenario) determines the faults, a [`LiveScenarioRunner`] replaces the
 //! nemesis. The result is a [`TrialRecording`], judged in a [`TrialResult`]. Clients with changing
-//! rights can run beside a trial ([`users`]).
+//! rights can run beside a trial ([`users`]). An etcd has no supervisor, and gets an
+//! [`etcd_trial`].
 //!
 //! Operations and faults are drawn from a seed, and the same seed gives the same ones. Their
 //! effects depend on the cluster and differ from run to run.
@@ -50,12 +51,14 @@ pub mod application;
 pub mod check;
 pub mod client;
 mod completion;
+mod connector;
 mod convictions;
 pub mod credentials;
 mod deprecated;
 pub mod disruptions;
 pub mod drill;
 pub mod etcd;
+pub mod etcd_trial;
 pub mod final_checks;
 pub mod generator;
 pub mod history_handle;

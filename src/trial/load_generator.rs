@@ -17,19 +17,16 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::client::perform;
-use super::credentials::{ClientCredentials, connect};
-use super::etcd;
-use super::generator::{Generator, KeyPool, lease_id_range};
+use super::connector::{Connector, NodeClients};
+use super::credentials::ClientCredentials;
+use super::generator::{Generator, KeyPool, KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, OperationEnd};
 use super::node_endpoints::NodeEndpoints;
 use super::watchers::Watchers;
 use super::workload::Workload;
 use kvraft_checker::history::Outcome;
-use kvraft_client::Client;
-use kvraft_consensus::types::{NodeId, Random};
-use kvraft_etcd_client as etcd_client;
+use kvraft_consensus::types::Random;
 
 /// Number of operations that a client performs on one node before it switches to another.
 const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;
@@ -46,7 +43,8 @@ pub struct LoadGenerator {
     stop: watch::Sender<bool>,
     clients: Tasks,
     remainder: StoppedLoad,
-    pub(super) credentials: ClientCredentials,
+    pub(super) connector: Connector,
+    pub(super) prefixes: KeyPrefixes,
 }
 
 /// Remains of the load after the clients have ended.
@@ -83,12 +81,26 @@ impl LoadGenerator {
         history_handle: &HistoryHandle,
         credentials: ClientCredentials,
     ) -> LoadGenerator {
+        let (prefixes, connector) =
+            (KeyPrefixes::of(prefix), Connector { credentials, etcd_members: None });
+        LoadGenerator::start_on(workload, seed, prefixes, nodes, history_handle, connector)
+    }
+
+    pub(super) fn start_on(
+        workload: &Workload,
+        seed: u64,
+        prefixes: KeyPrefixes,
+        nodes: &[NodeEndpoints],
+        history_handle: &HistoryHandle,
+        connector: Connector,
+    ) -> LoadGenerator {
+        let prefix = &prefixes.keys;
         let (stop, stopped) = watch::channel(false);
         let leases = lease_id_range(history_handle.began_unix_millis());
-        let keys = Rc::new(RefCell::new(KeyPool::new(prefix, leases, workload)));
+        let keys = Rc::new(RefCell::new(KeyPool::below(prefixes.clone(), leases, workload)));
         let watchers = workload.is_watched().then(|| {
             let lane = u64::from(workload.clients);
-            Watchers::start_with(seed, prefix, &keys, nodes, lane, history_handle, &credentials)
+            Watchers::start_with(seed, prefix, &keys, nodes, lane, history_handle, &connector)
         });
         let worker = |number: u32| Worker {
             lane: number.into(),
@@ -98,7 +110,7 @@ impl LoadGenerator {
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
-            credentials: credentials.clone(),
+            connector: connector.clone(),
             workload: workload.clone(),
             history_handle: history_handle.clone(),
             stopped: stopped.clone(),
@@ -112,7 +124,7 @@ impl LoadGenerator {
             lane: clients_lanes + watcher_lanes,
             onlookers: watchers,
         };
-        LoadGenerator { stop, clients: Tasks(clients), remainder: left, credentials }
+        LoadGenerator { stop, clients: Tasks(clients), remainder: left, connector, prefixes }
     }
 
     /// Returns the number of lanes for the clients and for the watch clients.
@@ -136,7 +148,7 @@ struct Tasks(Vec<JoinHandle<()>>);
 
 impl Tasks {
     async fn join(mut self) {
-        join_all(self.0.drain(..)).await;
+        join_all(&mut self.0).await;
     }
 }
 
@@ -144,38 +156,6 @@ impl Drop for Tasks {
     fn drop(&mut self) {
         self.0.iter().for_each(JoinHandle::abort);
     }
-}
-
-/// Connections of one client to one node.
-struct NodeClients {
-    node: NodeId,
-    native: Client,
-    /// `None` if the node does not serve etcd's API.
-    etcd: Option<etcd_client::Client>,
-}
-
-impl NodeClients {
-    /// Performs an operation through the API that its kind requires.
-    async fn perform(&self, invocation: &Invocation, workload: &Workload) -> OperationEnd {
-        match (&self.etcd, invocation.wish.kind.is_etcd()) {
-            (_, false) => perform(&self.native, &invocation.wish, workload.reads).await,
-            (Some(etcd), true) => etcd::perform(etcd, &invocation.wish, workload.reads).await,
-            (None, true) => {
-                let error = Some("the node does not serve etcd's API".to_owned());
-                OperationEnd { outcome: Outcome::Failed, error }
-            }
-        }
-    }
-}
-
-/// Creates a client for etcd's API, without connecting yet.
-pub(super) fn new_etcd_client(
-    grpc: Option<std::net::SocketAddr>,
-    credentials: &ClientCredentials,
-    timeout: Duration,
-) -> Option<etcd_client::Client> {
-    let options = etcd_client::Options { timeout, attempt_timeout: timeout / 3 };
-    credentials.etcd_client([grpc?.to_string()], options).ok()
 }
 
 /// One client, and the processes that replace it.
@@ -186,7 +166,7 @@ struct Worker {
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
     nodes: Vec<NodeEndpoints>,
-    credentials: ClientCredentials,
+    connector: Connector,
     workload: Workload,
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
@@ -226,19 +206,11 @@ impl Worker {
     async fn connect_to_any(&mut self) -> Option<NodeClients> {
         loop {
             let index = self.random.below(self.nodes.len() as u64) as usize;
-            let NodeEndpoints { node, client, grpc } = self.nodes[index].clone();
+            let (node, connector) = (self.nodes[index].clone(), self.connector.clone());
             let most = self.workload.timeout();
             let timeout = self.random.duration(most / 4..most);
-            let credentials = self.credentials.clone();
-            let connecting = connect(&client, &credentials, timeout, CONNECT_TIMEOUT);
-            match self.unless_stopped(connecting).await? {
-                Some(native) => {
-                    return Some(NodeClients {
-                        node,
-                        native,
-                        etcd: new_etcd_client(grpc, &self.credentials, timeout),
-                    });
-                }
+            match self.unless_stopped(connector.connect(&node, timeout, CONNECT_TIMEOUT)).await? {
+                Some(node_clients) => return Some(node_clients),
                 None => self.unless_stopped(sleep(RECONNECT_DELAY)).await?,
             }
         }
@@ -258,7 +230,7 @@ impl Worker {
         let invocation =
             Invocation { process: self.process, node: node_clients.node.0, wish: planned };
         self.history_handle.invoke(&invocation);
-        let ended = node_clients.perform(&invocation, &self.workload).await;
+        let ended = node_clients.perform(&invocation.wish, self.workload.reads).await;
         self.history_handle.complete(&invocation, &ended);
         self.generator.ended(&mut self.keys.borrow_mut(), &invocation.wish, &ended);
         ended

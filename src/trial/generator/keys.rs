@@ -28,7 +28,7 @@ const LEASE_IDS_PER_TRIAL: u64 = 1 << 21;
 /// All keys in use, and the unused names of leases.
 #[derive(Debug)]
 pub struct KeyPool {
-    prefix: String,
+    prefixes: KeyPrefixes,
     operations_per_key: u32,
     slots: Vec<KeySlot>,
     leases: Range<u64>,
@@ -66,6 +66,19 @@ pub fn lock_service_prefix(prefix: &str) -> String {
     format!("lock-service/{prefix}")
 }
 
+/// Prefixes of a trial's keys. Neither begins with the other: see [`lock_service_prefix`].
+#[derive(Clone, Debug)]
+pub(crate) struct KeyPrefixes {
+    pub keys: String,
+    pub lock_service: String,
+}
+
+impl KeyPrefixes {
+    pub fn of(prefix: &str) -> KeyPrefixes {
+        KeyPrefixes { keys: prefix.to_owned(), lock_service: lock_service_prefix(prefix) }
+    }
+}
+
 /// Returns the names for the leases of a trial that began at this time. No one else uses them.
 pub fn lease_id_range(began_unix_millis: u64) -> Range<u64> {
     // The names are positive, as those that etcd chooses: milliseconds take 41 bits until the year
@@ -78,8 +91,12 @@ impl KeyPool {
     /// Creates keys that begin with `prefix`. No other trial may have used this prefix or the names
     /// in `leases`.
     pub fn new(prefix: &str, leases: Range<u64>, workload: &Workload) -> KeyPool {
+        KeyPool::below(KeyPrefixes::of(prefix), leases, workload)
+    }
+
+    pub(crate) fn below(prefixes: KeyPrefixes, leases: Range<u64>, workload: &Workload) -> KeyPool {
         let mut keys = KeyPool {
-            prefix: prefix.to_owned(),
+            prefixes,
             operations_per_key: workload.operations_per_key,
             slots: Vec::new(),
             leases,
@@ -100,8 +117,8 @@ impl KeyPool {
             _ => &[""],
         };
         let prefix = match kind {
-            WorkloadKind::LockService => lock_service_prefix(&self.prefix),
-            _ => self.prefix.clone(),
+            WorkloadKind::LockService => &self.prefixes.lock_service,
+            _ => &self.prefixes.keys,
         };
         let name = |part: &&str| format!("{prefix}{kind}-{index}.{generation}{part}");
         KeySlot {
@@ -164,7 +181,7 @@ impl KeyPool {
         let slot = slots[random.below(slots.len() as u64) as usize];
         let key = &slot.keys[random.below(slot.keys.len() as u64) as usize];
         match random.below(3) {
-            0 => (format!("{}{}-", self.prefix, slot.kind), true),
+            0 => (format!("{}{}-", self.prefixes.keys, slot.kind), true),
             1 => (slot.keys[0].trim_end_matches("/a").to_owned(), true),
             _ => (key.clone(), false),
         }

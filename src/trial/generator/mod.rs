@@ -12,6 +12,7 @@ mod transactions;
 
 use bytes::Bytes;
 
+pub(crate) use self::keys::KeyPrefixes;
 pub use self::keys::{KeyPool, lease_id_range, lock_service_prefix};
 use self::locks::LockSession;
 use super::history_writer::OperationEnd;

@@ -1,5 +1,6 @@
 //! A user's clients. They try every area, whatever their rights, and record each decision.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +9,6 @@ use tokio::time::{sleep, timeout};
 
 use super::{AREAS, Ledger};
 use crate::credentials::{ClientCredentials, connect};
-use crate::load_generator::new_etcd_client;
 use crate::node_endpoints::NodeEndpoints;
 use kvraft_checker::access::{Decision, Observation, Right};
 use kvraft_client::{self as client, Consistency, Operation, Range};
@@ -38,12 +38,17 @@ pub struct Tenant {
 type Reply = Result<u64, String>;
 
 impl Tenant {
+    fn etcd_client(&self, grpc: Option<SocketAddr>) -> Option<etcd_client::Client> {
+        let options = etcd_client::Options { timeout: TIMEOUT, attempt_timeout: TIMEOUT / 3 };
+        self.credentials.etcd_client([grpc?.to_string()], options).ok()
+    }
+
     /// Sends requests until it is aborted.
     pub async fn send_requests(mut self) {
         loop {
             let NodeEndpoints { node, client, grpc } = self.any_node();
             let native = connect(&client, &self.credentials, TIMEOUT, TIMEOUT).await;
-            let clients = native.zip(new_etcd_client(grpc, &self.credentials, TIMEOUT));
+            let clients = native.zip(self.etcd_client(grpc));
             for _ in 0..REQUESTS_PER_NODE {
                 sleep(PAUSE).await;
                 let Some((native, etcd)) = &clients else { break };
@@ -110,7 +115,7 @@ impl Tenant {
             sleep(5 * PAUSE).await;
             let NodeEndpoints { node, grpc, .. } = self.any_node();
             let area = self.random.below(AREAS.into()) as u8;
-            if let Some(client) = new_etcd_client(grpc, &self.credentials, TIMEOUT) {
+            if let Some(client) = self.etcd_client(grpc) {
                 let _ = timeout(WATCH_TIME, self.watch_area(&client, node.0, area)).await;
             }
         }

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 use self::watch_client::WatchClient;
 use super::check::{TrialCheck, Unmet};
-use super::credentials::ClientCredentials;
+use super::connector::Connector;
 use super::generator::KeyPool;
 use super::history_handle::HistoryHandle;
 use super::node_endpoints::NodeEndpoints;
@@ -123,7 +123,7 @@ impl Watchers {
         nodes: &[NodeEndpoints],
         lane: u64,
         history_handle: &HistoryHandle,
-        credentials: &ClientCredentials,
+        connector: &Connector,
     ) -> Watchers {
         let (last, end) = watch::channel(None);
         let seen = Rc::new(RefCell::new(WatchObservations::default()));
@@ -135,7 +135,7 @@ impl Watchers {
             prefix: prefix.to_owned(),
             keys: keys.clone(),
             nodes: nodes.to_vec(),
-            credentials: credentials.clone(),
+            connector: connector.clone(),
             history_handle: history_handle.clone(),
             seen: seen.clone(),
             end: end.clone(),

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::WatchObservations;
 use super::history_lines::{WatchLineWriter, WatchTarget};
-use crate::credentials::ClientCredentials;
+use crate::connector::Connector;
 use crate::generator::KeyPool;
 use crate::history_handle::HistoryHandle;
 use crate::node_endpoints::NodeEndpoints;
@@ -38,7 +38,7 @@ pub struct WatchClient {
     pub prefix: String,
     pub keys: Rc<RefCell<KeyPool>>,
     pub nodes: Vec<NodeEndpoints>,
-    pub credentials: ClientCredentials,
+    pub connector: Connector,
     pub history_handle: HistoryHandle,
     pub seen: Rc<RefCell<WatchObservations>>,
     /// Last revision to reach, and the time limit for it.
@@ -112,9 +112,7 @@ impl WatchClient {
     /// Opens a watch on the client's own node, or on another one if that fails.
     fn open_watch(&mut self, target: &WatchTarget) -> Result<OpenWatch, String> {
         let (before, after) = self.nodes.split_at(self.home);
-        let all =
-            after.iter().chain(before).filter_map(|endpoints| Some(endpoints.grpc?.to_string()));
-        let client = self.credentials.etcd_client(all, Options::default())?;
+        let client = self.connector.etcd_client(after.iter().chain(before), Options::default())?;
         let key = Bytes::from(target.name.clone());
         let range_end = if target.is_prefix { prefix_end(&key) } else { Bytes::new() };
         let options =
@@ -180,7 +178,7 @@ impl WatchClient {
             WatchResponse::Standing { from, endpoint } => {
                 active.is_established = true;
                 let at = |endpoints: &&NodeEndpoints| {
-                    endpoints.grpc.is_some_and(|it| it.to_string() == endpoint)
+                    self.connector.etcd_endpoint(endpoints).is_some_and(|it| it == endpoint)
                 };
                 let node = self.nodes.iter().find(at).map(|endpoints| endpoints.node);
                 active.lines.on_established(from, node);

@@ -1,0 +1,92 @@
+//! Connections of a trial's clients, to kvraft's nodes or to etcd's members.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::credentials::{ClientCredentials, connect};
+use super::history_writer::OperationEnd;
+use super::node_endpoints::NodeEndpoints;
+use super::planned_operation::PlannedOperation;
+use super::workload::WorkloadReads;
+use super::{client, etcd};
+use kvraft_checker::history::Outcome;
+use kvraft_consensus::types::NodeId;
+use kvraft_etcd_client::{Client, Options};
+use kvraft_kv::Refusal;
+
+#[derive(Clone, Debug, Default)]
+pub struct Connector {
+    pub credentials: ClientCredentials,
+    /// Host and port of each member, if the cluster is an etcd. They replace the addresses in
+    /// [`NodeEndpoints`], which cannot hold the name that a certificate is issued for.
+    pub etcd_members: Option<BTreeMap<NodeId, String>>,
+}
+
+impl Connector {
+    /// Returns the endpoint at which a node serves etcd's API.
+    pub fn etcd_endpoint(&self, node: &NodeEndpoints) -> Option<String> {
+        match &self.etcd_members {
+            Some(members) => members.get(&node.node).cloned(),
+            None => node.grpc.map(|address| address.to_string()),
+        }
+    }
+
+    /// Creates a client of etcd's API that tries `nodes` in order, without connecting yet.
+    pub fn etcd_client<'a>(
+        &self,
+        nodes: impl IntoIterator<Item = &'a NodeEndpoints>,
+        options: Options,
+    ) -> Result<Client, String> {
+        let endpoints = nodes.into_iter().filter_map(|node| self.etcd_endpoint(node));
+        self.credentials.etcd_client(endpoints, options)
+    }
+
+    /// Returns `None` if the node does not answer within `connect_timeout`.
+    pub async fn connect(
+        &self,
+        node: &NodeEndpoints,
+        timeout: Duration,
+        connect_timeout: Duration,
+    ) -> Option<NodeClients> {
+        let etcd = self.etcd_client([node], Options { timeout, attempt_timeout: timeout / 3 }).ok();
+        let native = match self.etcd_members {
+            None => Some(connect(&node.client, &self.credentials, timeout, connect_timeout).await?),
+            Some(_) => {
+                // Every write to a paused member would have an unknown outcome.
+                let options = Options { timeout: connect_timeout, ..Options::default() };
+                etcd.as_ref()?.with_options(options).status().await.ok()?;
+                None
+            }
+        };
+        Some(NodeClients { node: node.node, native, etcd })
+    }
+}
+
+/// Connections of one client to one node, for each API that the node serves.
+pub struct NodeClients {
+    pub node: NodeId,
+    native: Option<kvraft_client::Client>,
+    etcd: Option<Client>,
+}
+
+impl NodeClients {
+    /// Performs an operation, through the native API if its kind and the node allow that.
+    pub async fn perform(&self, planned: &PlannedOperation, reads: WorkloadReads) -> OperationEnd {
+        match (self.native.as_ref().filter(|_| !planned.kind.is_etcd()), &self.etcd) {
+            (Some(native), _) => client::perform(native, planned, reads).await,
+            (None, Some(etcd)) => {
+                let mut ended = etcd::perform(etcd, planned, reads).await;
+                // Unlike kvraft, etcd may apply a write that it answers with this error.
+                let is_full = |why: &String| why.ends_with(&Refusal::NoSpace.to_string());
+                if self.native.is_none() && ended.error.as_ref().is_some_and(is_full) {
+                    ended.outcome = Outcome::Unknown;
+                }
+                ended
+            }
+            (None, None) => {
+                let error = Some("the node does not serve etcd's API".to_owned());
+                OperationEnd { outcome: Outcome::Failed, error }
+            }
+        }
+    }
+}
