@@ -3,7 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::engine::{self, Engine};
+use super::etcd_cluster::{self, EtcdCluster, with_timeout};
 use super::failure::{Exit, Failure};
+use super::store_client::{EtcdStore, StoreClient};
 use super::{Global, units};
 use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
 use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
@@ -112,7 +115,7 @@ fn node_files(nodes: &Path) -> Vec<std::path::PathBuf> {
 
 /// Connection to a cluster, with the context needed to explain its failures.
 pub struct ClusterConnection<'a> {
-    pub client: Client,
+    pub client: StoreClient,
     /// Credentials for further connections.
     pub tls: Option<Credentials>,
     global: &'a Global,
@@ -162,31 +165,43 @@ pub async fn connect_with<'a>(
     }
     let (tls, login) = (global.tls.credentials(directory.as_ref())?, global.login.get()?);
     global.remote.check_schemes(tls.as_ref())?;
-    let client = match Client::connect_to_cluster(id, &places, options, tls.clone()).await {
-        Ok(client) => client,
+    let limit = options.connect_timeout;
+    let native = Client::connect_to_cluster(id, &places, options, tls.clone());
+    let connected = engine::connect(&global.remote.endpoints, tls.as_ref(), limit, native).await;
+    let client = match connected {
+        Ok(Engine::Kvraft(mut client)) => {
+            if directory.as_ref().is_some_and(|it| public_keys_file(it.path()).exists()) {
+                client.expect_liars();
+            }
+            if let Some(node) = node.filter(|_| directory.is_none()) {
+                client = restrict_to_node(&client, node, reach, tls.clone()).await?;
+            }
+            client.set_login(login);
+            StoreClient::Kvraft(client)
+        }
+        Ok(Engine::Etcd(mut client)) => {
+            if let Some(node) = node {
+                let survey = EtcdCluster::new(global, &client)?.survey().await?;
+                client = etcd_cluster::contact(&survey, node)?.client.clone();
+            }
+            let client = with_timeout(&client, reach.timeout).with_login(login);
+            StoreClient::Etcd(EtcdStore::new(client))
+        }
         Err(error) => return Err(explain(global, directory.as_ref(), node, error).await),
     };
-    if directory.as_ref().is_some_and(|it| public_keys_file(it.path()).exists()) {
-        client.expect_liars();
-    }
-    let cluster = ClusterConnection { client, tls, global, directory, node };
-    let cluster = match node {
-        Some(node) if cluster.directory.is_none() => restrict_to_node(cluster, node, reach).await?,
-        _ => cluster,
-    };
-    cluster.client.set_login(login);
-    Ok(cluster)
+    Ok(ClusterConnection { client, tls, global, directory, node })
 }
 
 /// Keeps only the endpoint of `node` among explicitly given endpoints.
-async fn restrict_to_node<'a>(
-    cluster: ClusterConnection<'a>,
+async fn restrict_to_node(
+    client: &Client,
     node: NodeId,
     reach: &ConnectOptions,
-) -> Result<ClusterConnection<'a>, Failure> {
-    let Some(place) = cluster.client.place_of(node).await else {
+    tls: Option<Credentials>,
+) -> Result<Client, Failure> {
+    let Some(place) = client.place_of(node).await else {
         let mut text = format!("none of the endpoints is node {node}");
-        for status in cluster.client.endpoints() {
+        for status in client.endpoints() {
             if let EndpointState::Down(why) = status.state {
                 text += &format!("; one does not answer: {why}");
             }
@@ -194,8 +209,7 @@ async fn restrict_to_node<'a>(
         return Err(Failure::usage(text));
     };
     let options = Options { timeout: reach.timeout, ..Options::default() };
-    let client = Client::connect_to(&[place], options, cluster.tls.clone()).await?;
-    Ok(ClusterConnection { client, ..cluster })
+    Ok(Client::connect_to(&[place], options, tls).await?)
 }
 
 fn select_addresses(
@@ -225,7 +239,18 @@ impl ClusterConnection<'_> {
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: ClientError) -> Failure {
         let failure = explain(self.global, self.directory.as_ref(), self.node, error).await;
-        add_quota_hints(self.global, failure)
+        let is_full = failure.message.contains(&Refusal::NoSpace.to_string());
+        let failure = add_quota_hints(self.global, failure);
+        let flag = self.global.flag();
+        match self.client {
+            StoreClient::Etcd(_) if is_full => {
+                failure.next(format!("before that last step, etcd also needs: kvctl{flag} defrag"))
+            }
+            StoreClient::Etcd(_) if failure.exit == Exit::NoQuorum => {
+                failure.next(format!("check the nodes: kvctl{flag} cluster status"))
+            }
+            _ => failure,
+        }
     }
 
     /// Returns the supervisor's view of the cluster, if it runs on this machine and answers.
@@ -256,6 +281,10 @@ async fn explain(
         return match is_about_certificates(&reasons) {
             true => Failure { message: cannot_connect(reasons), ..failure }
                 .next("check the files of --cacert, --cert and --key"),
+            // An etcd closes a connection without TLS, and gives no reason.
+            false if never_connected && reasons.contains("the connection was lost") => {
+                failure.next("if this is an etcd with TLS, name its authority with --cacert")
+            }
             false => failure,
         };
     };

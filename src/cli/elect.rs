@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::etcd_connection::{self, EtcdConnectOptions, key_value, parse_ttl};
+use super::etcd_connection::{self, EtcdConnectOptions, parse_ttl};
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, printable};
 use super::output::{self, Format};
+use super::store_client::messages::key_value;
 use super::{Global, held_lease};
 use kvraft_etcd_client::{ElectionEvent, KeyValue};
 

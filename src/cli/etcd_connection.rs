@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use super::failure::{Exit, Failure};
+use super::failure::Failure;
 use super::{Global, connection, units};
 use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
-use kvraft_consensus::types::{LeaseId, Revision};
-use kvraft_etcd_client::{Client, Code, Error, KeyValue, Kind, Options, WatchError};
-use kvraft_kv as kv;
+use kvraft_etcd_client::{Client, Code, Error, Options, WatchError};
 
 /// Options for reaching etcd's API.
 #[derive(Clone, Debug, clap::Args)]
@@ -92,12 +90,7 @@ impl EtcdConnection<'_> {
 
     /// Converts a client error into a failure that names missing nodes and suggests a remedy.
     pub async fn explain(&self, error: Error) -> Failure {
-        let exit = match (error.kind, error.code) {
-            (Kind::Unavailable | Kind::Unknown, _) => Exit::NoQuorum,
-            (Kind::Refused, Code::InvalidArgument) => Exit::Usage,
-            (Kind::Refused, _) => Exit::Failed,
-        };
-        let failure = Failure::new(exit, error.to_string());
+        let failure = Failure::from(error.clone());
         if error.text == "etcdserver: not capable" {
             return failure.next(
                 "this needs a newer version of the state machine: upgrade every node, and run \
@@ -122,20 +115,6 @@ impl EtcdConnection<'_> {
                 .next(format!("or watch the remaining history: retry with --rev {compacted}")),
             WatchError::Canceled { .. } => failure,
         }
-    }
-}
-
-/// Converts a key from an API message into the type used by other commands. Negative revisions and
-/// versions become zero.
-pub fn key_value(item: KeyValue) -> kv::KeyValue {
-    let unsigned = |number| u64::try_from(number).unwrap_or(0);
-    kv::KeyValue {
-        key: item.key,
-        value: item.value,
-        create_revision: Revision(unsigned(item.create_revision)),
-        mod_revision: Revision(unsigned(item.mod_revision)),
-        version: unsigned(item.version),
-        lease: LeaseId(item.lease as u64),
     }
 }
 

@@ -20,6 +20,7 @@ use std::io;
 use kvraft_client::ClientError;
 use kvraft_config::{ConfigError, LayoutError};
 use kvraft_control::ControlError;
+use kvraft_etcd_client::{Code, Kind};
 use kvraft_net::tls::TlsError;
 use kvraft_supervisor::launch::LaunchError;
 
@@ -101,6 +102,17 @@ impl From<ClientError> for Failure {
             ClientError::NoQuorum(_) | ClientError::NotProposed(_) | ClientError::Unknown(_) => {
                 Exit::NoQuorum
             }
+        };
+        Failure::new(exit, error.to_string())
+    }
+}
+
+impl From<kvraft_etcd_client::Error> for Failure {
+    fn from(error: kvraft_etcd_client::Error) -> Failure {
+        let exit = match (error.kind, error.code) {
+            (Kind::Unavailable | Kind::Unknown, _) => Exit::NoQuorum,
+            (Kind::Refused, Code::InvalidArgument) => Exit::Usage,
+            (Kind::Refused, _) => Exit::Failed,
         };
         Failure::new(exit, error.to_string())
     }

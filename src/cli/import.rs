@@ -38,7 +38,7 @@ use lines::LineReader;
 ///
 /// Each line is {"key": …, "value": …}, or has key_b64 and value_b64 in base64. If the leader is
 /// lost, the import waits; no record is lost or duplicated. Loading the same file again is
-/// harmless.
+/// harmless. With an etcd, the import stops at a record whose outcome is unknown.
 ///
 /// A record with lease and ttl_seconds, as written by `kvctl export --leases`, is attached to a new
 /// lease with that duration. Records that share a lease share the new one.

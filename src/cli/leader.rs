@@ -1,14 +1,15 @@
 //! `kvctl leader`: leadership transfer without an interruption for clients.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::etcd_cluster::{self, EtcdCluster, with_timeout};
 use super::failure::{CommandResult, Failure};
 use super::output::{self, Format};
 use super::units::parse_positive_duration;
 use super::{Global, cluster, connection, member};
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::LeaderTransfer;
 
 /// Subcommands of `kvctl leader`.
@@ -58,6 +59,29 @@ pub async fn run(global: &Global, command: Leader) -> CommandResult {
     let handover = member::with_progress(&supervisor, "transferring leadership", call)
         .await
         .map_err(|failure| add_hints(global, failure))?;
+    print(global, handover)
+}
+
+pub async fn run_on_etcd(global: &Global, etcd: &EtcdCluster, command: Leader) -> CommandResult {
+    let Leader::Transfer(Transfer { to, timeout }) = command;
+    let survey = etcd.survey().await?;
+    let from = etcd_cluster::leader(&survey)?;
+    // A leader drops writes while it waits for the target, so the target must have answered.
+    let target = match to {
+        Some(to) => etcd_cluster::contact(&survey, to)?,
+        None => etcd_cluster::voter(&survey, Some(from))?,
+    };
+    let leader = with_timeout(&etcd_cluster::contact(&survey, from)?.client, timeout);
+    let (to, began) = (target.node(), Instant::now());
+    leader.move_leader(to).await.map_err(|error| add_hints(global, error.into()))?;
+    let took_millis = began.elapsed().as_millis() as u64;
+    let status = target.client.status().await.map_err(|error| {
+        Failure::from(error).with_context(format!("node {to} became leader, but its status failed"))
+    })?;
+    print(global, LeaderTransfer { from, to, term: Term(status.raft_term), took_millis })
+}
+
+fn print(global: &Global, handover: LeaderTransfer) -> CommandResult {
     let LeaderTransfer { from, to, term, took_millis } = handover;
     match global.output {
         Format::Json => output::json(&LeaderOutput { handover })?,

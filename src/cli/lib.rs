@@ -24,7 +24,9 @@ mod defrag;
 mod del;
 mod doctor;
 mod elect;
+mod engine;
 mod env;
+mod etcd_cluster;
 mod etcd_connection;
 mod export;
 mod failure;
@@ -54,6 +56,7 @@ mod revision_bump;
 mod scan;
 mod sim;
 mod snapshot;
+mod store_client;
 mod subprocess;
 mod tls_options;
 mod top;
@@ -99,6 +102,7 @@ Examples:
   kvctl cluster status
   kvctl cluster down                   stop the cluster and keep its data
   kvctl --endpoints h1,h2,h3 top       a cluster on other machines
+  kvctl --endpoints etcd1 verify       a real etcd; see docs/real-etcd.md
   kvctl learn                          step through Raft in the browser
 
 Exit codes: 0 done, 1 failed, 2 usage error, 3 no quorum or timed out, 4 an expectation was

@@ -10,6 +10,7 @@ use super::failure::{CommandResult, Failure};
 use super::held_lease::{self, HeldLease};
 use super::interrupt::Interrupt;
 use super::key_encoding::Encoding;
+use super::store_client::messages::key_value;
 use super::{Global, output, subprocess};
 use kvraft_consensus::types::Revision;
 use kvraft_etcd_client::pb;
@@ -94,7 +95,7 @@ async fn fencing_token(etcd: &EtcdConnection<'_>, key: &Bytes) -> Result<Revisio
         Ok(response) => response,
         Err(error) => return Err(etcd.explain(error).await),
     };
-    let item = response.kvs.into_iter().next().map(etcd_connection::key_value);
+    let item = response.kvs.into_iter().next().map(key_value);
     match item {
         Some(item) => Ok(item.create_revision),
         None => Err(Failure::failed("the lock was lost before it could be used").next("try again")),

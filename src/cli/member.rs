@@ -1,5 +1,6 @@
 //! `kvctl member`: shows and changes the members of a running cluster.
 
+pub mod etcd;
 mod retain;
 
 use std::future::Future;
@@ -52,7 +53,7 @@ Examples:
 JSON fields: schema_version, leader, term, change_under_way, members: node, role (voter, learner,
 outgoing, none, retired), standing (member, joining, leaving; null: retired), state (of the process;
 null: retired), address, match_index, lag (entries behind the leader; null: unknown), progress,
-retired_since_millis, purged, host (with --endpoints)")]
+retired_since_millis, purged, host (with --endpoints). For an etcd, see docs/real-etcd.md")]
 pub struct List {}
 
 /// Add a node to the running cluster
@@ -66,6 +67,7 @@ Examples:
   kvctl member add
   kvctl member add --learner            without a vote, until `member promote`
   kvctl member add --id 6               finish adding node 6
+  kvctl member add --endpoints etcd1 --learner --peer-url http://etcd4:2380
 
 JSON fields: schema_version, action, node, role, seconds")]
 pub struct Add {
@@ -75,6 +77,9 @@ pub struct Add {
     /// Node whose interrupted addition to continue [default: the one in progress, else a new node]
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub id: Option<NodeId>,
+    /// For an etcd: URL at which the other members reach the new one, which you start yourself
+    #[arg(long, value_name = "URL")]
+    peer_url: Option<String>,
     /// Time limit for the command
     #[arg(long, default_value = "60s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
@@ -141,6 +146,9 @@ struct ChangeOutput {
 }
 
 async fn add(global: &Global, command: Add) -> CommandResult {
+    if command.peer_url.is_some() {
+        return Err(Failure::usage("--peer-url needs the --endpoints of an etcd"));
+    }
     let supervisor = cluster::supervisor(global).await?;
     let began = Instant::now();
     let learner = if command.learner { " --learner" } else { "" };

@@ -6,12 +6,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::chaos::Chaos;
-use super::cluster::Cluster;
+use super::cluster::{self, Cluster};
+use super::engine::{self, Engine};
+use super::etcd_cluster::{EtcdCluster, unsupported};
 use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
+use super::member::{self, Member};
 use super::output::Progress;
-use super::snapshot::Snapshot;
-use super::{Command, Global, dispatch};
+use super::snapshot::{Snapshot, save};
+use super::{Command, Global, dispatch, leader, verify};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
@@ -20,6 +23,9 @@ const HEADING: &str = "Global options";
 
 /// Command for `--ssh`. It runs beside the terminal, so it cannot ask for a password.
 const SSH: &str = "ssh -T -o BatchMode=yes {host} kvnode control";
+
+/// Time limit for an etcd to show that it is one.
+const ETCD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pause between two attempts to reach a cluster that may still be starting.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -173,19 +179,51 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
     // A signal must not kill the process, because the supervisor has a temporary directory.
     let mut interrupt = Interrupt::new()?;
     let interrupted = || Failure::new(Exit::Interrupted, "interrupted");
-    let attachment = tokio::select! {
-        attachment = attach(global, timeout) => Some(Rc::new(attachment?)),
+    let engine = tokio::select! {
+        engine = attach(global, timeout) => engine?,
         () = interrupt.signalled() => return Err(interrupted()),
     };
-    let global = Global { remote: Remote { attachment, ..remote.clone() }, ..global.clone() };
+    let is_change = matches!(&command, Command::Member(it) if !matches!(it, Member::List(_)))
+        || matches!(command, Command::Leader(_));
+    let work = async {
+        match engine {
+            Engine::Etcd(client) => {
+                dispatch_to_etcd(global, &EtcdCluster::new(global, &client)?, command).await
+            }
+            Engine::Kvraft(attachment) => {
+                let remote = Remote { attachment: Some(Rc::new(attachment)), ..remote.clone() };
+                dispatch(&Global { remote, ..global.clone() }, command).await
+            }
+        }
+    };
     tokio::select! {
         biased;
-        outcome = dispatch(&global, command) => outcome,
-        () = interrupt.signalled(), if !matches!(usage, Use::Session) => Err(interrupted()),
+        outcome = work => outcome,
+        () = interrupt.signalled(), if !matches!(usage, Use::Session) => Err(match is_change {
+            true => interrupted()
+                .next(format!("the change may still happen: kvctl{} member list", global.flag())),
+            false => interrupted(),
+        }),
     }
 }
 
-async fn attach(global: &Global, timeout: Duration) -> Result<Attachment, Failure> {
+/// Runs a command that would need a supervisor if the cluster were kvraft's.
+async fn dispatch_to_etcd(global: &Global, etcd: &EtcdCluster, command: Command) -> CommandResult {
+    if global.remote.exec()?.is_some() {
+        return Err(unsupported("injecting faults through --ssh or --exec"));
+    }
+    match command {
+        Command::Cluster(Cluster::Status(_)) => cluster::etcd::status(global, etcd).await,
+        Command::Cluster(Cluster::Wait(wait)) => cluster::etcd::wait(global, etcd, wait).await,
+        Command::Member(command) => member::etcd::run(global, etcd, command).await,
+        Command::Leader(command) => leader::run_on_etcd(global, etcd, command).await,
+        Command::Snapshot(Snapshot::Save(command)) => save::run(global, Some(etcd), command).await,
+        Command::Verify(command) => verify::etcd::run(global, etcd, command).await,
+        _ => Err(unsupported("this command")),
+    }
+}
+
+async fn attach(global: &Global, timeout: Duration) -> Result<Engine<Attachment>, Failure> {
     let (remote, tls) = (&global.remote, global.tls.credentials(None)?);
     remote.check_schemes(tls.as_ref())?;
     let (endpoints, login, exec) = (remote.endpoints.clone(), global.login.get()?, remote.exec()?);
@@ -193,8 +231,9 @@ async fn attach(global: &Global, timeout: Duration) -> Result<Attachment, Failur
         (RemoteOptions { endpoints, tls, login, exec }, Instant::now() + timeout);
     let _progress = Progress::spinner("connecting");
     loop {
-        match Attachment::open(options.clone()).await {
-            Ok(attachment) => return Ok(attachment),
+        let native = Attachment::open(options.clone());
+        match engine::connect(&remote.endpoints, options.tls.as_ref(), ETCD_TIMEOUT, native).await {
+            Ok(engine) => return Ok(engine),
             Err(AttachError::Unreachable(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_DELAY).await;
             }

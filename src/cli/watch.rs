@@ -3,12 +3,13 @@
 use serde::Serialize;
 
 use super::Global;
-use super::etcd_connection::{self, EtcdConnectOptions, key_value};
+use super::etcd_connection::{self, EtcdConnectOptions};
 use super::failure::{CommandResult, Failure};
 use super::interrupt::Interrupt;
 use super::key_encoding::{Encoding, JsonItem, JsonKey, printable};
 use super::key_range::KeyRangeArgs;
 use super::output::{self, Format};
+use super::store_client::messages::key_value;
 use kvraft_consensus::types::Revision;
 use kvraft_etcd_client::{Event, WatchOptions, WatchResponse, is_delete};
 

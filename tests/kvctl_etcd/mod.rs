@@ -9,6 +9,7 @@ mod commands;
 mod native;
 mod process;
 mod proxy;
+mod real_etcd;
 mod server;
 mod watching;
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::etcd::reference::{ReferenceEtcd, etcdctl};
 use crate::etcd_client;
 use crate::kvctl_etcd::process::BackgroundCommand;
-use crate::kvctl_home::Home;
+use crate::kvctl_home::{CommandOutput, Home};
 
 /// Server of etcd's API, and a kvctl that connects to it.
 pub struct TestServer {
@@ -38,7 +38,10 @@ pub(crate) use at_each;
 
 impl TestServer {
     pub fn of_etcd() -> TestServer {
-        let etcd = ReferenceEtcd::start(1, &[]);
+        TestServer::of(ReferenceEtcd::start(1, &[]))
+    }
+
+    pub fn of(etcd: ReferenceEtcd) -> TestServer {
         let addresses = etcd.addresses.clone();
         TestServer { etcd: Some(etcd), home: Home::new(), addresses }
     }
@@ -69,6 +72,10 @@ impl TestServer {
             None => (arguments, &[][..]),
         };
         [kvctls, &["--endpoints", self.address()], others].concat()
+    }
+
+    pub fn run_with(&self, arguments: &[&str], input: &str) -> CommandOutput {
+        self.home.run_with(&self.arguments(arguments), input.as_bytes())
     }
 
     pub fn ok(&self, arguments: &[&str]) -> String {

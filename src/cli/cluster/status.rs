@@ -43,7 +43,7 @@ state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis")]
+commit_micros), report_millis. For an etcd, see docs/real-etcd.md")]
 pub struct Status {}
 
 pub async fn run(global: &Global, _: Status) -> CommandResult {

@@ -12,7 +12,7 @@ use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Wait until the cluster has a leader, or until every node is ready
 ///
@@ -35,7 +35,7 @@ pub struct Wait {
     /// Wait only while the quorum depends on this host, because other voters are not ready
     /// [default: $KVRAFT_HOST]
     #[arg(long, value_name = "HOST", conflicts_with_all = ["ready", "leader"])]
-    can_stop: Option<Option<String>>,
+    pub(super) can_stop: Option<Option<String>>,
     /// Then wait this much longer, so that a load balancer can drop the host
     #[arg(long, value_name = "TIME", requires = "can_stop", value_parser = parse_positive_duration)]
     drain: Option<Duration>,

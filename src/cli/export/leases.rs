@@ -26,11 +26,8 @@ impl LeaseTtls {
         unknown.retain(|id| id.0 != 0 && !self.0.contains_key(id));
         unknown.sort_unstable();
         unknown.dedup();
-        let fetch = async |id| match consistency {
-            Consistency::Linearizable => cluster.client.lease(id).await,
-            Consistency::Stale => cluster.client.stale_lease(id).await,
-        };
-        let fetched = try_join_all(unknown.iter().map(|id| fetch(*id))).await;
+        let fetch = |id: &LeaseId| cluster.client.lease(*id, consistency);
+        let fetched = try_join_all(unknown.iter().map(fetch)).await;
         let found = match fetched {
             Ok(found) => found,
             Err(error) => return Err(cluster.explain(error).await),

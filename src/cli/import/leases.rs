@@ -9,7 +9,8 @@ use std::rc::Rc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use kvraft_client::{Client, ClientError};
+use crate::store_client::StoreClient;
+use kvraft_client::ClientError;
 use kvraft_consensus::types::LeaseId;
 use kvraft_kv::{Operation, PutRequest, Refusal, RequestOp, Transaction};
 
@@ -38,11 +39,11 @@ impl LeaseMap {
 }
 
 impl NewLease {
-    async fn id(&self, client: &Client) -> Result<LeaseId, ClientError> {
+    async fn id(&self, client: &StoreClient) -> Result<LeaseId, ClientError> {
         let grant = || async {
             // Positive, as etcd's clients expect.
             let id = LeaseId(rand::random_range(1..=i64::MAX as u64));
-            client.write(Operation::LeaseGrant { id, ttl: self.seconds }).await?;
+            client.grant_lease(id, self.seconds).await?;
             Ok::<_, ClientError>(id)
         };
         self.id.get_or_try_init(grant).await.copied()
@@ -51,12 +52,12 @@ impl NewLease {
 
 /// Puts a record and attaches it to its lease, if it has one.
 pub async fn put(
-    client: &Client,
+    client: &StoreClient,
     key: Bytes,
     value: Bytes,
     lease: Option<NewLease>,
 ) -> Result<(), ClientError> {
-    let Some(lease) = lease else { return client.put(key, value).await.map(drop) };
+    let Some(lease) = lease else { return client.put(key, value).await };
     let lease = lease.id(client).await?;
     let put = PutRequest { key, value, lease, ..PutRequest::default() };
     let transaction = Transaction { success: vec![RequestOp::Put(put)], ..Transaction::default() };

@@ -2,6 +2,7 @@
 
 mod convert;
 mod encryption;
+mod etcd;
 mod inspect;
 mod now;
 mod restore;
@@ -33,7 +34,7 @@ pub enum Snapshot {
 pub async fn run(global: &Global, command: Snapshot) -> CommandResult {
     match command {
         Snapshot::Now(command) => now::run(global, command).await,
-        Snapshot::Save(command) => save::run(global, command).await,
+        Snapshot::Save(command) => save::run(global, None, command).await,
         Snapshot::Inspect(command) => inspect::run(global, &command),
         Snapshot::Restore(command) => restore::run(global, command).await,
         Snapshot::Convert(command) => convert::run(global, command).await,

@@ -24,9 +24,11 @@ use super::encryption::Encryptor;
 use super::retention::delete_older;
 use super::source::read_passphrase;
 use crate::connection::{self, ConnectOptions};
+use crate::etcd_cluster::{self, EtcdCluster};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
+use crate::store_client::EtcdStore;
 use crate::units::{parse_positive_duration, short_duration, short_size};
 use crate::{Global, cluster};
 use kvraft_consensus::types::{LogIndex, NodeId, Revision, Term};
@@ -54,6 +56,7 @@ Examples:
   kvctl snapshot save backup.snap
   kvctl snapshot save backup.snap --node 3 --force
   kvctl snapshot save backup.snap --passphrase-file secret.txt
+  kvctl snapshot save etcd.db --endpoints etcd1     an etcd, in its own format
   kvctl snapshot restore backup.snap --name new
 
 JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
@@ -97,7 +100,11 @@ struct SnapshotSaveOutput {
     seconds: f64,
 }
 
-pub async fn run(global: &Global, command: Save) -> CommandResult {
+pub async fn run(global: &Global, etcd: Option<&EtcdCluster>, command: Save) -> CommandResult {
+    // Both options need a reader of the file: to find its cluster, and to restore it.
+    if etcd.is_some() && (command.keep.is_some() || command.passphrase_file.is_some()) {
+        return Err(etcd_cluster::unsupported("a backup with --keep or --passphrase-file"));
+    }
     let began = Instant::now();
     if !command.is_streamed() {
         refuse_to_overwrite(&command.file, command.force)?;
@@ -107,7 +114,7 @@ pub async fn run(global: &Global, command: Save) -> CommandResult {
     let passphrase = command.passphrase_file.as_deref().map(read_passphrase).transpose()?;
     let mut interrupt = Interrupt::new()?;
     let printed = tokio::select! {
-        saved = save(global, &command, passphrase.as_deref(), began) => saved?,
+        saved = save(global, etcd, &command, passphrase.as_deref(), began) => saved?,
         () = interrupt.wait() => {
             let text = format!("interrupted: {} was not written", command.file.display());
             return Err(Failure::new(Exit::Interrupted, text));
@@ -145,13 +152,61 @@ pub(super) fn refuse_to_overwrite(path: &Path, force: bool) -> Result<(), Failur
 
 async fn save(
     global: &Global,
+    etcd: Option<&EtcdCluster>,
     command: &Save,
     passphrase: Option<&str>,
     began: Instant,
 ) -> Result<SnapshotSaveOutput, Failure> {
-    let deadline = began + command.timeout;
     // Before contacting the cluster, check that the destination is writable.
     let file = (!command.is_streamed()).then(|| temp_file_beside(&command.file)).transpose()?;
+    let sink = match &file {
+        Some(file) => file.as_file().try_clone(),
+        None => io::stdout().as_fd().try_clone_to_owned().map(File::from),
+    };
+    let sink = sink.map_err(unwritable)?;
+    let (node, revision, SnapshotDescription { index, term, bytes }) = match etcd {
+        Some(etcd) => fetch_from_etcd(etcd, command, &sink).await?,
+        None => fetch(global, command, &sink, passphrase).await?,
+    };
+    if let Some(file) = file {
+        sink.sync_all().map_err(unwritable)?;
+        persist(file, &command.file, command.force)?;
+    }
+    let (file, seconds) = (command.file.clone(), began.elapsed().as_secs_f64());
+    Ok(SnapshotSaveOutput { file, node, index, term, bytes, revision, seconds })
+}
+
+/// etcd does not describe its snapshot, so the index, like the revision, is a lower bound.
+async fn fetch_from_etcd(
+    etcd: &EtcdCluster,
+    command: &Save,
+    sink: &File,
+) -> Result<(NodeId, Revision, SnapshotDescription), Failure> {
+    let survey = etcd.survey().await?;
+    let member = match command.node {
+        Some(node) => etcd_cluster::contact(&survey, node)?,
+        None => etcd_cluster::voter(&survey, None)?,
+    };
+    if member.status.is_learner {
+        return Err(Failure::usage("a learner of etcd gives no snapshot: name a voter"));
+    }
+    let client = etcd_cluster::with_timeout(&member.client, command.timeout);
+    // The member answers this read only after it has applied every acknowledged write.
+    let store = EtcdStore::new(client.clone());
+    let (read, _) = store.query(&Query::Revision, Consistency::Linearizable).await?;
+    let status = client.status().await?;
+    let (index, term) = (LogIndex(status.raft_applied_index), Term(status.raft_term));
+    let bytes = super::etcd::copy(&client, sink, command.timeout).await?;
+    Ok((member.node(), read.revision, SnapshotDescription { index, term, bytes }))
+}
+
+async fn fetch(
+    global: &Global,
+    command: &Save,
+    sink: &File,
+    passphrase: Option<&str>,
+) -> Result<(NodeId, Revision, SnapshotDescription), Failure> {
+    let deadline = Instant::now() + command.timeout;
     let progress = Progress::spinner("reading the newest revision");
     let revision = newest_revision(global, command.timeout).await?;
     progress.message("waiting for an up-to-date node");
@@ -172,21 +227,7 @@ async fn save(
         }
     }
     drop(progress);
-    let facts = match file {
-        None => {
-            let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(unwritable)?;
-            copy(&client, &status, &stdout.into(), passphrase).await?
-        }
-        Some(file) => {
-            let facts = copy(&client, &status, file.as_file(), passphrase).await?;
-            file.as_file().sync_all().map_err(unwritable)?;
-            persist(file, &command.file, command.force).map(|()| facts)?
-        }
-    };
-    let SnapshotDescription { index, term, bytes } = facts;
-    let seconds = began.elapsed().as_secs_f64();
-    let file = command.file.clone();
-    Ok(SnapshotSaveOutput { file, node: node.node, index, term, bytes, revision, seconds })
+    Ok((node.node, revision, copy(&client, &status, sink, passphrase).await?))
 }
 
 /// Reads the revision that the file must contain.

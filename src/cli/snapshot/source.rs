@@ -52,6 +52,12 @@ impl Source {
         let unreadable = |error| Failure::failed(format!("cannot read standard input: {error}"));
         let piped = piped.transpose().map_err(unreadable)?;
         let path = &piped.as_ref().map_or(given.clone(), path_of);
+        if super::etcd::is_snapshot(path) {
+            let what = format!("{name} is a snapshot of etcd, which kvctl cannot read");
+            return Err(Failure::failed(what)
+                .next("use etcdutl (before 3.5: etcdctl) snapshot status, or snapshot restore")
+                .next("to copy the keys of a running etcd, use kvctl export and kvctl import"));
+        }
         let (file, passphrase) = match (open_encrypted(path), &decryption.passphrase_file) {
             (Some(file), Some(passphrase)) => (file, read_passphrase(passphrase)?),
             (Some(_), None) => {

@@ -3,13 +3,14 @@
 //! [`trial`](kvraft_trial) and [`verify`](kvraft_checker) do the work. This module selects the
 //! files, decides when the run ends and prints the results.
 
+pub mod etcd;
 pub mod output_files;
 pub mod render;
 pub mod supervisor_watchdog;
 
 use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -49,6 +50,9 @@ use kvraft_trial::{
 /// last revision. The command then reads every key through every node, compares the replicas and
 /// checks the history: is there an order that explains every response? Ctrl-C heals all faults and
 /// checks the history so far; a second Ctrl-C exits. The keys verify/… are kept.
+///
+/// If the endpoints belong to an etcd, all workloads use its API and no faults are injected. The
+/// command uses only a new prefix below verify/, and deletes its keys at the end.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -153,6 +157,16 @@ const READY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_STEPS: u64 = kvraft_checker::DEFAULT_MAX_STEPS;
 
 impl Verify {
+    /// Chooses the seed and creates the files of the run. Also returns the history's writer.
+    fn create_files(&self, runs: &Path) -> Result<(u64, OutputFiles, Box<dyn Write>), Failure> {
+        let seed = self.seed.unwrap_or_else(|| rand::random::<u32>().into());
+        let files = OutputFiles::choose(&self.files, runs, seed)?;
+        output::note(format!("seed {seed}, history in {}", files.history.display()));
+        let history = BufWriter::with_capacity(256 << 10, files.create_files()?);
+        self.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
+        Ok((seed, files, Box::new(history)))
+    }
+
     fn workload(&self, algorithm: Algorithm) -> Result<Workload, Failure> {
         let workload = Workload {
             clients: self.clients,
@@ -256,20 +270,16 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         return Err(Failure::usage(unsupported("users")));
     }
     launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await.map_err(Failure::from)?;
-    let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
-    let output_files =
-        OutputFiles::choose(&command.files, &output_files::runs_directory(&directory), seed)?;
-    output::note(format!("seed {seed}, history in {}", output_files.history.display()));
     let mut interrupt = Interrupt::new()?;
-    let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
-    command.junit.iter().try_for_each(|path| output_files::create(path).map(drop))?;
+    let (seed, output_files, history) =
+        command.create_files(&output_files::runs_directory(&directory))?;
     let setup = TrialOptions {
         seed,
         workload,
         faults: rows,
         supervisor: directory.supervisor_address(),
         yes: command.yes,
-        history: Some(Box::new(history) as Box<dyn Write>),
+        history: Some(history),
     };
     let users = match command.users {
         true => Some(start_users(global, &directory, &supervisor.status().await?, seed).await?),
@@ -289,8 +299,29 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let user_checks = OptionFuture::from(users.map(UserTrial::finish)).await;
     let (mut record, interrupted) = worked?;
     record.expectations.extend(user_checks.into_iter().flatten());
+    let (record, judgement) =
+        check_and_report(global, &command, record, &output_files, interrupted, &mut interrupt)
+            .await?;
+    // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
+    if let Ok(supervisor) = cluster::supervisor(global).await
+        && let Err(error) = supervisor.judged(&verdict_report(&record, &judgement)).await
+    {
+        output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
+    }
+    Ok(exit_code(judgement.verdict))
+}
+
+/// Checks the history, writes the reports and prints the verdict.
+async fn check_and_report(
+    global: &Global,
+    command: &Verify,
+    record: TrialRecording,
+    output_files: &OutputFiles,
+    interrupted: bool,
+    interrupt: &mut Interrupt,
+) -> Result<(TrialRecording, TrialResult), Failure> {
     let (record, judgement, took) =
-        check_with_progress(record, command.check_timeout, &mut interrupt).await?;
+        check_with_progress(record, command.check_timeout, interrupt).await?;
     let statistics = Statistics::of(&record);
     let path = output_files.history.display().to_string();
     output_files::write(
@@ -307,21 +338,19 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
         verdict: judgement.verdict,
         statistics: &statistics,
         checked,
-        output_files: &output_files,
+        output_files,
         interrupted,
     };
     summary.print(global)?;
-    // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
-    if let Ok(supervisor) = cluster::supervisor(global).await
-        && let Err(error) = supervisor.judged(&verdict_report(&record, &judgement)).await
-    {
-        output::warn(format!("cannot add the verdict to the cluster's history: {error}"));
-    }
-    Ok(match judgement.verdict {
+    Ok((record, judgement))
+}
+
+fn exit_code(verdict: TrialVerdict) -> u8 {
+    match verdict {
         TrialVerdict::Valid => 0,
         TrialVerdict::Violation => Exit::Violated as u8,
         TrialVerdict::Unknown => Exit::Undecided as u8,
-    })
+    }
 }
 
 async fn start_users(

@@ -15,6 +15,7 @@ use kvraft_checker::history::Count;
 use kvraft_observe::VERSION;
 use kvraft_scenario::ExpectationResult;
 use kvraft_trial::disruptions::DisruptionTotals;
+use kvraft_trial::history_writer::TrialProgress;
 use kvraft_trial::statistics::{FaultKindStatistics, Spread};
 use kvraft_trial::verdict::ClusterDescription;
 use kvraft_trial::{Statistics, Trial, TrialCheck, TrialRecording, TrialVerdict, Workload};
@@ -58,22 +59,25 @@ struct HistoryFile<'a> {
 
 /// Describes the progress of a running trial.
 pub fn progress(trial: &Trial, elapsed: Duration, duration: Duration) -> String {
-    let seen = trial.progress();
     let (faults, now) = trial.in_force();
+    let clients = client_progress(&trial.progress(), elapsed, duration);
+    let separator = if now.is_empty() { "" } else { ", now " };
+    format!("{clients}; {faults} faults{separator}{}", now.join(" and "))
+}
+
+pub fn client_progress(seen: &TrialProgress, elapsed: Duration, duration: Duration) -> String {
     let silent = seen.acknowledged.map(Duration::from_nanos).unwrap_or_default();
     let silent = match elapsed.saturating_sub(silent) {
         short if short < Duration::from_millis(300) => String::new(),
         long => format!(", no write acknowledged for {}", short_duration(long)),
     };
     format!(
-        "{} of {}: {} ok, {} failed, {} unknown{silent}; {faults} faults{}{}",
+        "{} of {}: {} ok, {} failed, {} unknown{silent}",
         short_duration(elapsed),
         short_duration(duration),
         seen.ok,
         seen.failed,
         seen.unknown,
-        if now.is_empty() { "" } else { ", now " },
-        now.join(" and "),
     )
 }
 

@@ -1,0 +1,116 @@
+//! Client for the data commands. It returns the native client's results for kvraft and for etcd, so
+//! a command prints the same for both.
+
+mod etcd;
+pub mod messages;
+
+use bytes::Bytes;
+
+pub use etcd::EtcdStore;
+use kvraft_client::load_generator::Target;
+use kvraft_client::{CasResponse, Client, ClientError, DeleteResponse, Range, RangeResponse};
+use kvraft_consensus::types::{LeaseId, NodeId};
+use kvraft_kv::{Answer, Expected, LeaseStatus, Operation, Outcome, Query, RangeRequest};
+use kvraft_protocol::{Consistency, KeyValueClient};
+
+#[derive(Clone)]
+pub enum StoreClient {
+    Kvraft(Client),
+    Etcd(EtcdStore),
+}
+
+impl StoreClient {
+    pub async fn write(&self, operation: Operation) -> Result<Outcome, ClientError> {
+        match self {
+            Self::Kvraft(client) => client.write(operation).await,
+            Self::Etcd(etcd) => etcd.write(operation).await,
+        }
+    }
+
+    pub async fn put(&self, key: Bytes, value: Bytes) -> Result<(), ClientError> {
+        match self {
+            Self::Kvraft(client) => client.put(key, value).await.map(drop),
+            Self::Etcd(etcd) => etcd.put(key, value).await,
+        }
+    }
+
+    pub async fn delete(&self, key: Bytes) -> Result<DeleteResponse, ClientError> {
+        match self {
+            Self::Kvraft(client) => client.delete(key).await,
+            Self::Etcd(etcd) => etcd.delete(key).await,
+        }
+    }
+
+    pub async fn compare_and_swap(
+        &self,
+        key: Bytes,
+        expected: Expected,
+        value: Bytes,
+    ) -> Result<CasResponse, ClientError> {
+        match self {
+            Self::Kvraft(client) => client.compare_and_swap(key, expected, value).await,
+            Self::Etcd(etcd) => etcd.compare_and_swap(key, expected, value).await,
+        }
+    }
+
+    pub async fn query(
+        &self,
+        query: &Query,
+        consistency: Consistency,
+    ) -> Result<(Answer, Option<NodeId>), ClientError> {
+        match self {
+            Self::Kvraft(client) => client.query(query, consistency).await,
+            Self::Etcd(etcd) => etcd.query(query, consistency).await,
+        }
+    }
+
+    pub async fn range(
+        &self,
+        range: Range,
+        consistency: Consistency,
+    ) -> Result<RangeResponse, ClientError> {
+        let Range { start, end, limit, keys_only, count_only } = range;
+        let request =
+            RangeRequest { start, end, limit, keys_only, count_only, ..Default::default() };
+        let (answer, node) = self.query(&Query::Range(request), consistency).await?;
+        Ok(RangeResponse { node, answer })
+    }
+
+    pub async fn grant_lease(&self, id: LeaseId, ttl: u64) -> Result<(), ClientError> {
+        match self {
+            Self::Kvraft(client) => client.write(Operation::LeaseGrant { id, ttl }).await.map(drop),
+            Self::Etcd(etcd) => etcd.grant_lease(id, ttl).await,
+        }
+    }
+
+    pub async fn lease(
+        &self,
+        id: LeaseId,
+        consistency: Consistency,
+    ) -> Result<Option<LeaseStatus>, ClientError> {
+        match (self, consistency) {
+            (Self::Kvraft(client), Consistency::Linearizable) => client.lease(id).await,
+            (Self::Kvraft(client), Consistency::Stale) => client.stale_lease(id).await,
+            (Self::Etcd(etcd), Consistency::Linearizable) => etcd.lease(id).await,
+            (Self::Etcd(_), Consistency::Stale) => Err(ClientError::Invalid(
+                "only etcd's leader reports the time of a lease: omit --stale".to_owned(),
+            )),
+        }
+    }
+}
+
+impl Target for StoreClient {
+    async fn put(&self, key: Bytes, value: Bytes) -> Result<(), String> {
+        StoreClient::put(self, key, value).await.map_err(|error| error.to_string())
+    }
+
+    async fn get(&self, key: Bytes, stale: bool) -> Result<(), String> {
+        match self {
+            Self::Kvraft(client) => Target::get(client, key, stale).await,
+            Self::Etcd(etcd) => {
+                let reads = if stale { Consistency::Stale } else { Consistency::Linearizable };
+                etcd.client.get_value(key, reads).await.map(drop).map_err(|it| it.to_string())
+            }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! `kvctl verify` on an etcd that somebody else runs.
+
+use std::time::Duration;
+
+use super::output_files::temporary_runs_directory;
+use super::{Verify, check_and_report, exit_code, render};
+use crate::Global;
+use crate::etcd_cluster::{self, EtcdCluster, unsupported};
+use crate::failure::{CommandResult, Exit, Failure};
+use crate::interrupt::Interrupt;
+use crate::output::{self, Progress};
+use kvraft_config::Home;
+use kvraft_consensus::Algorithm;
+use kvraft_etcd_client::Options;
+use kvraft_etcd_client::survey::Survey;
+use kvraft_trial::check::Unmet;
+use kvraft_trial::credentials::ClientCredentials;
+use kvraft_trial::etcd_trial::{EtcdTrial, OwnKeys, danger, numbered_voters};
+use kvraft_trial::{HistoryHandle, TrialCheck, Workload};
+
+pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> CommandResult {
+    let faults = command.fault_kinds(Algorithm::default(), false)?;
+    if let Some(kind) = faults.first().filter(|_| command.faults != ["all"]) {
+        return Err(unsupported(&format!("the fault `{}`", kind.name)));
+    }
+    if command.users {
+        return Err(unsupported("--users"));
+    }
+    let mut interrupt = Interrupt::new()?;
+    let unchecked = || Failure::new(Exit::Interrupted, "interrupted; nothing was checked");
+    let survey = tokio::select! {
+        survey = etcd.survey() => survey?,
+        () = interrupt.signalled() => return Err(unchecked()),
+    };
+    etcd_cluster::voter(&survey, None)?;
+    let workload = safe_workload(&command, &survey)?;
+    let (tls, login) = (etcd.tls.clone(), global.login.get()?);
+    let credentials = ClientCredentials { tls, login, ..Default::default() };
+    let voters = survey.voters().map(|it| it.client.endpoint());
+    let client = credentials.etcd_client(voters, Options::default()).map_err(Failure::usage)?;
+    let keys = OwnKeys::new(client);
+    let runs = temporary_runs_directory(&Home::from_environment()?);
+    let (seed, files, history) = command.create_files(&runs)?;
+    let unusable = |error| Failure::from(error).with_context(format!("the keys {}…", keys.prefix));
+    keys.test().await.map_err(unusable)?;
+    announce(&survey, &keys);
+
+    let trial = EtcdTrial::start(&survey, &keys, credentials, seed, workload, history);
+    let interrupted = tokio::select! {
+        () = wait_for_end(&trial.history_handle, command.duration) => false,
+        () = interrupt.signalled() => true,
+    };
+    let progress = Progress::spinner("reading every key through every node");
+    let record = tokio::select! {
+        record = trial.finish() => record.map_err(Failure::from),
+        () = interrupt.signalled() => Err(unchecked()
+            .next(format!("check the recorded history: kvctl check {}", files.history.display()))),
+    };
+    drop(progress);
+    let cleaned = clean_up(global, &keys).await;
+    let mut record = record?;
+    record.expectations.push(TrialCheck::new("clean-up", cleaned));
+    let (_, judgement) =
+        check_and_report(global, &command, record, &files, interrupted, &mut interrupt).await?;
+    Ok(exit_code(judgement.verdict))
+}
+
+/// Leaves out the workloads that can damage a member. Fails if the user has named one of them.
+fn safe_workload(command: &Verify, survey: &Survey) -> Result<Workload, Failure> {
+    let mut workload = command.workload(Algorithm::default())?;
+    for kind in std::mem::take(&mut workload.kinds) {
+        match survey.versions().into_iter().find_map(|version| danger(kind, version)) {
+            None => workload.kinds.push(kind),
+            Some(why) if command.workloads == ["all"] => {
+                output::warn(format!("the workload {kind} is left out: {why}"));
+            }
+            Some(why) => return Err(Failure::usage(format!("cannot run {kind}: {why}"))),
+        }
+    }
+    Ok(workload)
+}
+
+fn announce(survey: &Survey, keys: &OwnKeys) {
+    output::note(format!("this is an etcd: no faults, and only the keys {}…", keys.prefix));
+    for (node, it) in numbered_voters(survey) {
+        output::note(format!("node {node} is member {} at {}", it.node(), it.client.endpoint()));
+    }
+    for member in &survey.members {
+        if let Err(why) = &member.contact {
+            output::warn(format!("member {} is not checked: {why}", member.listed.id));
+        }
+    }
+}
+
+async fn wait_for_end(history: &HistoryHandle, duration: Duration) {
+    let (progress, elapsed) = (Progress::spinner(""), || Duration::from_nanos(history.now()));
+    while elapsed() < duration && history.trouble().is_none() {
+        progress.message(render::client_progress(&history.progress(), elapsed(), duration));
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn clean_up(global: &Global, keys: &OwnKeys) -> Result<String, Unmet> {
+    let (prefix, flag) = (&keys.prefix, global.flag());
+    match keys.delete().await {
+        Ok(count) => Ok(format!("the {count} keys {prefix}… were deleted")),
+        Err(error) => {
+            output::warn(format!(
+                "keys may remain; delete them: kvctl{flag} del --prefix {prefix}"
+            ));
+            Err(Unmet::Unseen(error.to_string()))
+        }
+    }
+}
