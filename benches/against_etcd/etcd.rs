@@ -156,8 +156,9 @@ impl Member {
         format!("127.0.0.1:{}", self.client_port)
     }
 
+    /// Connects as root, because etcd 3.5.30 gives no other user its status.
     async fn connect(&self) -> Result<Connection> {
-        Connection::open_as_user(&self.address()).await
+        Connection::open_as(&self.address(), "root").await
     }
 }
 

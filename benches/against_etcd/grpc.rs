@@ -49,7 +49,7 @@ pub async fn connections(
     addresses.rotate_left(leader);
     let mut connections = Vec::new();
     for address in addresses.iter().take(clients) {
-        connections.push(Connection::open_as_user(address).await?);
+        connections.push(Connection::open_as(address, users::USER).await?);
     }
     Ok(connections)
 }
@@ -78,8 +78,8 @@ impl Connection {
     }
 
     /// Connects, and logs in if this run has authentication.
-    pub async fn open_as_user(address: &str) -> Result<Connection> {
-        let token = users::token(address).await?.map(|token| token.parse()).transpose()?;
+    pub async fn open_as(address: &str, user: &str) -> Result<Connection> {
+        let token = users::token(address, user).await?.map(|token| token.parse()).transpose()?;
         Ok(Connection { token, ..Connection::open(address).await? })
     }
 

@@ -8,7 +8,7 @@ use kvraft::grpc::pb::authpb::{Permission, permission};
 
 use crate::network;
 
-const USER: &str = "bench";
+pub const USER: &str = "bench";
 const PASSWORD: &str = "bench-password";
 
 /// Returns the user of the load, if this run has authentication.
@@ -36,7 +36,9 @@ pub async fn enable(address: &str) -> Result<()> {
 }
 
 /// Logs in, if this run has authentication.
-pub async fn token(address: &str) -> Result<Option<String>> {
-    let Some(login) = login() else { return Ok(None) };
-    Ok(Some(client(address)?.authenticate(&login).await?))
+pub async fn token(address: &str, user: &str) -> Result<Option<String>> {
+    if !network::has_auth() {
+        return Ok(None);
+    }
+    Ok(Some(client(address)?.authenticate(&Login::new(user, PASSWORD)).await?))
 }
