@@ -18,6 +18,9 @@ use kvraft_process::{Process, Signal};
 /// Maximum wait for a supervisor to exit after it took the cluster down, or after SIGKILL.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Time for the supervisor of a temporary cluster to remove its files, which may hold gigabytes.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Timeout within which a supervisor responds unless it is suspended.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -76,10 +79,12 @@ async fn is_responsive(directory: &ClusterDirectory) -> bool {
 /// Checks for leftovers until there are none or the time is up: a supervisor needs a moment to exit
 /// after its response.
 pub async fn wait_until_clean(directory: &ClusterDirectory) -> Result<LeakReport, LaunchError> {
-    let end = Instant::now() + EXIT_TIMEOUT;
+    let began = Instant::now();
     loop {
         let left = leak_check::find_leaks(directory).map_err(failed("check for leftovers"))?;
-        if left.is_clean() || Instant::now() >= end {
+        let is_purging = left.sockets.is_empty() && left.locks == [directory.path()];
+        let limit = if is_purging { PURGE_TIMEOUT } else { EXIT_TIMEOUT };
+        if left.is_clean() || began.elapsed() >= limit {
             return Ok(left);
         }
         sleep(POLL_INTERVAL).await;
