@@ -156,7 +156,7 @@ bin=
 # The default features without jemalloc, which takes minutes to build.
 without_jemalloc=(--no-default-features --features kvraft/programs)
 
-# build_programs PROFILE MINUTES [CARGO_OPTION...]: docs/benchmarks.md has the measured times.
+# build_programs PROFILE MINUTES [CARGO_OPTION...]
 build_programs() {
     need_build_tools
     if compgen -G "$target/$1/deps/kvnode-*" >/dev/null; then
