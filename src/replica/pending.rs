@@ -187,14 +187,13 @@ impl PendingRequests {
     /// Returns the requests that were relayed to another node than `leader` or in another term than
     /// `term`, with their recipients.
     pub fn relayed_elsewhere(&self, leader: NodeId, term: Term) -> Vec<(RequestId, NodeId)> {
-        let elsewhere =
-            |(request_id, pending): (&RequestId, &Box<PendingRequest>)| match pending.stage {
-                Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
-                    Some((*request_id, to))
-                }
-                _ => None,
-            };
-        self.requests.iter().filter_map(elsewhere).collect()
+        let elsewhere = |(request_id, pending): (&RequestId, &PendingRequest)| match pending.stage {
+            Stage::Relayed { to, term: then } if (to, then) != (leader, term) => {
+                Some((*request_id, to))
+            }
+            _ => None,
+        };
+        self.requests.iter().map(|(id, it)| (id, &**it)).filter_map(elsewhere).collect()
     }
 
     /// Returns the terms before `term` in which writes were relayed to `leader` that are still
