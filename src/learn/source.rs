@@ -1,4 +1,4 @@
-//! Where a script comes from, and how it is read and run.
+//! Reading and running of a built-in script or a file.
 
 use std::fs::File;
 use std::io::Read;

@@ -16,7 +16,7 @@ pub struct Comparison {
     pub helps_at: usize,
 }
 
-/// What a student sees of a cluster, apart from timers and disks.
+/// Visible state of a cluster, apart from timers and disks.
 #[derive(Default, PartialEq)]
 struct Picture {
     nodes: BTreeMap<NodeId, NodeView>,

@@ -19,7 +19,7 @@ const NEXT_TICKS: u64 = 100;
 /// Number of sentences in the summary of a quiet step.
 const SUMMARY_SENTENCES: usize = 8;
 
-/// What a script has used of its limits.
+/// Counts that the limits of a script apply to.
 #[derive(Clone, Default)]
 pub struct Usage {
     steps: usize,

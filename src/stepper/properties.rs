@@ -80,7 +80,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What the group has decided so far, against which each later step is checked.
+/// Decisions of the group so far, against which each later step is checked.
 #[derive(Clone, Default)]
 pub struct Checks {
     properties: &'static [Property],

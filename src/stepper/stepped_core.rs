@@ -1,4 +1,4 @@
-//! What the stepper needs from a core, besides what the simulator needs.
+//! Interface of a core for the stepper, in addition to that for the simulator.
 
 use bytes::Bytes;
 use kvraft_consensus::types::{Instant, NodeId};
