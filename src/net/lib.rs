@@ -1,5 +1,6 @@
 //! Connections, below any protocol: who is at the other end, and how much it may use.
 
+pub mod carry;
 pub mod connection_limit;
 pub mod login;
 pub mod rate_limit;

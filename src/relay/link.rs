@@ -9,23 +9,14 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::Client;
 use kvraft_chaos::FaultId;
 use kvraft_chaos::client::{ClientFaultKind, Direction};
 use kvraft_consensus::types::NodeId;
-
-pub const CHUNK_BYTES: usize = 16 << 10;
-
-/// Chunks that one direction holds before it stops reading.
-const MAX_CHUNKS: usize = 64;
-
-/// Number of pieces in which a limited link sends the bytes of one second.
-const PIECES_PER_SECOND: u64 = 20;
+use kvraft_net::carry::{PIECES_PER_SECOND, carry};
 
 pub struct Link {
     pub client: Rc<Client>,
@@ -77,31 +68,10 @@ impl Link {
     pub async fn carry(
         &self,
         direction: Direction,
-        mut from: impl AsyncRead + Unpin,
-        mut to: impl AsyncWrite + Unpin,
+        from: impl AsyncRead + Unpin,
+        to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        // Reading continues during a delay, which would otherwise add up from chunk to chunk.
-        let (chunks, mut queue) = mpsc::channel::<(Instant, Bytes)>(MAX_CHUNKS);
-        let read = async move {
-            let mut buffer = BytesMut::with_capacity(CHUNK_BYTES);
-            while let Ok(1..) = from.read_buf(&mut buffer).await {
-                let _ = chunks.send((Instant::now(), Bytes::copy_from_slice(&buffer))).await;
-                buffer.clear();
-            }
-            Ok(())
-        };
-        let write = async {
-            while let Some((arrived, mut chunk)) = queue.recv().await {
-                while !chunk.is_empty() {
-                    let bytes = self.admit(direction, arrived, chunk.len()).await;
-                    to.write_all(&chunk.split_to(bytes)).await?;
-                    to.flush().await?;
-                }
-            }
-            self.admit(direction, Instant::now(), 0).await;
-            to.shutdown().await
-        };
-        tokio::try_join!(biased; read, write).map(drop)
+        carry(from, to, async |arrived, bytes| self.admit(direction, arrived, bytes).await).await
     }
 }
 

@@ -15,13 +15,14 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{Client, Connection};
-use crate::link::{CHUNK_BYTES, Link, is_refused};
+use crate::link::{Link, is_refused};
 use crate::upstream::Target;
 use crate::{LOG_TARGET, calls};
 use kvraft_chaos::client::Direction;
 use kvraft_consensus::types::NodeId;
 use kvraft_grpc::GrpcLimits;
 use kvraft_grpc::proxy::{serve_grpc, serve_json, speaks_http2};
+use kvraft_net::carry::CHUNK_BYTES;
 use kvraft_net::tls::{Protocol, is_native, until_rejected};
 use kvraft_observe::origin_policy::OriginPolicy;
 
