@@ -50,22 +50,26 @@ pub const HIDDEN: &str = "hidden";
 impl Fault {
     /// Returns the kinds of the fault.
     pub fn kinds(&self) -> Vec<&'static str> {
-        match &self.wish {
-            FaultSpec::Partition { .. } => vec!["partition"],
-            FaultSpec::Isolate { .. } => vec!["isolate"],
-            FaultSpec::OneWay { .. } => vec!["one-way"],
-            FaultSpec::Rings => vec!["rings"],
-            FaultSpec::Bridge { .. } => vec!["bridge"],
-            FaultSpec::Link { policy, .. } => link_labels(policy),
-            FaultSpec::Node { fault, .. } => node_labels(fault),
-            FaultSpec::Hidden => vec![HIDDEN],
-        }
+        kinds_of(&self.wish)
     }
 
     /// Returns the affected nodes by id, and the affected links as `FROM:TO`.
     pub fn targets(&self) -> Vec<String> {
         let links = self.links.iter().map(|(from, to)| format!("{from}:{to}"));
         self.nodes.iter().map(ToString::to_string).chain(links).collect()
+    }
+}
+
+pub(crate) fn kinds_of(fault: &FaultSpec) -> Vec<&'static str> {
+    match fault {
+        FaultSpec::Partition { .. } => vec!["partition"],
+        FaultSpec::Isolate { .. } => vec!["isolate"],
+        FaultSpec::OneWay { .. } => vec!["one-way"],
+        FaultSpec::Rings => vec!["rings"],
+        FaultSpec::Bridge { .. } => vec!["bridge"],
+        FaultSpec::Link { policy, .. } => link_labels(policy),
+        FaultSpec::Node { fault, .. } => node_labels(fault),
+        FaultSpec::Hidden => vec![HIDDEN],
     }
 }
 

@@ -38,6 +38,7 @@
 pub mod client;
 mod clock_fault;
 mod deprecated;
+pub mod etcd_support;
 mod fault;
 mod fault_table;
 mod grammar;

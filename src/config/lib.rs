@@ -7,6 +7,7 @@ mod address;
 pub mod clients;
 mod cluster;
 mod endpoint;
+pub mod etcd;
 mod file;
 pub mod json_file;
 mod layout;

@@ -20,6 +20,7 @@ mod admin;
 pub mod call_record;
 mod client;
 mod convert;
+pub mod engine;
 mod error;
 mod faults;
 mod hold;
