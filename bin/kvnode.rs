@@ -64,6 +64,12 @@ enum Command {
     },
     /// Run the node until SIGTERM or SIGINT.
     Run(Box<Run>),
+    /// Become a member of a real etcd, for `kvctl cluster up --engine etcd`.
+    #[command(hide = true)]
+    Etcd {
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
     /// Connect standard input and output to the node's control socket, for `kvctl --ssh`.
     Control {
         /// Directory of the node.
@@ -185,6 +191,8 @@ enum Failure {
     Host(#[from] HostError),
     #[error(transparent)]
     LostLog(#[from] LostLog),
+    #[error("{0:#}")]
+    Etcd(anyhow::Error),
 }
 
 fn main() -> ExitCode {
@@ -193,6 +201,7 @@ fn main() -> ExitCode {
     eprintln!("error: {failure}");
     match failure {
         Failure::Config(_) | Failure::LostLog(_) => ExitCode::from(EXIT_CONFIGURATION),
+        Failure::Etcd(_) => ExitCode::FAILURE,
         Failure::Node(error) => ExitCode::from(error.exit_code()),
         Failure::Host(error) => ExitCode::from(error.exit_code()),
     }
@@ -219,6 +228,12 @@ fn execute(command: Command) -> Result<(), Failure> {
             }
             None => Ok(standalone::run(run.host.into_options(run.max_version)?)?),
         },
+        Command::Etcd { config } => {
+            let config = NodeConfig::read(&config)?;
+            // SAFETY: no other thread is running yet.
+            let Err(error) = unsafe { kvraft_etcd_member::run(config) };
+            Err(Failure::Etcd(error))
+        }
         Command::Control { data } => {
             Ok(standalone::relay_control_socket(&DataDirectory::at(&data)?)?)
         }

@@ -9,6 +9,7 @@ use super::failure::{Exit, Failure};
 use super::store_client::{EtcdStore, StoreClient};
 use super::{Global, units};
 use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
+use kvraft_config::etcd::is_etcd;
 use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
@@ -71,6 +72,35 @@ pub fn directory(global: &Global) -> Result<ClusterDirectory, Failure> {
         Some(attachment) => Ok(attachment.directory().clone()),
         None => Ok(Home::from_environment()?.cluster(&global.name)),
     }
+}
+
+/// True if the selected cluster belongs to this machine and runs a real etcd.
+pub fn is_local_etcd(global: &Global) -> bool {
+    !global.remote.replaces_local_cluster() && directory(global).is_ok_and(|it| is_etcd(it.path()))
+}
+
+pub fn refuse_on_local_etcd(global: &Global, what: &str) -> Result<(), Failure> {
+    match is_local_etcd(global) {
+        true => Err(Failure::usage(format!("the engine etcd does not support {what}"))
+            .next("docs/real-etcd.md lists what works with an etcd")),
+        false => Ok(()),
+    }
+}
+
+/// Creates a client without a login for the [local etcd](is_local_etcd), or for its `node`.
+pub fn local_etcd_client(
+    global: &Global,
+    node: Option<NodeId>,
+) -> Result<kvraft_etcd_client::Client, Failure> {
+    let configs = configurations(global, &directory(global)?)?;
+    let mut all: Vec<_> =
+        configs.iter().filter_map(|it| Some((it.node, it.grpc?.to_string()))).collect();
+    if is_named_client() {
+        let ports = global.remote.endpoints.iter().filter_map(Endpoint::host);
+        all.iter_mut().zip(ports).for_each(|((_, address), port)| *address = port.into());
+    }
+    kvraft_etcd_client::Client::new(select_addresses(&all, node)?, Default::default())
+        .map_err(Failure::usage)
 }
 
 /// Creates the failure for a cluster that does not exist.
@@ -146,6 +176,12 @@ pub async fn connect_with<'a>(
     node: Option<NodeId>,
     mut options: Options,
 ) -> Result<ClusterConnection<'a>, Failure> {
+    if is_local_etcd(global) {
+        let client = with_timeout(&local_etcd_client(global, node)?, reach.timeout);
+        let client = StoreClient::Etcd(EtcdStore::new(client.with_login(global.login.get()?)));
+        let directory = Some(directory(global)?);
+        return Ok(ClusterConnection { client, tls: None, global, directory, node });
+    }
     let given: Vec<_> = global.remote.endpoints.iter().map(Endpoint::place).collect();
     let (places, id, directory) = if given.is_empty() {
         let directory = directory(global)?;
@@ -212,12 +248,12 @@ async fn restrict_to_node(
     Ok(Client::connect_to(&[place], options, tls).await?)
 }
 
-fn select_addresses(
-    all: &[(NodeId, Address)],
+fn select_addresses<A: Clone>(
+    all: &[(NodeId, A)],
     node: Option<NodeId>,
-) -> Result<Vec<Address>, Failure> {
+) -> Result<Vec<A>, Failure> {
     let wanted = all.iter().filter(|(id, _)| node.is_none_or(|node| node == *id));
-    let addresses: Vec<Address> = wanted.map(|(_, address)| address.clone()).collect();
+    let addresses: Vec<A> = wanted.map(|(_, address)| address.clone()).collect();
     match (addresses.is_empty(), node) {
         (true, Some(node)) => {
             let ids: Vec<String> = all.iter().map(|(id, _)| id.to_string()).collect();
@@ -246,7 +282,7 @@ impl ClusterConnection<'_> {
             StoreClient::Etcd(_) if is_full => {
                 failure.next(format!("before that last step, etcd also needs: kvctl{flag} defrag"))
             }
-            StoreClient::Etcd(_) if failure.exit == Exit::NoQuorum => {
+            StoreClient::Etcd(_) if failure.exit == Exit::NoQuorum && self.directory.is_none() => {
                 failure.next(format!("check the nodes: kvctl{flag} cluster status"))
             }
             _ => failure,

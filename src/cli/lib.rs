@@ -41,6 +41,7 @@ mod leader;
 mod learn;
 mod lease;
 mod listing;
+mod local_etcd;
 mod lock;
 mod log;
 mod login_options;
@@ -298,6 +299,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 }
 
 async fn dispatch(global: &Global, command: Command) -> CommandResult {
+    local_etcd::check(global, &command)?;
     match command {
         Command::Cluster(command) => cluster::run(global, command).await,
         Command::Node(command) => node::run(global, command).await,

@@ -20,6 +20,7 @@ pub fn resolve(
         if !cluster.cluster_toml().exists() {
             return Err(connection::no_cluster(global, &cluster));
         }
+        connection::refuse_on_local_etcd(global, "reading a node's log or recording")?;
         return of_node(&cluster, node);
     }
     let path = PathBuf::from(argument);

@@ -146,6 +146,9 @@ impl Faults {
 
     /// Adds a fault to the state. Returns a warning for the operator.
     fn prepare(&self, fault: &Fault, yes: bool) -> Result<Option<String>, Refused> {
+        if self.cluster.is_etcd {
+            super::etcd::check_fault(&self.cluster, fault)?;
+        }
         let (view, runs) = (self.leadership.view(), self.nodes.in_state(State::Running));
         let chaos = &mut self.cluster.state_mut().chaos;
         let (id, model) = (fault.id, self.cluster.config.fault_model());

@@ -38,6 +38,7 @@ pub(super) enum Phase {
 pub struct Cluster {
     pub directory: ClusterDirectory,
     pub config: ClusterConfig,
+    pub is_etcd: bool,
     pub metrics: Metrics,
     /// Set if the nodes run on other machines.
     pub remote: Option<Rc<RemoteCluster>>,
@@ -62,6 +63,7 @@ impl Cluster {
         let (state, events, phase) = (state.into(), events.into(), Phase::Up.into());
         let (remote, updates, saved, version) = Default::default();
         Cluster {
+            is_etcd: kvraft_config::etcd::is_etcd(directory.path()),
             directory,
             config,
             metrics,

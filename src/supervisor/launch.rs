@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::etcd::node_processes;
 use super::leak_check;
 use super::state::{Mode, StateError, StateFile};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
@@ -34,7 +35,7 @@ pub(super) mod removal;
 mod take_down;
 mod version_check;
 
-pub use create::{DEFAULT_NODES, RequestedSettings, create};
+pub use create::{DEFAULT_NODES, RequestedSettings, create, with_requested};
 pub use ports::{PortList, Ports, check_ports};
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
@@ -184,7 +185,7 @@ fn find_supervisor(directory: &ClusterDirectory) -> Result<Option<process::Ident
 fn has_nodes(directory: &ClusterDirectory) -> Result<bool, LaunchError> {
     let Some(state) = StateFile::read(directory)? else { return Ok(false) };
     for id in state.nodes.keys() {
-        let found = process::running("kvnode", &directory.node(*id).node_toml());
+        let found = node_processes(&directory.node(*id));
         if !found.map_err(failed("look for nodes"))?.is_empty() {
             return Ok(true);
         }

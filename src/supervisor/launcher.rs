@@ -29,6 +29,7 @@ use std::{fs, io};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::cluster::Cluster;
+use super::etcd;
 use super::fault_distribution::FaultDistributor;
 use super::leadership::Leadership;
 use super::node_actions::{LOG_TARGET as ACTION_LOG_TARGET, remove_sockets};
@@ -36,6 +37,7 @@ use super::nodes::{Nodes, Start};
 use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::{Action, MembershipIntent};
 use kvraft_process::lifecycle::{EXIT_REFUSED, StartReason};
 use kvraft_process::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
 use kvraft_process::{self as process, Exit, Process, port_holder};
@@ -88,7 +90,7 @@ impl Launcher {
         let node_directory = self.cluster.directory.node(id);
         let mut command = Command::new(&self.kvnode);
         command
-            .arg("run")
+            .arg(if self.cluster.is_etcd { "etcd" } else { "run" })
             .arg("--config")
             .arg(node_directory.node_toml())
             .current_dir(node_directory.path());
@@ -127,7 +129,7 @@ impl Launcher {
                 entry.is_ok_and(|entry| entry.path().extension() == Some("seg".as_ref()))
             })
         });
-        if !has_log {
+        if !has_log && !self.cluster.is_etcd {
             let mut command = tokio::process::Command::new(&self.kvnode);
             command.arg("init").arg("--config").arg(node_directory.node_toml());
             match joins {
@@ -209,8 +211,22 @@ impl Launcher {
                 );
                 Exit::Unknown
             });
+            if this.cluster.is_etcd {
+                etcd::wait_for_sidecar(&this.cluster.directory.node(id)).await;
+                this.expect_exit_if_leaving(id);
+            }
             this.exited(id, exit, stderr_offset);
         });
+    }
+
+    /// Treats the exit of an etcd that is being removed as a stop, because etcd exits by itself then.
+    fn expect_exit_if_leaving(&self, id: NodeId) {
+        let standing = self.cluster.state().nodes.get(&id).map(|record| record.standing);
+        if standing == Some(MembershipIntent::Leaving) {
+            let grace = self.cluster.config.supervisor.stop_grace();
+            self.nodes
+                .transition(id, |node, now| node.act(now, Action::Stop, grace).unwrap_or_default());
+        }
     }
 
     fn exited(self: &Rc<Self>, id: NodeId, exit: Exit, stderr_offset: u64) {
@@ -237,7 +253,7 @@ fn with_port_holder(stderr_tail: String) -> String {
         word.strip_prefix("tcp:").unwrap_or(word).parse::<SocketAddr>().ok()
     };
     match stderr_tail.split_ascii_whitespace().find_map(address) {
-        Some(address) if stderr_tail.contains("Address already in use") => {
+        Some(address) if stderr_tail.to_lowercase().contains("address already in use") => {
             let (port, who) = (address.port(), port_holder::holder(address));
             format!("{stderr_tail}; {who} has port {port}: stop it, and the node starts by itself")
         }
@@ -260,7 +276,7 @@ fn kill(id: NodeId, stray: &process::Identity) {
 pub fn clean_up(nodes: &Nodes) {
     for id in nodes.ids().iter().filter(|id| nodes.process(**id).is_none()) {
         let node_directory = nodes.cluster.directory.node(*id);
-        match process::running("kvnode", &node_directory.node_toml()) {
+        match etcd::node_processes(&node_directory) {
             Ok(strays) => strays.iter().for_each(|stray| kill(*id, stray)),
             Err(error) => {
                 tracing::warn!(

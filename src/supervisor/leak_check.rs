@@ -14,6 +14,7 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 
 use super::directory_lock::{SupervisorError, lock};
+use super::etcd::node_processes;
 use super::relay_process;
 use super::state::StateFile;
 use kvraft_config::{Address, ClusterDirectory, ignore_not_found};
@@ -51,7 +52,7 @@ pub fn find_leaks(directory: &ClusterDirectory) -> io::Result<LeakReport> {
     let state = StateFile::read(directory).ok().flatten();
     let ids: Vec<_> = state.iter().flat_map(|state| state.nodes.keys().copied()).collect();
     for id in ids {
-        found.extend(process::running("kvnode", &directory.node(id).node_toml())?);
+        found.extend(node_processes(&directory.node(id))?);
     }
     found.extend(relay_process::running(directory)?);
     for which in Sidecar::ALL {

@@ -32,6 +32,7 @@ mod cluster;
 mod core_choice;
 mod daemon;
 mod directory_lock;
+mod etcd;
 pub mod events;
 mod fault_distribution;
 mod fault_ledger;

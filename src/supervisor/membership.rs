@@ -116,12 +116,22 @@ impl Membership {
             None => self.find_or_create_joining_node(deadline).await?,
         };
         let progress = ProgressMessage { nodes: &self.nodes, node: id };
-        self.start_joining_node(id, deadline, &progress).await?;
+        if self.cluster.is_etcd {
+            // etcd starts only as a member. Until then, the sidecars know it by this file.
+            let Cluster { config, directory, .. } = &*self.cluster;
+            let written = self.cluster.state().write_node_config(config, directory, id);
+            written.map_err(|error| error.to_string())?;
+        } else {
+            self.start_joining_node(id, deadline, &progress).await?;
+        }
         let address = self.cluster.state().nodes.get(&id).map(|record| record.peer.clone());
         let address = address.ok_or_else(|| GoalError::Refused(self.cluster.no_such_node(id)))?;
         progress.report("is being added as a learner");
         let goal = MembershipGoal::Member { node: id, address };
         let view = self.admin.reach_goal(&goal, deadline, |it| progress.report(it)).await?;
+        if self.cluster.is_etcd {
+            self.start_joining_node(id, deadline, &progress).await?;
+        }
         if !view.voters.contains(&id) {
             self.cluster.record_event(Some(id), "member-added", "as a learner");
             self.wait_until_caught_up(&view, id, deadline, &progress).await?;

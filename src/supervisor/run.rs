@@ -40,8 +40,9 @@ use super::state::{Mode, StateFile};
 use super::status::SupervisorProbe;
 use super::status_poll::Poller;
 use super::throughput::sample_throughput;
-use super::{byzantine, certificate_set};
-use kvraft_config::{ClusterConfig, ClusterDirectory, TlsMode, create_file};
+use super::{byzantine, certificate_set, etcd};
+use kvraft_config::etcd::{check_config, is_etcd};
+use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, TlsMode, create_file};
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{HttpAccess, HttpLimits, HttpServer, MetricsToken, Registry, TlsMetrics};
@@ -86,6 +87,9 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let _lock = lock(directory)?;
     // This process holds the lock: no other supervisor writes to the directory.
     let config = ClusterConfig::read(&directory.cluster_toml())?;
+    if is_etcd(directory.path()) {
+        check_config(&config).map_err(|why| ConfigError::wrong(&directory.cluster_toml(), why))?;
+    }
     let kvnode = program("kvnode")?;
     let owner = match options.until_exit_of {
         Some(pid) => Some(watch_owner(pid)?),
@@ -234,9 +238,12 @@ fn find_nodes(
 ) -> Result<RunningNodes, SupervisorError> {
     let mut found = Vec::new();
     for (id, record) in state.live() {
-        let process =
-            process::find(record.process.as_ref(), &["kvnode"], &directory.node(id).node_toml())
-                .map_err(failed(format!("look for node {id}")))?;
+        let (recorded, node) = (record.process.as_ref(), directory.node(id));
+        let process = match is_etcd(directory.path()) {
+            true => etcd::find(recorded, &node),
+            false => process::find(recorded, &["kvnode"], &node.node_toml()),
+        };
+        let process = process.map_err(failed(format!("look for node {id}")))?;
         found.extend(process.map(|process| (id, process)));
     }
     Ok(found)

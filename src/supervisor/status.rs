@@ -56,6 +56,13 @@ impl Supervisor {
         let reported_pid = remote.and(node.report.as_ref()).map(|(report, _)| report.pid);
         let remote_problem = remote.filter(|_| lifecycle.state() != State::Running);
         let remote_problem = remote_problem.and_then(|cluster| cluster.problem(id));
+        let (mut client, mut report) = (record.client.clone(), node.report.clone().map(|it| it.0));
+        if self.cluster.is_etcd {
+            client = record.grpc.map_or(client, Address::Tcp);
+            report
+                .iter_mut()
+                .for_each(|it| it.links = super::etcd::outgoing_links(&self.nodes, id));
+        }
         Some(NodeState {
             node: id,
             state: lifecycle.state(),
@@ -63,7 +70,7 @@ impl Supervisor {
             since_millis: node.since_millis,
             restarts: lifecycle.restarts(),
             last_exit: lifecycle.last_exit().map(str::to_owned),
-            client: record.client.clone(),
+            client,
             peer: record.peer.clone(),
             control: Address::Unix(node_directory.socket("control")),
             http: record.http,
@@ -72,7 +79,7 @@ impl Supervisor {
             adopted: node.adopted,
             next_start_millis: lifecycle.next_start().map(|start| self.nodes.unix_millis_of(start)),
             problem: remote_problem.or(lifecycle.problem().map(str::to_owned)),
-            report: node.report.as_ref().map(|(report, _)| report.clone()),
+            report,
             report_millis: node.report.as_ref().map(|(_, at)| *at),
             standing: record.standing,
             progress: node.progress.clone(),

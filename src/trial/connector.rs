@@ -17,18 +17,21 @@ use kvraft_kv::Refusal;
 #[derive(Clone, Debug, Default)]
 pub struct Connector {
     pub credentials: ClientCredentials,
-    /// Host and port of each member, if the cluster is an etcd. They replace the addresses in
+    /// Set if the cluster is an etcd. Any hosts and ports in it replace the addresses in
     /// [`NodeEndpoints`], which cannot hold the name that a certificate is issued for.
     pub etcd_members: Option<BTreeMap<NodeId, String>>,
 }
 
 impl Connector {
+    /// Creates the connector for a cluster that has a supervisor.
+    pub fn new(credentials: ClientCredentials) -> Connector {
+        Connector { etcd_members: credentials.is_for_etcd().then(BTreeMap::new), credentials }
+    }
+
     /// Returns the endpoint at which a node serves etcd's API.
     pub fn etcd_endpoint(&self, node: &NodeEndpoints) -> Option<String> {
-        match &self.etcd_members {
-            Some(members) => members.get(&node.node).cloned(),
-            None => node.grpc.map(|address| address.to_string()),
-        }
+        let named = self.etcd_members.as_ref().and_then(|members| members.get(&node.node));
+        named.cloned().or(node.grpc.map(|address| address.to_string()))
     }
 
     /// Creates a client of etcd's API that tries `nodes` in order, without connecting yet.

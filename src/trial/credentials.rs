@@ -6,12 +6,14 @@ use std::time::Duration;
 use super::check::TrialError;
 use super::node_endpoints::NodeEndpoints;
 use kvraft_client::{ClientError, Consistency, Range};
+use kvraft_config::etcd::is_etcd;
 use kvraft_config::{Address, ClusterDirectory, HostPort, PeerEndpoint};
 use kvraft_consensus::types::ClusterId;
 use kvraft_control::ClusterStatus;
-use kvraft_etcd_client::{Client, Options};
+use kvraft_etcd_client::{Client, Kind, Options};
 use kvraft_net::login::Login;
 use kvraft_net::tls::{Credentials, cluster_credentials};
+use kvraft_protocol::KeyValueClient;
 use kvraft_supervisor::remote::ClientAccess;
 
 /// Time limit for testing the credentials.
@@ -25,7 +27,7 @@ pub struct ClientCredentials {
     pub login: Option<Login>,
     /// Addresses of all nodes if they may lie. A client then asks them all.
     pub witnesses: Vec<Address>,
-    /// Directory with the host names, if the cluster runs on other machines.
+    /// Directory of the cluster, if that runs on other machines or is an etcd.
     pub remote: Option<ClusterDirectory>,
 }
 
@@ -43,7 +45,7 @@ impl ClientCredentials {
         };
         Ok(ClientCredentials {
             cluster: Some(status.cluster),
-            remote: remote.and(directory),
+            remote: directory.filter(|it| remote.is_some() || is_etcd(it.path())),
             tls: tls.map_err(|error| TrialError::NotNow(error.to_string()))?,
             login,
             witnesses: match status.consensus().capabilities().signatures {
@@ -51,6 +53,10 @@ impl ClientCredentials {
                 false => Vec::new(),
             },
         })
+    }
+
+    pub(crate) fn is_for_etcd(&self) -> bool {
+        self.remote.as_ref().is_some_and(|directory| is_etcd(directory.path()))
     }
 
     /// Returns the host that has or had `address`, if the cluster runs on other machines.
@@ -67,6 +73,15 @@ impl ClientCredentials {
     /// Fails if the cluster denies these clients the keys of `prefix`. A trial would then consist
     /// of refusals, and prove nothing.
     pub async fn test(&self, nodes: &[NodeEndpoints], prefix: &str) -> Result<(), TrialError> {
+        let denied = |why: String| TrialError::NotNow(format!("cannot read {prefix}: {why}"));
+        if self.is_for_etcd() {
+            let endpoints = nodes.iter().filter_map(|node| Some(node.grpc?.to_string()));
+            let client = self.etcd_client(endpoints, Options::default()).map_err(denied)?;
+            return match client.get_value(prefix.to_owned(), Consistency::Stale).await {
+                Err(error) if error.kind == Kind::Refused => Err(denied(error.text)),
+                _ => Ok(()),
+            };
+        }
         let range = Range { count_only: true, ..Range::prefix(prefix.to_owned()) };
         let read = |node: &NodeEndpoints| {
             let (address, range) = (node.client.clone(), range.clone());
@@ -83,7 +98,7 @@ impl ClientCredentials {
         }
         // The first answer counts, because some nodes may be paused.
         match futures::future::select_ok(nodes.iter().map(read)).await {
-            Ok((Some(why), _)) => Err(TrialError::NotNow(format!("cannot read {prefix}: {why}"))),
+            Ok((Some(why), _)) => Err(denied(why.to_string())),
             Ok((None, _)) | Err(()) => Ok(()),
         }
     }

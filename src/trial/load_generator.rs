@@ -81,8 +81,7 @@ impl LoadGenerator {
         history_handle: &HistoryHandle,
         credentials: ClientCredentials,
     ) -> LoadGenerator {
-        let (prefixes, connector) =
-            (KeyPrefixes::of(prefix), Connector { credentials, etcd_members: None });
+        let (prefixes, connector) = (KeyPrefixes::of(prefix), Connector::new(credentials));
         LoadGenerator::start_on(workload, seed, prefixes, nodes, history_handle, connector)
     }
 

@@ -16,6 +16,7 @@ use crate::verify;
 use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
 use crate::{Global, connection};
+use kvraft_chaos::{NodeSelector, etcd_support};
 use kvraft_checker::judge::{Limits, SubjectVerdict};
 use kvraft_consensus::types::Random;
 use kvraft_scenario::ExpectationResult;
@@ -98,6 +99,8 @@ struct ClientImpact {
 pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let directory = connection::directory(global)?;
+    let exercise = choose_exercise(&command, seed, connection::is_local_etcd(global))
+        .map_err(Failure::usage)?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
     check_preconditions(&crate::cluster::supervisor(global).await?).await?;
     let output_files =
@@ -105,7 +108,7 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let supervisor = directory.supervisor_address();
     let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
     let plan = DrillOptions {
-        exercise: choose_exercise(&command, seed),
+        exercise,
         seed,
         within: command.within,
         patience: command.patience,
@@ -183,10 +186,19 @@ pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     Ok(code)
 }
 
-fn choose_exercise(command: &DrillCommand, seed: u64) -> &'static Exercise {
-    let named = command.exercise.as_deref().and_then(exercise);
-    let drawn = Random::from_seed(seed).below(EXERCISES.len() as u64) as usize;
-    named.unwrap_or(&EXERCISES[drawn])
+fn choose_exercise(
+    command: &DrillCommand,
+    seed: u64,
+    is_etcd: bool,
+) -> Result<&'static Exercise, String> {
+    let check = |it: &Exercise| match is_etcd {
+        true => etcd_support::check(&(it.wish)(NodeSelector::Followers)),
+        false => Ok(()),
+    };
+    let possible: Vec<_> = EXERCISES.iter().filter(|it| check(it).is_ok()).collect();
+    let drawn = possible[Random::from_seed(seed).below(possible.len() as u64) as usize];
+    let chosen = command.exercise.as_deref().and_then(exercise).unwrap_or(drawn);
+    check(chosen).map(|()| chosen)
 }
 
 /// Waits for the repair. Returns false if the time is over, the cluster is gone or the user

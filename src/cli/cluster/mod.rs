@@ -2,6 +2,7 @@
 
 mod disk;
 mod down;
+pub mod engine_options;
 pub mod etcd;
 mod events;
 mod fork;

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::engine_options::EngineOptions;
 use super::up::initial_nodes;
 use crate::Global;
 use crate::failure::Failure;
@@ -27,6 +28,8 @@ pub struct ClusterOptions {
     /// Setting of cluster.toml, such as `timings.heartbeat_millis=20`; can be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub settings: Vec<String>,
+    #[command(flatten)]
+    pub engine: EngineOptions,
 }
 
 impl ClusterOptions {
@@ -35,6 +38,11 @@ impl ClusterOptions {
         let mut config = ClusterConfig::new(global.name.clone(), nodes);
         (config.consensus, config.transport) = (self.consensus, self.transport);
         config.tls.mode = if self.tls { TlsMode::Require } else { TlsMode::Off };
+        if self.engine.is_etcd() && self.settings.iter().any(|it| it.trim().starts_with("timings"))
+        {
+            return Err(Failure::usage("etcd takes its timings from flags")
+                .next("for example: --etcd-flag=--election-timeout=500"));
+        }
         for setting in &self.settings {
             config = set(&config, setting)
                 .map_err(|why| Failure::usage(format!("--set {setting}: {why}")))?;

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
+use super::engine_options;
 use super::options::ClusterOptions;
 use super::up::warn_about_size;
 use crate::failure::{CommandResult, Exit, Failure};
@@ -22,6 +23,7 @@ use crate::units::parse_positive_duration;
 use crate::variables::variables;
 use crate::verify::output_files::redirect_runs;
 use crate::{Global, subprocess};
+use kvraft_config::etcd::EtcdSettings;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_control::ClusterStatus;
 use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptions, Until};
@@ -55,9 +57,10 @@ pub struct Run {
 }
 
 pub async fn run(global: &Global, command: Run) -> CommandResult {
-    let (mut interrupt, config) = (Interrupt::new()?, command.cluster.config(global)?);
+    let (mut interrupt, mut config) = (Interrupt::new()?, command.cluster.config(global)?);
+    let etcd = command.cluster.engine.resolve(&mut config).await?;
     warn_about_size(config.nodes as usize, config.fault_model());
-    let mut cluster = TemporaryCluster::new(&config)?;
+    let mut cluster = TemporaryCluster::new(&config, etcd.as_ref())?;
     cluster.is_kept = command.keep_failed;
     // The command also runs for a user who has no home directory.
     if let Ok(outer) = Home::from_environment() {
@@ -90,13 +93,17 @@ pub struct TemporaryCluster {
 
 impl TemporaryCluster {
     /// Creates the cluster without starting it.
-    pub fn new(config: &ClusterConfig) -> Result<TemporaryCluster, Failure> {
+    pub fn new(
+        config: &ClusterConfig,
+        etcd: Option<&EtcdSettings>,
+    ) -> Result<TemporaryCluster, Failure> {
         let temp_dir = TempDir::with_prefix("kvraft-run-").map_err(|error| {
             Failure::failed(format!("cannot create a temporary directory: {error}"))
                 .next("set TMPDIR to a writable directory")
         })?;
         let home = Home::at(temp_dir.path())?;
         let directory = home.cluster(&config.name);
+        engine_options::save(&directory, etcd)?;
         launch::create(&home, config, &RequestedSettings::default())?;
         Ok(TemporaryCluster { temp_dir, home, directory, is_kept: false })
     }

@@ -1,6 +1,6 @@
 //! `kvctl cluster status`: shows the state, leader and progress of the nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anstyle::{AnsiColor, Style};
 use serde::Serialize;
@@ -13,6 +13,7 @@ use crate::units::{self, short_duration};
 use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion, TlsMode};
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Algorithm, Capabilities};
+use kvraft_control::engine::is_etcd;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
 use kvraft_net::tls::cluster_mode;
@@ -43,7 +44,7 @@ state_hash, uptime_millis, log_bytes, segments, disk_full, ready, peers, voters,
 snapshot_index, snapshot_bytes, transfer_target, durability, build, faults, faults_version,
 last_member, snapshots_installed, links: peer, connected, sent_messages, sent_bytes, deliveries,
 delivery_micros, dropped, faulted, under_way; served: reads, writes, failed, commits,
-commit_micros), report_millis. For an etcd, see docs/real-etcd.md")]
+commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see docs/real-etcd.md")]
 pub struct Status {}
 
 pub async fn run(global: &Global, _: Status) -> CommandResult {
@@ -63,7 +64,16 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
         Format::Json => {
             let (health, consensus) = (status.health().as_str(), status.consensus());
             let (convicted, hosts) = (status.convicted(), remote.map(Attachment::hosts));
-            output::json(&ClusterStatusOutput { status, health, tls, consensus, convicted, hosts })
+            let engine = if is_etcd(status) { "etcd" } else { "kvraft" };
+            output::json(&ClusterStatusOutput {
+                status,
+                engine,
+                health,
+                tls,
+                consensus,
+                convicted,
+                hosts,
+            })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
         Format::Table => print_table(global, status, tls),
@@ -74,6 +84,7 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
 struct ClusterStatusOutput<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
+    engine: &'static str,
     health: &'static str,
     tls: TlsMode,
     consensus: Algorithm,
@@ -91,7 +102,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
     };
     let remote = global.remote.attachment.as_deref();
     output::line(format!(
-        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}",
+        "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
         status.health(),
@@ -99,6 +110,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
         slow(status.slow),
+        etcd_versions(status),
     ))?;
 
     let head = [
@@ -159,6 +171,12 @@ fn durability(durability: Durability) -> String {
         Durability::Fsync => String::new(),
         other => format!(", DURABILITY {}", other.as_str()),
     }
+}
+
+fn etcd_versions(status: &ClusterStatus) -> String {
+    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+    let builds = reports.filter(|_| is_etcd(status)).map(|it| format!(", {}", it.build));
+    BTreeSet::from_iter(builds).into_iter().collect()
 }
 
 fn slow(slow: SlowMotion) -> String {

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use super::engine_options::{self, EngineOptions};
 use super::{down, status};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::units::{parse_positive_duration, short_duration};
+use kvraft_config::etcd::check_config;
 use kvraft_config::{
     ClusterConfig, ClusterDirectory, Durability, Home, LogFormat, MAX_NODES, SlowMotion, TlsMode,
     Transport,
@@ -32,6 +34,7 @@ Examples:
   kvctl cluster up -n 3 --name small
   kvctl cluster up -n 5 --transport tcp
   kvctl cluster up --consensus bft      four nodes, of which one may lie
+  kvctl cluster up --engine etcd        a real etcd instead of kvraft
   kvctl cluster up --tls                with its own certificate authority
   kvctl cluster up --record             record for later: kvctl replay 3
   kvctl cluster up --slow 20x           slow motion: watch it with `kvctl console`
@@ -91,6 +94,8 @@ pub struct Up {
     /// Time limit for all nodes to become ready
     #[arg(long, default_value = "30s", value_name = "TIME", value_parser = parse_positive_duration)]
     pub timeout: Duration,
+    #[command(flatten)]
+    pub engine: EngineOptions,
 }
 
 pub async fn run(global: &Global, command: Up) -> CommandResult {
@@ -119,7 +124,17 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     };
     let algorithm = command.consensus.unwrap_or_default();
     let nodes = initial_nodes(command.nodes, algorithm, launch::DEFAULT_NODES)?;
-    let config = ClusterConfig::new(global.name.clone(), nodes);
+    let mut config = ClusterConfig::new(global.name.clone(), nodes);
+    directory.check_owner()?;
+    if directory.cluster_toml().exists() {
+        command.engine.check_existing(&directory)?;
+    } else {
+        let etcd = command.engine.resolve(&mut config).await?;
+        if etcd.is_some() {
+            check_config(&launch::with_requested(&config, &wanted)).map_err(Failure::usage)?;
+        }
+        engine_options::save(&directory, etcd.as_ref())?;
+    }
     let (config, new) = launch::create(&home, &config, &wanted)?;
     warn_about_size(config.nodes as usize, config.fault_model());
     if config.durability == Durability::None {

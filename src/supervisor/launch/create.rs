@@ -38,18 +38,7 @@ pub fn create(
 ) -> Result<(ClusterConfig, bool), LaunchError> {
     let directory = home.cluster(&config.name);
     let path = directory.cluster_toml();
-    let slow = requested.slow.unwrap_or(config.timings.slow);
-    let new = ClusterConfig {
-        nodes: requested.nodes.unwrap_or(config.nodes),
-        consensus: requested.consensus.unwrap_or(config.consensus),
-        transport: requested.transport.unwrap_or(config.transport),
-        durability: requested.durability.unwrap_or(config.durability),
-        record: requested.record.unwrap_or(config.record),
-        log_format: requested.log_format.unwrap_or(config.log_format),
-        timings: Timings { slow, ..config.timings.clone() },
-        tls: TlsSettings { mode: requested.tls.unwrap_or(config.tls.mode), ..config.tls },
-        ..config.clone()
-    };
+    let new = with_requested(config, requested);
     directory.check_owner()?;
     if !path.exists() {
         new.validate().map_err(|message| ConfigError::wrong(&path, message))?;
@@ -65,6 +54,21 @@ pub fn create(
     check_requested(&existing, requested, &directory)?;
     ports::choose(&directory, &existing, &requested.ports)?;
     Ok((existing, false))
+}
+
+pub fn with_requested(config: &ClusterConfig, requested: &RequestedSettings) -> ClusterConfig {
+    let slow = requested.slow.unwrap_or(config.timings.slow);
+    ClusterConfig {
+        nodes: requested.nodes.unwrap_or(config.nodes),
+        consensus: requested.consensus.unwrap_or(config.consensus),
+        transport: requested.transport.unwrap_or(config.transport),
+        durability: requested.durability.unwrap_or(config.durability),
+        record: requested.record.unwrap_or(config.record),
+        log_format: requested.log_format.unwrap_or(config.log_format),
+        timings: Timings { slow, ..config.timings.clone() },
+        tls: TlsSettings { mode: requested.tls.unwrap_or(config.tls.mode), ..config.tls },
+        ..config.clone()
+    }
 }
 
 /// Refuses requested settings that differ from those of the existing cluster.

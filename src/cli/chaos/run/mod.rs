@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::load;
+use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::{self, TemporaryCluster};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
@@ -56,6 +57,7 @@ Examples:
   kvctl chaos run ops/scenarios/half-dead-leader.toml --up
   kvctl chaos run ops/scenarios/paused-leader.toml --report report.html
   kvctl chaos run ops/scenarios/byzantine/lying-leader.toml --up --consensus raft,bft
+  kvctl chaos run ops/scenarios/bridge.toml --engine etcd
   kvctl chaos run ops/scenarios/rings.toml --up -o json | jq .expectations
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), or
@@ -74,8 +76,9 @@ pub struct Run {
     /// Scenario to run
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Start a cluster for the scenario, and remove it with all its data at the end
-    #[arg(long)]
+    /// Start a cluster for the scenario, and remove it with all its data at the end; --engine
+    /// implies this
+    #[arg(long, default_value_if("engine", clap::builder::ArgPredicate::IsPresent, "true"))]
     pub up: bool,
     /// Algorithm of that cluster [default: raft]; `raft,bft` runs the scenario on each, and shows
     /// the verdicts side by side
@@ -89,6 +92,8 @@ pub struct Run {
     /// Proceed even on a protected cluster
     #[arg(long)]
     pub yes: bool,
+    #[command(flatten)]
+    pub engine: EngineOptions,
 }
 
 /// Time allowed for the cluster to become ready.
@@ -112,6 +117,7 @@ pub async fn run(global: &Global, command: Run) -> CommandResult {
         let running = cluster::supervisor(global).await;
         let hint = "or start a temporary cluster for the scenario: kvctl chaos run FILE --up";
         let supervisor = running.map_err(|failure| failure.next(hint))?;
+        command.engine.check_existing(&directory)?;
         let status = supervisor.status().await?;
         let nodes: BTreeSet<NodeId> = status.nodes.iter().map(|state| state.node).collect();
         let fits = |it: &Scenario| {
@@ -166,7 +172,9 @@ async fn run_on_new_cluster(
     config: &ClusterConfig,
     interrupt: &mut Interrupt,
 ) -> Result<ScenarioRunResult, Failure> {
-    let cluster = TemporaryCluster::new(config)?;
+    let mut config = config.clone();
+    let etcd = command.engine.resolve(&mut config).await?;
+    let cluster = TemporaryCluster::new(&config, etcd.as_ref())?;
     let started = tokio::select! {
         started = cluster.start(config.nodes, READY_TIMEOUT) => started,
         () = interrupt.signalled() => Err(Failure::new(Exit::Interrupted, "interrupted")),

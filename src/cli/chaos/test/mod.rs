@@ -47,6 +47,7 @@ const REDUCTION_ATTEMPTS: usize = 2;
 Examples:
   kvctl chaos test --runs 20 -- ./my-test.sh
   kvctl chaos test --faults lose-response,cut --junit junit.xml -- pytest
+  kvctl chaos test --engine etcd -- ./my-test.sh
   kvctl chaos test --scenario failure.toml -- ./my-test.sh
 
 By default, the files go to .verify/… next to the clusters, which keeps the last five tests. The
@@ -130,9 +131,10 @@ pub async fn run(global: &Global, test: Test) -> CommandResult {
     }
     config.validate().map_err(Failure::usage)?;
 
+    let etcd = test.cluster.engine.resolve(&mut config).await?;
     let mut results = Results::new(global.output, &test)?;
     let timeout = test.timeout.unwrap_or(FIRST_TIMEOUT);
-    let mut session = Session { test: &test, config, timeout, interrupt };
+    let mut session = Session { test: &test, config, etcd, timeout, interrupt };
     let searched = search(&mut session, &scenario, &mut results).await;
     // A failure that was found is worth keeping, even if its reduction is interrupted.
     if searched.is_ok() || results.verdict == Verdict::Failed {

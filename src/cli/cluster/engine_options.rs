@@ -1,0 +1,130 @@
+//! Options that make a new cluster run a real etcd.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use std::{env, fs, io};
+
+use crate::failure::Failure;
+use kvraft_config::etcd::{self, EtcdSettings};
+use kvraft_config::{ClusterConfig, ClusterDirectory, ignore_not_found, replace_file};
+
+const HEADING: &str = "Engine (for a new cluster)";
+
+const HOW_TO_GET: &str = "install etcd 3.4 or later (apt install etcd-server, or \
+                          https://etcd.io/docs/latest/install/), or name one with --binary";
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum EngineName {
+    Kvraft,
+    Etcd,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub struct EngineOptions {
+    /// Store that the nodes run; see docs/real-etcd.md [default: kvraft]
+    #[arg(long, value_name = "NAME", help_heading = HEADING)]
+    pub engine: Option<EngineName>,
+    /// Program for --engine etcd [default: etcd on PATH]
+    #[arg(long, value_name = "FILE", help_heading = HEADING)]
+    pub binary: Option<PathBuf>,
+    /// Flag to pass on to etcd, such as --snapshot-count=100; can be repeated
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true, help_heading = HEADING)]
+    pub etcd_flag: Vec<String>,
+}
+
+impl EngineOptions {
+    pub fn is_etcd(&self) -> bool {
+        self.engine == Some(EngineName::Etcd)
+    }
+
+    /// Finds etcd, checks it, and adapts the `config` of a new cluster. Returns `None` for kvraft.
+    pub async fn resolve(
+        &self,
+        config: &mut ClusterConfig,
+    ) -> Result<Option<EtcdSettings>, Failure> {
+        if !self.is_etcd() {
+            return match self.binary.is_none() && self.etcd_flag.is_empty() {
+                true => Ok(None),
+                false => Err(Failure::usage("--binary and --etcd-flag need --engine etcd")),
+            };
+        }
+        let settings = EtcdSettings { binary: self.program()?, flags: self.etcd_flag.clone() };
+        settings.check_flags().map_err(Failure::usage)?;
+        settings.apply_to(config);
+        etcd::check_config(config).and(config.validate()).map_err(Failure::usage)?;
+        check_program(&settings).await.map(|()| Some(settings))
+    }
+
+    /// Refuses options that differ from those with which the cluster was created.
+    pub fn check_existing(&self, directory: &ClusterDirectory) -> Result<(), Failure> {
+        let (path, is_etcd) = (directory.path(), etcd::is_etcd(directory.path()));
+        let has_settings = self.binary.is_some() || !self.etcd_flag.is_empty();
+        if (self.engine.is_some() && self.is_etcd() != is_etcd) || (has_settings && !is_etcd) {
+            let engine = if is_etcd { "etcd" } else { "kvraft" };
+            return Err(Failure::usage(format!("this cluster exists with the engine {engine}"))
+                .next("choose another --name, or remove it with `kvctl cluster down --purge`"));
+        }
+        if has_settings {
+            let EtcdSettings { binary, flags } = EtcdSettings::read(path)?;
+            if (self.binary.is_some() && self.program()? != binary)
+                || (!self.etcd_flag.is_empty() && self.etcd_flag != flags)
+            {
+                let file = etcd::settings_file(path);
+                return Err(Failure::usage("this cluster exists with another etcd or other flags")
+                    .next(format!("edit {}, and restart the nodes", file.display())));
+            }
+        }
+        Ok(())
+    }
+
+    fn program(&self) -> Result<PathBuf, Failure> {
+        let name = self.binary.as_deref().unwrap_or(Path::new("etcd"));
+        let path = env::var_os("PATH").filter(|_| name.components().count() == 1);
+        let on_path = path.iter().flat_map(env::split_paths).map(|it| it.join(name));
+        let found = on_path.chain(self.binary.clone()).find(|it| it.is_file());
+        found.and_then(|it| std::path::absolute(it).ok()).ok_or_else(|| {
+            Failure::failed(format!("cannot find the program {}", name.display())).next(HOW_TO_GET)
+        })
+    }
+}
+
+/// Checks etcd's version. etcd parses its other flags first, so this checks them too.
+async fn check_program(settings: &EtcdSettings) -> Result<(), Failure> {
+    let program = settings.binary.display();
+    let unusable = |why: String| Failure::failed(format!("{program} {why}")).next(HOW_TO_GET);
+    let mut command = tokio::process::Command::new(&settings.binary);
+    command.arg("--version").args(&settings.flags).stdin(Stdio::null()).kill_on_drop(true);
+    let output = tokio::time::timeout(VERSION_TIMEOUT, command.output()).await;
+    let output = output.unwrap_or_else(|late| Err(late.into()));
+    let output = output.map_err(|why| unusable(format!("does not run: {why}")))?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let minor = |version: &str| version.strip_prefix("3.")?.split('.').next()?.parse::<u32>().ok();
+    let first = text.lines().next().unwrap_or_default();
+    match text.lines().find_map(|line| line.strip_prefix("etcd Version: ")) {
+        Some(version) if minor(version) >= Some(4) => Ok(()),
+        Some(version) => Err(unusable(format!("is etcd {version}, which is not supported"))),
+        None if text.contains("etcd [flags]") => {
+            Err(Failure::usage(format!("{program} refuses its flags: {first}")))
+        }
+        None => Err(unusable(format!("is not etcd: --version printed `{first}`"))),
+    }
+}
+
+/// Records the engine of a cluster. This must precede its `cluster.toml`, from which on other
+/// commands may start it.
+pub fn save(directory: &ClusterDirectory, etcd: Option<&EtcdSettings>) -> Result<(), Failure> {
+    let path = etcd::settings_file(directory.path());
+    let saved = match etcd {
+        // An earlier attempt to create the cluster may have left the file.
+        None => ignore_not_found(fs::remove_file(&path)),
+        Some(settings) => {
+            directory.create()?;
+            let text = settings.to_commented_toml().map_err(io::Error::other);
+            text.and_then(|text| replace_file(&path, text.as_bytes()))
+        }
+    };
+    saved.map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
+}

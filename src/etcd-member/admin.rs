@@ -1,0 +1,57 @@
+//! Leadership transfers and changes of the members, through etcd's JSON gateway.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use serde_json::{Value, json};
+
+use crate::http::fetch;
+use crate::peers::peer_url;
+use crate::status::Member;
+use kvraft_consensus::MembershipChange::{self, AddLearner, Promote, Remove};
+use kvraft_consensus::types::NodeId;
+use kvraft_control::NOT_ALLOWED;
+use kvraft_protocol::AdminResult;
+
+pub async fn transfer(member: &Member, to: Option<NodeId>, limit: Duration) -> Result<AdminResult> {
+    let status = member.status(&*member.observe().await?);
+    let voters = status.peers.iter().filter(|it| status.voters.contains(&it.node));
+    let best = voters.max_by_key(|it| (it.state == "replicate", it.match_index));
+    let to = to.or(best.map(|it| it.node)).context("no other voter follows this node")?;
+    let request = json!({ "targetID": id_of(member, to).await? });
+    call(member, "/v3/maintenance/transfer-leadership", request, limit).await
+}
+
+pub async fn change(
+    member: &Member,
+    changes: &[MembershipChange],
+    limit: Duration,
+) -> Result<AdminResult> {
+    let (verb, request) = match changes {
+        [AddLearner { address, .. }] => {
+            ("add", json!({ "peerURLs": [peer_url(&address.parse()?)?], "isLearner": true }))
+        }
+        [Promote { node }] => ("promote", json!({ "ID": id_of(member, *node).await? })),
+        [Remove { node }] => ("remove", json!({ "ID": id_of(member, *node).await? })),
+        _ => bail!("{NOT_ALLOWED}etcd can only add, promote or remove one member at a time"),
+    };
+    call(member, &format!("/v3/cluster/member/{verb}"), request, limit).await
+}
+
+async fn id_of(member: &Member, node: NodeId) -> Result<String> {
+    let id = member.observe().await?.members.get(&node).map(|it| it.id.to_string());
+    id.with_context(|| format!("node {node} is not a member"))
+}
+
+async fn call(member: &Member, path: &str, request: Value, limit: Duration) -> Result<AdminResult> {
+    let answer = fetch(member.client, path, Some(request), limit).await?;
+    Ok(match serde_json::from_slice::<Value>(&answer)?["message"].as_str() {
+        None => AdminResult::Done("done".to_owned()),
+        Some(why) if why.contains("user name is empty") => bail!(
+            "{NOT_ALLOWED}etcd requires a login, and the supervisor has none: run `kvctl auth \
+             disable` first"
+        ),
+        Some(why) if why.contains("timed out") => AdminResult::Unknown(why.to_owned()),
+        Some(why) => AdminResult::Refused { leader: None, message: why.to_owned() },
+    })
+}

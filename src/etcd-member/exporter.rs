@@ -1,0 +1,108 @@
+//! The node's HTTP port. Its metrics are etcd's own, and their equivalents for kvraft's alerts and
+//! dashboards.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use anyhow::Result;
+use futures::future::LocalBoxFuture;
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Request, Response, StatusCode};
+
+use crate::metrics::{Metrics, WRITE, kind, label};
+use crate::status::Member;
+use kvraft_control::{NodeStatus, Role};
+use kvraft_observe::{ExtraRoutes, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody};
+
+pub fn start(address: SocketAddr, member: Rc<Member>) -> Result<HttpServer> {
+    let (it, registry) = (Rc::new(Exporter(member)), Rc::new(Registry::new("kvnode")?));
+    Ok(HttpServer::start(address, HttpLimits::default(), registry, it.clone(), Some(it))?)
+}
+
+struct Exporter(Rc<Member>);
+
+/// A probe cannot wait for etcd, so the routes below replace the pages that would use it.
+impl ProbeSource for Exporter {
+    fn refresh(&self) {}
+
+    fn ready(&self) -> Result<(), String> {
+        Err("etcd was not asked".to_owned())
+    }
+}
+
+impl ExtraRoutes for Exporter {
+    fn has(&self, path: &str) -> bool {
+        matches!(path, "/metrics" | "/health" | "/ready")
+    }
+
+    fn answer(&self, request: Request<Incoming>) -> LocalBoxFuture<'static, Response<RouteBody>> {
+        let member = self.0.clone();
+        Box::pin(async move {
+            let (status, text) = match page(&member, request.uri().path()).await {
+                Ok(text) => (StatusCode::OK, text),
+                Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+            };
+            let mut response = Response::new(Full::from(text).map_err(Into::into).boxed_unsync());
+            *response.status_mut() = status;
+            let format = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+            response.headers_mut().insert(CONTENT_TYPE, format);
+            response
+        })
+    }
+}
+
+async fn page(member: &Member, path: &str) -> Result<String> {
+    let seen = member.observe().await?;
+    let status = member.status(&seen);
+    Ok(match path {
+        "/health" => "live\n".to_owned(),
+        "/ready" if status.ready => "ready\n".to_owned(),
+        "/ready" => anyhow::bail!("not ready: no leader is known"),
+        _ => format!("{}{}\n", seen.metrics.text, equivalents(&status, &seen.metrics).join("\n")),
+    })
+}
+
+fn equivalents(status: &NodeStatus, metrics: &Metrics) -> Vec<String> {
+    let mut lines = vec![
+        format!("kvraft_build_info{{program=\"etcd\",version=\"{}\"}} 1", metrics.version),
+        format!("kvraft_term {}", status.term.0),
+        format!("kvraft_leader {}", status.leader.unwrap_or_default().0),
+        format!("kvraft_ready {}", u8::from(status.ready)),
+        format!("kvraft_voters {}", status.voters.len()),
+        format!("kvraft_commit_index {}", status.commit_index.0),
+        format!("kvraft_applied_index {}", status.applied_index.0),
+        format!("kvraft_revision {}", status.revision.0),
+        format!("kvraft_keys {}", status.keys),
+        format!("kvraft_snapshots_installed_total {}", status.snapshots_installed),
+    ];
+    for role in Role::ALL {
+        lines.push(format!("kvraft_role{{role=\"{role}\"}} {}", u8::from(*role == status.role)));
+    }
+    for peer in &status.peers {
+        let lag = status.last_index.0 - peer.match_index.0;
+        lines.push(format!("kvraft_peer_lag_entries{{peer=\"{}\"}} {lag}", peer.node));
+    }
+    for line in metrics.text.lines() {
+        if let Some(rest) = line.strip_prefix("etcd_disk_wal_fsync_") {
+            lines.push(format!("kvraft_log_fsync_{rest}"));
+        } else if let Some(rest) = line.strip_prefix("grpc_server_handling_")
+            && kind(rest) == Some(WRITE)
+        {
+            lines.push(format!("kvraft_commit_duration_{rest}"));
+        } else if let Some(rest) = line.strip_prefix("grpc_server_handled_total{")
+            && let Some(kind) = kind(rest)
+        {
+            let outcome = match label(rest, "grpc_code") {
+                "OK" => "ok",
+                "ResourceExhausted" => "busy",
+                "Unavailable" | "DeadlineExceeded" | "Canceled" | "Unknown" => "unknown",
+                _ => "invalid",
+            };
+            let labels = format!("kind=\"{kind}\",outcome=\"{outcome}\"");
+            lines.push(format!("kvraft_client_requests_total{{{labels},{rest}"));
+        }
+    }
+    lines
+}

@@ -1,0 +1,104 @@
+//! A member of a real etcd as a node of the supervisor.
+//!
+//! The supervisor starts `kvnode etcd`, which forks a *sidecar* and then becomes etcd. Signals,
+//! limits and exit codes therefore concern etcd itself. The sidecar does the rest of a node's job:
+//!
+//! ```text
+//!   supervisor ─► control_server ─► status, admin ─► ┌──────┐ ─► proxy ─► other members
+//!                       │                            │ etcd │ ─► syncs ─► disk
+//!   Prometheus ─► exporter     faults                └──────┘ ─► log   ─► node.log
+//! ```
+//!
+//! The sidecar exits when etcd's output ends. If the sidecar dies first, etcd exits at its next log
+//! line or sync, and the supervisor starts both again.
+
+mod admin;
+mod command;
+mod control_server;
+mod exporter;
+mod faults;
+mod http;
+mod log;
+mod metrics;
+mod peers;
+mod proxy;
+mod seccomp;
+mod status;
+mod syncs;
+
+use std::convert::Infallible;
+use std::io::PipeReader;
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::rc::Rc;
+use std::{fs, io, process, thread};
+
+use anyhow::{Context, Result};
+use nix::unistd::fork;
+use tokio::task::{LocalSet, spawn_local};
+
+use kvraft_config::{NodeConfig, ignore_not_found};
+use kvraft_control::engine::sync_filter_error_file;
+use kvraft_node::LogFile;
+use kvraft_rpc::{Limits, Server, ServerOptions, listen};
+use kvraft_schema::control_capnp::node;
+use peers::{Peers, tcp};
+use seccomp::SyncFilter;
+
+/// Replaces this process with etcd.
+///
+/// # Safety
+/// The process must have only one thread, because it forks.
+pub unsafe fn run(config: NodeConfig) -> Result<Infallible> {
+    // etcd has no native API, so the proxy gets that port.
+    let address = tcp(&config.client)?;
+    let proxy =
+        TcpListener::bind(address).with_context(|| format!("cannot listen at {address}"))?;
+    let (mut etcd, (output, pipe)) = (command::etcd(&config, address)?, io::pipe()?);
+    let (filter, note) = (SyncFilter::install(), sync_filter_error_file(&config.directory));
+    match &filter {
+        Ok(_) => ignore_not_found(fs::remove_file(note))?,
+        Err(error) => fs::write(note, error.to_string())?,
+    }
+    let pid = process::id();
+    // SAFETY: no other thread exists that could hold a lock.
+    if unsafe { fork() }?.is_parent() {
+        let error = etcd.stderr(pipe).exec();
+        return Err(error).context(format!("cannot start {}", etcd.get_program().display()));
+    }
+    drop(pipe);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    LocalSet::new().block_on(&runtime, sidecar(config, pid, proxy, filter.ok(), output))
+}
+
+async fn sidecar(
+    config: NodeConfig,
+    pid: u32,
+    listener: TcpListener,
+    filter: Option<SyncFilter>,
+    output: PipeReader,
+) -> Result<Infallible> {
+    let (node, format) = (config.node, config.log_format);
+    let file = LogFile::open(&config.directory.join("node.log"), format)?;
+    thread::spawn(move || {
+        // The supervisor reports the end of standard error as the reason for an exit.
+        log::copy(output, node, format, &file).inspect(|reason| eprintln!("{reason}"));
+        process::exit(0)
+    });
+    let peers = Rc::new(Peers::new(&config)?);
+    let faults = Rc::new(faults::Faults::new(node, peers.clone())?);
+    if let Some(filter) = filter {
+        let tables = faults.subscribe();
+        thread::spawn(move || syncs::serve(&filter, node, &tables));
+    }
+    let proxy = Rc::new(proxy::Proxy::new(node, peers.clone(), faults.subscribe()));
+    let member = Rc::new(status::Member::new(&config, pid, peers, faults, proxy.clone())?);
+    let _exporter = exporter::start(config.http, member.clone())?;
+    let limits = Limits::default();
+    let options = ServerOptions { whom: "operators", max_connections: 64, limits };
+    spawn_local(Server::new(listen(&config.control)?, options).run(move || {
+        let server = control_server::ControlServer(member.clone());
+        capnp_rpc::new_client::<node::Client, _>(server).client
+    }));
+    Ok(proxy.serve(listener).await?)
+}

@@ -1,0 +1,49 @@
+//! The nodes of the cluster, as the supervisor's files describe them.
+
+use std::fs;
+use std::net::SocketAddr;
+
+use anyhow::{Context, Result, bail};
+
+use kvraft_config::{Address, ClusterDirectory, NodeConfig};
+use kvraft_consensus::types::NodeId;
+
+/// Beginning of a member's name, before the number of its node.
+pub const NAME_PREFIX: &str = "node";
+
+pub struct Peers {
+    pub directory: ClusterDirectory,
+}
+
+impl Peers {
+    pub fn new(own: &NodeConfig) -> Result<Peers> {
+        // `<directory>/nodes/<id>`
+        let cluster = own.directory.ancestors().nth(2).context("the node is in no cluster")?;
+        Ok(Peers { directory: ClusterDirectory::at(cluster)? })
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let entries = fs::read_dir(self.directory.nodes()).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok().map(NodeId))
+    }
+
+    /// Returns the node with this peer port.
+    pub fn at(&self, port: u16) -> Option<NodeId> {
+        self.nodes().find(|node| {
+            let config = NodeConfig::read(&self.directory.node(*node).node_toml());
+            config.is_ok_and(|it| tcp(&it.peer).is_ok_and(|peer| peer.port() == port))
+        })
+    }
+}
+
+pub fn tcp(address: &Address) -> Result<SocketAddr> {
+    match address {
+        Address::Tcp(address) => Ok(*address),
+        Address::Unix(_) => bail!("etcd needs a TCP port instead of {address}"),
+    }
+}
+
+/// Returns the URL that a member advertises to its peers. Go would bypass the proxy for 127.0.0.1.
+pub fn peer_url(address: &Address) -> Result<String> {
+    Ok(format!("http://0.0.0.0:{}", tcp(address)?.port()))
+}

@@ -1,0 +1,191 @@
+//! SOCKS5 proxy (RFC 1928) through which a member dials its peers.
+//!
+//! An etcd member *receives* most messages over connections that it has dialled itself, so a proxy
+//! in front of a member cannot isolate it (etcd-io/etcd#17737). This proxy knows both ends of each
+//! connection, and applies faults by the direction of the bytes. A cut holds the bytes, as TCP would
+//! send them again, until etcd gives up the connection.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::io;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::faults::Tables;
+use crate::peers::Peers;
+use kvraft_chaos::DirectedLink;
+use kvraft_chaos::link::delay::Delay;
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_control::LinkTraffic;
+use kvraft_net::carry::{PIECES_PER_SECOND, carry};
+use kvraft_text::unix_millis;
+
+/// Each connection takes two of the usual 1,024 file descriptors.
+const MAX_CONNECTIONS: usize = 400;
+
+/// etcd's default limit for dialling a peer, which covers only the way to the proxy here.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Codes of SOCKS5's reply.
+const SUCCEEDED: u8 = 0;
+const NOT_ALLOWED: u8 = 2;
+const REFUSED: u8 = 5;
+
+pub struct Proxy {
+    node: NodeId,
+    peers: Rc<Peers>,
+    tables: Tables,
+    links: RefCell<BTreeMap<DirectedLink, Rc<Link>>>,
+}
+
+/// One direction of all connections to a peer.
+struct Link {
+    ends: DirectedLink,
+    tables: Tables,
+    delay: RefCell<Delay>,
+    /// End of the time that a limited rate has given to earlier bytes.
+    busy_until: Cell<Instant>,
+    traffic: RefCell<LinkTraffic>,
+}
+
+impl Proxy {
+    pub fn new(node: NodeId, peers: Rc<Peers>, tables: Tables) -> Proxy {
+        Proxy { node, peers, tables, links: RefCell::default() }
+    }
+
+    /// Returns the traffic *from* each peer. Bytes that arrive together count as one message.
+    pub fn received(&self) -> Vec<LinkTraffic> {
+        let links = self.links.borrow();
+        let incoming = links.values().filter(|link| link.ends.0 != self.node);
+        incoming.map(|link| link.traffic.borrow().clone()).collect()
+    }
+
+    pub async fn serve(self: Rc<Self>, listener: std::net::TcpListener) -> io::Result<Infallible> {
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        loop {
+            let permit = permits.clone().acquire_owned().await;
+            let (stream, this) = (listener.accept().await?.0, self.clone());
+            // etcd logs the connections that fail.
+            tokio::task::spawn_local(async move { drop((this.forward(stream).await, permit)) });
+        }
+    }
+
+    async fn forward(&self, mut own: TcpStream) -> io::Result<()> {
+        own.set_nodelay(true)?;
+        let port = timeout(DIAL_TIMEOUT, requested_port(&mut own)).await??;
+        let Some(peer) = self.peers.at(port) else { return reply(&mut own, NOT_ALLOWED).await };
+        let (out, back) = (self.link((self.node, peer)), self.link((peer, self.node)));
+        let dial = async {
+            out.admit(Instant::now(), 0).await;
+            back.admit(Instant::now(), 0).await;
+            TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await
+        };
+        let dialled = timeout(DIAL_TIMEOUT, dial).await?;
+        back.traffic.borrow_mut().connected = dialled.is_ok();
+        let Ok(mut other) = dialled else { return reply(&mut own, REFUSED).await };
+        other.set_nodelay(true)?;
+        reply(&mut own, SUCCEEDED).await?;
+        let ((from_own, to_own), (from_other, to_other)) = (own.split(), other.split());
+        // etcd never closes half of a connection. Waiting for both halves would pile up the
+        // connections to a paused peer.
+        tokio::select! {
+            biased;
+            ended = carry(from_other, to_own, async |at, size| back.admit(at, size).await) => ended,
+            ended = carry(from_own, to_other, async |at, size| out.admit(at, size).await) => ended,
+        }
+    }
+
+    fn link(&self, ends: DirectedLink) -> Rc<Link> {
+        let new = || Link {
+            ends,
+            tables: self.tables.clone(),
+            delay: Delay::new(Random::from_seed(rand::random())).into(),
+            busy_until: Instant::now().into(),
+            traffic: LinkTraffic { peer: ends.0, ..LinkTraffic::default() }.into(),
+        };
+        self.links.borrow_mut().entry(ends).or_insert_with(|| Rc::new(new())).clone()
+    }
+}
+
+impl Link {
+    /// Waits until some of the `bytes` that `arrived` may pass, and returns their number.
+    async fn admit(&self, arrived: Instant, mut bytes: usize) -> usize {
+        let (from, to) = self.ends;
+        let is_faulty = self
+            .tables
+            .borrow()
+            .get(&from)
+            .is_some_and(|table| table.faults.iter().any(|fault| fault.to.contains(&to)));
+        if is_faulty {
+            self.traffic.borrow_mut().faulted += 1;
+            bytes = self.wait_for_faults(arrived, bytes).await;
+        }
+        if bytes > 0 {
+            let mut traffic = self.traffic.borrow_mut();
+            traffic.sent_messages += 1;
+            traffic.sent_bytes += bytes as u64;
+            traffic.deliveries += 1;
+            traffic.delivery_micros += arrived.elapsed().as_micros() as u64;
+        }
+        bytes
+    }
+
+    async fn wait_for_faults(&self, arrived: Instant, bytes: usize) -> usize {
+        let ((from, to), mut tables) = (self.ends, self.tables.clone());
+        loop {
+            let (now, millis) = (Instant::now(), unix_millis());
+            let state =
+                |it: &kvraft_chaos::FaultTable| (it.policy(to, millis), it.next_change(millis));
+            let (policy, next) =
+                tables.borrow_and_update().get(&from).map(state).unwrap_or_default();
+            let left = next.map_or(Duration::MAX, |next| Duration::from_millis(next - millis));
+            let change = timeout(left, tables.changed());
+            if policy.cut || policy.stall {
+                let _ = change.await;
+                continue;
+            }
+            let (mut due, mut bytes) = (arrived + self.delay.borrow_mut().draw(&policy), bytes);
+            if let Some(rate) = policy.rate {
+                bytes = bytes.min(rate.div_ceil(PIECES_PER_SECOND) as usize);
+                let takes = Duration::from_micros(bytes as u64 * 1_000_000 / rate);
+                self.busy_until.update(|until| until.max(now) + takes);
+                due = due.max(self.busy_until.get());
+            }
+            if due <= now || timeout_at(due, change).await.is_err() {
+                return bytes;
+            }
+            self.busy_until.set(now);
+        }
+    }
+}
+
+/// Reads a request to connect to 0.0.0.0, the only host that members advertise.
+async fn requested_port(stream: &mut TcpStream) -> io::Result<u16> {
+    const GREETING: [u8; 3] = [5, 1, 0];
+    const NO_AUTHENTICATION: [u8; 2] = [5, 0];
+    const CONNECT: [u8; 8] = [5, 1, 0, 1, 0, 0, 0, 0];
+    expect(stream, GREETING).await?;
+    stream.write_all(&NO_AUTHENTICATION).await?;
+    expect(stream, CONNECT).await?;
+    stream.read_u16().await
+}
+
+async fn expect<const N: usize>(stream: &mut TcpStream, expected: [u8; N]) -> io::Result<()> {
+    let mut bytes = [0; N];
+    stream.read_exact(&mut bytes).await?;
+    if bytes == expected { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+}
+
+async fn reply(stream: &mut TcpStream, code: u8) -> io::Result<()> {
+    stream.write_all(&[5, code, 0, 1, 0, 0, 0, 0, 0, 0]).await
+}

@@ -1,0 +1,212 @@
+//! Status of the member, in the form in which a kvraft node reports it.
+//!
+//! It comes from `/debug/vars`, `/members` and `/metrics`. Unlike etcd's gRPC calls, these pages
+//! need no login, and show the votes and the progress of the followers.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use serde::Deserialize;
+use tokio::sync::{Mutex, MutexGuard};
+
+use crate::faults::Faults;
+use crate::http::fetch;
+use crate::metrics::{Metrics, interpolate};
+use crate::peers::{NAME_PREFIX, Peers, tcp};
+use crate::proxy::Proxy;
+use kvraft_config::{Durability, NodeConfig};
+use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Timeout of the client port until its first answer. etcd serves it only once it has met a quorum.
+const STARTUP_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// Times for which answers are reused. A scrape costs etcd about 15 ms.
+const STATUS_INTERVAL: Duration = Duration::from_millis(50);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Member {
+    pub client: SocketAddr,
+    pub faults: Rc<Faults>,
+    node: NodeId,
+    cluster: ClusterId,
+    peer: SocketAddr,
+    pid: u32,
+    started: Instant,
+    peers: Rc<Peers>,
+    proxy: Rc<Proxy>,
+    seen: Mutex<Observation>,
+}
+
+/// Latest answers of etcd.
+#[derive(Default)]
+pub struct Observation {
+    /// Lacks the members that were added past the supervisor.
+    pub members: BTreeMap<NodeId, ListedMember>,
+    pub metrics: Metrics,
+    raft: RaftStatus,
+    served_before: ServedRequests,
+    asked: Option<Instant>,
+    scraped: Option<Instant>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct ListedMember {
+    pub id: u64,
+    name: String,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Vec<String>,
+    is_learner: bool,
+}
+
+#[derive(Deserialize)]
+struct DebugVariables {
+    #[serde(rename = "raft.status")]
+    raft: RaftStatus,
+}
+
+/// State of etcd's Raft core, with member IDs in hexadecimal.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RaftStatus {
+    term: Term,
+    vote: String,
+    lead: String,
+    leadtransferee: String,
+    raft_state: String,
+    commit: LogIndex,
+    applied: LogIndex,
+    progress: BTreeMap<String, Progress>,
+}
+
+#[derive(Deserialize)]
+struct Progress {
+    r#match: LogIndex,
+    next: LogIndex,
+    state: String,
+}
+
+impl Member {
+    pub fn new(
+        config: &NodeConfig,
+        pid: u32,
+        peers: Rc<Peers>,
+        faults: Rc<Faults>,
+        proxy: Rc<Proxy>,
+    ) -> Result<Member> {
+        let client = config.grpc.context("the node has no port for clients")?;
+        let (node, cluster, peer) = (config.node, config.cluster, tcp(&config.peer)?);
+        let (started, seen) = (Instant::now(), Mutex::default());
+        Ok(Member { client, faults, node, cluster, peer, pid, started, peers, proxy, seen })
+    }
+
+    /// Asks etcd, unless it has just answered.
+    pub async fn observe(&self) -> Result<MutexGuard<'_, Observation>> {
+        let mut seen = self.seen.lock().await;
+        let is_due = |last: Option<Instant>, limit| last.is_none_or(|it| it.elapsed() >= limit);
+        if !is_due(seen.asked, STATUS_INTERVAL) {
+            return Ok(seen);
+        }
+        let is_starting = seen.scraped.is_none();
+        let timeout = if is_starting { STARTUP_TIMEOUT } else { TIMEOUT };
+        let variables = fetch(self.client, "/debug/vars", None, timeout).await;
+        let listed = fetch(self.peer, "/members", None, TIMEOUT).await?;
+        let listed: Vec<ListedMember> = serde_json::from_slice(&listed)?;
+        seen.members = listed.into_iter().filter_map(|it| Some((self.node_of(&it)?, it))).collect();
+        if is_starting && variables.is_err() {
+            return Ok(seen);
+        }
+        seen.raft = serde_json::from_slice::<DebugVariables>(&variables?)?.raft;
+        if is_due(seen.scraped, SCRAPE_INTERVAL) {
+            let text = fetch(self.client, "/metrics", None, TIMEOUT).await?;
+            let metrics = Metrics::parse(String::from_utf8(text.into())?);
+            seen.served_before = std::mem::replace(&mut seen.metrics, metrics).served;
+            seen.scraped = Some(Instant::now());
+        }
+        seen.asked = Some(Instant::now());
+        Ok(seen)
+    }
+
+    fn node_of(&self, member: &ListedMember) -> Option<NodeId> {
+        match member.name.strip_prefix(NAME_PREFIX) {
+            Some(number) => number.parse().ok().map(NodeId),
+            // A member has no name before its first start.
+            None => self.peers.at(member.peer_urls.first()?.rsplit(':').next()?.parse().ok()?),
+        }
+    }
+
+    /// Returns the status. Its `links` are the incoming ones, which the supervisor turns around.
+    pub fn status(&self, seen: &Observation) -> NodeStatus {
+        let Observation { members, metrics, raft, .. } = seen;
+        let node_with = |hex: &str| {
+            let id = u64::from_str_radix(hex, 16).ok()?;
+            members.iter().find(|(_, it)| it.id == id).map(|(node, _)| *node)
+        };
+        let (learners, voters): (Vec<_>, _) = members.keys().partition(|it| members[it].is_learner);
+        let peer = |(id, progress): (&String, &Progress)| {
+            Some(PeerStatus {
+                node: node_with(id)?,
+                match_index: progress.r#match,
+                next_index: progress.next,
+                state: progress.state.trim_start_matches("State").to_lowercase(),
+                silent_millis: None,
+            })
+        };
+        let mut peers: Vec<_> = raft.progress.iter().filter_map(peer).collect();
+        // Only a leader shows entries beyond its commit index.
+        let last_index = peers.iter().map(|it| it.match_index).fold(raft.commit, Ord::max);
+        peers.retain(|it| it.node != self.node);
+        peers.sort_by_key(|it| it.node);
+        let (leader, (faults, faults_version)) = (node_with(&raft.lead), self.faults.summary());
+        let share = seen.scraped.map_or(0.0, |it| it.elapsed().div_duration_f64(SCRAPE_INTERVAL));
+        NodeStatus {
+            node: self.node,
+            cluster: self.cluster,
+            pid: self.pid,
+            role: match raft.raft_state.as_str() {
+                "StateLeader" => Role::Leader,
+                "StateCandidate" => Role::Candidate,
+                "StatePreCandidate" => Role::PreCandidate,
+                _ if learners.contains(&self.node) => Role::Learner,
+                _ => Role::Follower,
+            },
+            term: raft.term,
+            voted_for: node_with(&raft.vote),
+            leader,
+            first_index: LogIndex(0),
+            last_index,
+            durable_index: last_index,
+            commit_index: raft.commit,
+            applied_index: raft.applied,
+            revision: Revision(metrics.revision),
+            keys: metrics.keys,
+            state_hash: String::new(),
+            uptime_millis: self.started.elapsed().as_millis() as u64,
+            log_bytes: 0,
+            segments: 0,
+            disk_full: false,
+            ready: leader.is_some(),
+            peers,
+            voters,
+            learners,
+            outgoing: Vec::new(),
+            snapshot_index: None,
+            snapshot_bytes: 0,
+            transfer_target: node_with(&raft.leadtransferee),
+            durability: Durability::Fsync,
+            build: format!("etcd {}", metrics.version).trim_end().to_owned(),
+            faults,
+            faults_version,
+            last_member: NodeId(0),
+            snapshots_installed: metrics.snapshots_received,
+            links: self.proxy.received(),
+            served: interpolate(&seen.served_before, &metrics.served, share),
+        }
+    }
+}
