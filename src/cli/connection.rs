@@ -1,5 +1,7 @@
 //! Connections from commands to their cluster, and error messages that name missing nodes.
 
+pub mod local_etcd;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +11,6 @@ use super::failure::{Exit, Failure};
 use super::store_client::{EtcdStore, StoreClient};
 use super::{Global, units};
 use kvraft_client::{Client, ClientError, EndpointState, EndpointStatus, FailureDetails, Options};
-use kvraft_config::etcd::is_etcd;
 use kvraft_config::{Address, ClusterDirectory, Endpoint, Home, NodeConfig, PeerEndpoint};
 use kvraft_consensus::FaultModel;
 use kvraft_consensus::types::NodeId;
@@ -72,35 +73,6 @@ pub fn directory(global: &Global) -> Result<ClusterDirectory, Failure> {
         Some(attachment) => Ok(attachment.directory().clone()),
         None => Ok(Home::from_environment()?.cluster(&global.name)),
     }
-}
-
-/// True if the selected cluster belongs to this machine and runs a real etcd.
-pub fn is_local_etcd(global: &Global) -> bool {
-    !global.remote.replaces_local_cluster() && directory(global).is_ok_and(|it| is_etcd(it.path()))
-}
-
-pub fn refuse_on_local_etcd(global: &Global, what: &str) -> Result<(), Failure> {
-    match is_local_etcd(global) {
-        true => Err(Failure::usage(format!("the engine etcd does not support {what}"))
-            .next("docs/real-etcd.md lists what works with an etcd")),
-        false => Ok(()),
-    }
-}
-
-/// Creates a client without a login for the [local etcd](is_local_etcd), or for its `node`.
-pub fn local_etcd_client(
-    global: &Global,
-    node: Option<NodeId>,
-) -> Result<kvraft_etcd_client::Client, Failure> {
-    let configs = configurations(global, &directory(global)?)?;
-    let mut all: Vec<_> =
-        configs.iter().filter_map(|it| Some((it.node, it.grpc?.to_string()))).collect();
-    if is_named_client() {
-        let ports = global.remote.endpoints.iter().filter_map(Endpoint::host);
-        all.iter_mut().zip(ports).for_each(|((_, address), port)| *address = port.into());
-    }
-    kvraft_etcd_client::Client::new(select_addresses(&all, node)?, Default::default())
-        .map_err(Failure::usage)
 }
 
 /// Creates the failure for a cluster that does not exist.
@@ -176,8 +148,8 @@ pub async fn connect_with<'a>(
     node: Option<NodeId>,
     mut options: Options,
 ) -> Result<ClusterConnection<'a>, Failure> {
-    if is_local_etcd(global) {
-        let client = with_timeout(&local_etcd_client(global, node)?, reach.timeout);
+    if local_etcd::is_selected(global) {
+        let client = with_timeout(&local_etcd::client(global, node)?, reach.timeout);
         let client = StoreClient::Etcd(EtcdStore::new(client.with_login(global.login.get()?)));
         let directory = Some(directory(global)?);
         return Ok(ClusterConnection { client, tls: None, global, directory, node });

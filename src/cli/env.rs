@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Global;
-use super::connection::{CLIENT_VARIABLE, is_named_client};
+use super::connection::{CLIENT_VARIABLE, is_named_client, local_etcd};
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::variables::{
@@ -48,6 +48,10 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
         let ports = named_clients::add(&supervisor, name).await?;
         let tls = tls_files(&supervisor.status().await?)?;
         native = client_variables(name, &ports, tls.as_ref());
+        if local_etcd::is_named(global) {
+            // The endpoints alone would make kvctl use the native protocol.
+            native.push(Variable { name: "KVRAFT_NAME", value: global.name.to_string() });
+        }
         (urls(ports.iter(), tls.is_some()), tls)
     } else if global.remote.replaces_local_cluster() {
         let tls = global.tls.credentials(None)?;

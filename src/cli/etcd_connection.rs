@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::connection::local_etcd;
+use super::etcd_cluster::with_timeout;
 use super::failure::Failure;
 use super::{Global, connection, units};
 use kvraft_config::{ClusterDirectory, Endpoint, NodeConfig};
@@ -41,6 +43,11 @@ pub fn client<'a>(
         }
         false => {
             let directory = connection::directory(global)?;
+            if local_etcd::is_named(global) {
+                let client = with_timeout(&local_etcd::client(global, None)?, reach.timeout);
+                let (client, directory) = (client.with_login(global.login.get()?), Some(directory));
+                return Ok(EtcdConnection { client, global, directory });
+            }
             let nodes = connection::configurations(global, &directory)?;
             let id = nodes.first().map(|node| node.cluster);
             (cluster_endpoints(global, &nodes)?, id, Some(directory))

@@ -28,6 +28,7 @@ mod engine;
 mod env;
 mod etcd_cluster;
 mod etcd_connection;
+mod etcd_dispatch;
 mod export;
 mod failure;
 mod get;
@@ -41,7 +42,6 @@ mod leader;
 mod learn;
 mod lease;
 mod listing;
-mod local_etcd;
 mod lock;
 mod log;
 mod login_options;
@@ -299,7 +299,6 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 }
 
 async fn dispatch(global: &Global, command: Command) -> CommandResult {
-    local_etcd::check(global, &command)?;
     match command {
         Command::Cluster(command) => cluster::run(global, command).await,
         Command::Node(command) => node::run(global, command).await,

@@ -20,7 +20,9 @@ pub fn resolve(
         if !cluster.cluster_toml().exists() {
             return Err(connection::no_cluster(global, &cluster));
         }
-        connection::refuse_on_local_etcd(global, "reading a node's log or recording")?;
+        if kvraft_config::etcd::is_etcd(cluster.path()) {
+            return Err(connection::local_etcd::unsupported("reading a node's log or recording"));
+        }
         return of_node(&cluster, node);
     }
     let path = PathBuf::from(argument);

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::chaos::Chaos;
 use super::cluster::{self, Cluster};
+use super::connection::local_etcd;
 use super::engine::{self, Engine};
 use super::etcd_cluster::{EtcdCluster, unsupported};
 use super::failure::{CommandResult, Exit, Failure};
@@ -14,7 +15,7 @@ use super::interrupt::Interrupt;
 use super::member::{self, Member};
 use super::output::Progress;
 use super::snapshot::{Snapshot, save};
-use super::{Command, Global, dispatch, leader, verify};
+use super::{Command, Global, dispatch, etcd_dispatch, leader, verify};
 use kvraft_config::{CLIENT_PORT, Endpoint, HostPort};
 use kvraft_net::tls::Credentials;
 use kvraft_supervisor::remote::{AttachError, Attachment, RemoteOptions};
@@ -174,6 +175,7 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
         }
         Use::Supervisor(timeout) if remote.replaces_local_cluster() => timeout,
         Use::Session if remote.replaces_local_cluster() => Duration::ZERO,
+        _ if local_etcd::is_named(global) => return etcd_dispatch::run(global, command).await,
         _ => return dispatch(global, command).await,
     };
     // A signal must not kill the process, because the supervisor has a temporary directory.

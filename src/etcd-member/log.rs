@@ -14,8 +14,9 @@ use kvraft_observe::log::format_fields;
 /// Length at which a line is split.
 const MAX_LINE_BYTES: u64 = 64 << 10;
 
-/// Beginnings of the lines outside of etcd's log with which Go or `kvnode` give up.
-const FATAL_PREFIXES: [&str; 5] = ["panic:", "fatal error:", "error:", "flag ", "invalid "];
+/// Beginnings of the fatal messages that lack that level.
+const FATAL_PREFIXES: [&str; 5] =
+    ["panic:", "fatal error:", "error: cannot start", "flag provided", "failed to verify flags"];
 
 /// Copies `output` until it ends. Returns the first fatal message, because the last lines are
 /// usually a stack trace or the list of flags.
@@ -58,12 +59,12 @@ pub fn copy(
 /// Returns the level and the fields of a line.
 fn parse(line: &str) -> (String, Map<String, Value>) {
     let mut fields: Map<String, Value> = serde_json::from_str(line).unwrap_or_default();
-    let level = match fields.get("level").and_then(Value::as_str) {
-        Some(level) => level.to_uppercase(),
-        None if FATAL_PREFIXES.iter().any(|it| line.starts_with(it)) => "FATAL".to_owned(),
-        None => "WARN".to_owned(),
-    };
     let message = fields.remove("msg").unwrap_or_else(|| line.into());
+    let text = message.as_str().unwrap_or_default();
+    let level = match FATAL_PREFIXES.iter().any(|it| text.starts_with(it)) {
+        true => "FATAL".to_owned(),
+        false => fields.get("level").and_then(Value::as_str).unwrap_or("warn").to_uppercase(),
+    };
     fields.retain(|name, _| !matches!(name.as_str(), "ts" | "caller" | "stacktrace"));
     fields.insert("message".into(), message);
     (level, fields)

@@ -38,7 +38,7 @@ use super::process_faults::ProcessFaults;
 use super::tls::ClusterTls;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{Action, MembershipIntent};
-use kvraft_process::lifecycle::{EXIT_REFUSED, StartReason};
+use kvraft_process::lifecycle::{EXIT_REFUSED, LifecycleAction, StartReason};
 use kvraft_process::spawn::{detached, last_lines_from, last_lines_of, open_stderr_file};
 use kvraft_process::{self as process, Exit, Process, port_holder};
 
@@ -237,11 +237,20 @@ impl Launcher {
         self.cluster.state_mut().chaos.consume_one_shot_faults(id);
         let node_directory = self.cluster.directory.node(id);
         let mut stderr_tail = last_lines_from(&node_directory.stderr(), stderr_offset, 3);
+        let fatal =
+            (self.cluster.is_etcd && !stderr_tail.is_empty()).then(|| format!(": {stderr_tail}"));
         if stderr_tail.is_empty() {
             stderr_tail = last_lines_from(&node_directory.log_file(), 0, 3);
         }
         let stderr_tail = with_port_holder(stderr_tail);
-        self.nodes.transition(id, |node, now| node.exited(now, exit, &stderr_tail));
+        self.nodes.transition(id, |node, now| {
+            let mut actions = node.exited(now, exit, &stderr_tail);
+            // The status forgets the reason after a restart, and etcd's log buries it.
+            if let Some(LifecycleAction::Tell { detail, .. }) = actions.first_mut() {
+                detail.extend(fatal);
+            }
+            actions
+        });
         self.leadership.update_leader();
     }
 }

@@ -99,7 +99,7 @@ struct ClientImpact {
 pub async fn run(global: &Global, command: DrillCommand) -> CommandResult {
     let seed = command.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let directory = connection::directory(global)?;
-    let exercise = choose_exercise(&command, seed, connection::is_local_etcd(global))
+    let exercise = choose_exercise(&command, seed, connection::local_etcd::is_named(global))
         .map_err(Failure::usage)?;
     // Start a supervisor if none runs, and check that the cluster is healthy.
     check_preconditions(&crate::cluster::supervisor(global).await?).await?;
