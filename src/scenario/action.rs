@@ -14,7 +14,7 @@ use kvraft_chaos::{FaultSpec, NodeSelector};
 #[derive(Clone, Debug, PartialEq)]
 pub enum StepAction {
     /// The step only marks a moment from which something is expected, or its text is a fault of
-    /// named clients.
+    /// named clients, a compaction or a defragmentation.
     Nothing,
     /// Injects a fault.
     Fault(FaultSpec),
@@ -59,6 +59,15 @@ pub enum AdminStep {
     Snapshot,
 }
 
+/// Operator's request through etcd's API. [`AdminStep`] is released, and cannot gain variants.
+#[derive(Clone, Debug, PartialEq)]
+pub enum MaintenanceStep {
+    /// Discards the history before the leader's last revision.
+    Compact,
+    /// Defragments these nodes at the same time.
+    Defragment { nodes: Vec<NodeSelector> },
+}
+
 /// Parses the action of a step.
 pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepAction, Diagnostic> {
     let mut line = CommandLine::new(text);
@@ -70,6 +79,8 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
         "leader" => order(leader(line, reader)?),
         "member" => order(member(line, reader)?),
         "snapshot" => order(snapshot(line)?),
+        "compact" => line.finish().map(|()| StepAction::Nothing),
+        "defrag" => defrag(line, reader).map(|_| StepAction::Nothing),
         name if let Some(command) = fault_commands::all().find(|it| it.name == name) => {
             Ok(match fault(command, line, reader)? {
                 ParsedFault::Nodes(spec) => StepAction::Fault(spec),
@@ -77,7 +88,7 @@ pub fn parse(text: SpannedText<'_>, reader: &mut SelectorParser) -> Result<StepA
             })
         }
         unknown => {
-            let others = ["heal", "node", "leader", "member", "snapshot"];
+            let others = ["heal", "node", "leader", "member", "snapshot", "compact", "defrag"];
             let all: Vec<_> = fault_commands::all().map(|it| it.name).chain(others).collect();
             let error = verb.error(format!("`{unknown}` is not a valid action"));
             let mut guess = error.near(unknown, all.iter().copied());
@@ -97,6 +108,27 @@ pub fn client_fault(text: &str) -> Option<ClientInjection> {
         ParsedFault::Clients(injection) => Some(injection),
         ParsedFault::Nodes(_) => None,
     }
+}
+
+/// Returns the compaction or defragmentation in the text of a valid step, if it has one.
+pub fn maintenance_step(text: &str) -> Option<MaintenanceStep> {
+    let mut line = CommandLine::new(SpannedText { text, at: 0 });
+    match line.next()?.text {
+        "compact" => Some(MaintenanceStep::Compact),
+        "defrag" => defrag(line, &mut SelectorParser::default()).ok(),
+        _ => None,
+    }
+}
+
+fn defrag(
+    mut line: CommandLine<'_>,
+    reader: &mut SelectorParser,
+) -> Result<MaintenanceStep, Diagnostic> {
+    let nodes = match line.words.is_empty() {
+        true => vec![NodeSelector::All],
+        false => reader.nodes(line.rest("a node")?)?,
+    };
+    line.finish().map(|()| MaintenanceStep::Defragment { nodes })
 }
 
 /// Assigns the words of `line` to the arguments of `command`.

@@ -45,7 +45,7 @@ pub mod write;
 
 pub use diagnostic::{Diagnostic, Source};
 pub use evaluate::{ExpectationResult, Finding, evaluate};
-pub use model::{ExpectationScope, Scenario, Step, Workload};
-pub use parse::read;
+pub use model::{ExpectationScope, LiveSettings, Scenario, Step, Workload};
+pub use parse::{read, read_with_settings};
 pub use scheduler::{ClusterObservation, StepScheduler};
 pub use timeline::{Answered, Timeline};

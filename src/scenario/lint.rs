@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::action::{AdminStep, StepAction, client_fault};
+use super::action::{AdminStep, MaintenanceStep, StepAction, client_fault, maintenance_step};
 use super::diagnostic::Diagnostic;
 use super::expectation::{Expectation, OperationKind};
 use super::model::{ExpectationScope, Expected, Scenario, Step};
@@ -53,7 +53,7 @@ pub fn check_leaderless(scenario: &Scenario) -> Vec<Diagnostic> {
         StepAction::Order(order) => {
             !matches!(order, Kill { .. } | Restart { .. } | Stop { .. } | Start { .. })
         }
-        _ => false,
+        _ => matches!(maintenance_step(&step.text), Some(MaintenanceStep::Defragment { .. })),
     };
     let is_about_leaders = |it: &&Expected| {
         matches!(it.what, Elections { .. } | NewLeader { .. } | Leads { .. } | NotElected { .. })

@@ -34,6 +34,13 @@ pub struct Scenario {
     pub mentions: Mentions,
 }
 
+/// Settings that only a live cluster uses. [`Scenario`] is released, and cannot gain fields.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LiveSettings {
+    /// Extra flags for an etcd that is started for the scenario, as `--name` or `--name=value`.
+    pub etcd_flags: Vec<String>,
+}
+
 /// Workload of the clients.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Workload {

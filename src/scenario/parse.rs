@@ -8,7 +8,7 @@ use toml::de::DeTable;
 use super::action::{self, StepAction};
 use super::command_line::SelectorParser;
 use super::diagnostic::{Diagnostic, Source};
-use super::model::{Expected, Scenario, Step, Workload};
+use super::model::{Expected, LiveSettings, Scenario, Step, Workload};
 use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
 use super::{expectation, lint};
@@ -22,13 +22,18 @@ const MAX_DURATION: Duration = Duration::from_secs(3_600);
 
 /// Parses a scenario. Returns all errors in the order of the file.
 pub fn read(source: Source<'_>) -> Result<Scenario, Vec<Diagnostic>> {
+    read_with_settings(source).map(|(scenario, _)| scenario)
+}
+
+/// Same as [`read`], but also returns the settings for a live cluster.
+pub fn read_with_settings(source: Source<'_>) -> Result<(Scenario, LiveSettings), Vec<Diagnostic>> {
     let (table, errors) = DeTable::parse_recoverable(source.text);
     let mut diagnostics: Vec<Diagnostic> = errors.iter().map(syntax_error).collect();
     if diagnostics.is_empty() {
-        let scenario = parse_scenario(source, table.get_ref(), &mut diagnostics);
+        let (scenario, settings) = parse_scenario(source, table.get_ref(), &mut diagnostics);
         lint::check(&scenario, &mut diagnostics);
         if diagnostics.is_empty() {
-            return Ok(scenario);
+            return Ok((scenario, settings));
         }
     }
     diagnostics.sort_by_key(|diagnostic| (diagnostic.at.start, diagnostic.at.end));
@@ -45,7 +50,7 @@ fn parse_scenario<'t>(
     source: Source<'t>,
     table: &DeTable<'t>,
     diagnostics: &mut Vec<Diagnostic>,
-) -> Scenario {
+) -> (Scenario, LiveSettings) {
     let mut nested = Vec::new();
     let mut reader = SelectorParser::default();
     let mut fields = TableReader::new(source.text, "scenario", table, 0..0, diagnostics);
@@ -83,9 +88,10 @@ fn parse_scenario<'t>(
         let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
         fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));
     }
+    let settings = LiveSettings { etcd_flags: etcd_flags(&mut fields) };
     fields.finish();
     diagnostics.append(&mut nested);
-    Scenario {
+    let scenario = Scenario {
         file: source.name.to_owned(),
         name: name.unwrap_or_default(),
         teaches: teaches.unwrap_or_default().trim().to_owned(),
@@ -98,7 +104,20 @@ fn parse_scenario<'t>(
         steps,
         expect,
         mentions: reader.mentions,
+    };
+    (scenario, settings)
+}
+
+fn etcd_flags(fields: &mut TableReader<'_, '_>) -> Vec<String> {
+    let flags = fields.texts("etcd_flags");
+    for flag in &flags {
+        let name = flag.text.strip_prefix("--").and_then(|rest| rest.split('=').next());
+        if name.is_none_or(|name| name.is_empty() || name.contains(char::is_whitespace)) {
+            let error = Diagnostic::new(flag.span(), format!("`{}` is not a flag", flag.text));
+            fields.report(error.help("write each flag as in \"--snapshot-count=100\""));
+        }
     }
+    flags.into_iter().map(|flag| flag.text).collect()
 }
 
 impl Default for Workload {

@@ -10,6 +10,7 @@ use super::history_handle::HistoryHandle;
 use super::history_writer::TrialProgress;
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::LoadGenerator;
+use super::nemesis::admin_faults::AdminFaultKind;
 use super::nemesis::fault_kinds::NemesisFaultKind;
 use super::nemesis::plan::NemesisPlan;
 use super::nemesis::{InjectedFault, Nemesis};
@@ -17,9 +18,9 @@ use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialRecording};
 use super::workload::Workload;
 use kvraft_chaos::Fault;
-use kvraft_config::Address;
+use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_consensus::types::NodeId;
-use kvraft_control::{ControlError, SupervisorClient};
+use kvraft_control::{ClusterStatus, ControlError, SupervisorClient};
 use kvraft_net::login::Login;
 
 /// Settings of a trial.
@@ -51,6 +52,20 @@ pub struct Trial {
     monitor: LeaderMonitor,
 }
 
+/// Same as [`Trial::start_as`], with operators' requests as further faults.
+pub async fn start_with_admin_faults(
+    setup: TrialOptions,
+    login: Option<Login>,
+    admin_kinds: &[AdminFaultKind],
+) -> Result<Trial, TrialError> {
+    Trial::start_with(setup, login, admin_kinds).await
+}
+
+/// Reads the cluster's settings, if its directory has valid ones.
+pub fn cluster_config(status: &ClusterStatus) -> Option<ClusterConfig> {
+    ClusterConfig::read(&ClusterDirectory::at(&status.directory).ok()?.cluster_toml()).ok()
+}
+
 impl Trial {
     /// Starts the trial. Must run on a `LocalSet`.
     pub async fn start(setup: TrialOptions) -> Result<Trial, TrialError> {
@@ -59,6 +74,14 @@ impl Trial {
 
     /// Same as [`Trial::start`], but the clients log in.
     pub async fn start_as(setup: TrialOptions, login: Option<Login>) -> Result<Trial, TrialError> {
+        Trial::start_with(setup, login, &[]).await
+    }
+
+    async fn start_with(
+        setup: TrialOptions,
+        login: Option<Login>,
+        admin_kinds: &[AdminFaultKind],
+    ) -> Result<Trial, TrialError> {
         let TrialOptions { seed, workload, faults, supervisor, yes, history } = setup;
         workload.validate().map_err(TrialError::Invalid)?;
         let status = SupervisorClient::connect(&supervisor).await?.status().await?;
@@ -76,10 +99,16 @@ impl Trial {
         let credentials = ClientCredentials::of(&status, login)?;
         credentials.test(&nodes, "verify/").await?;
         let (clients, watchers) = LoadGenerator::lanes(&workload, &nodes);
-        let lanes = clients + watchers + nodes.len() as u64;
+        // The final reads include an added voter that could not be removed.
+        let readers = nodes.len() as u64 + u64::from(admin_kinds.contains(&AdminFaultKind::Member));
+        let lanes = clients + watchers + readers;
         let history_handle = HistoryHandle::start(lanes, history);
         let members: Vec<NodeId> = nodes.iter().map(|endpoints| endpoints.node).collect();
-        let plan = NemesisPlan::new(seed, &faults, &members);
+        let timings = cluster_config(&status).map(|config| config.timings).unwrap_or_default();
+        let plan = NemesisPlan::new(seed, &faults, &members)
+            .with_timings(&timings)
+            .with_admin_kinds(admin_kinds);
+        let admin_names = admin_kinds.iter().map(|kind| kind.name());
         let prefix = format!("verify/{}/", history_handle.began_unix_millis());
         Ok(Trial {
             monitor: LeaderMonitor::start(&supervisor, &history_handle),
@@ -89,16 +118,22 @@ impl Trial {
                 &prefix,
                 &nodes,
                 &history_handle,
-                credentials,
+                credentials.clone(),
             ),
-            nemesis: Nemesis::start(
+            nemesis: Nemesis::start_with(
                 plan,
                 &supervisor,
                 format!("verify, seed {seed}"),
                 yes,
                 &history_handle,
+                credentials,
             ),
-            faults: faults.iter().map(|row| row.name.to_owned()).collect(),
+            faults: faults
+                .iter()
+                .map(|row| row.name)
+                .chain(admin_names)
+                .map(String::from)
+                .collect(),
             about: ClusterDescription::of(&status),
             seed,
             workload,

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::admin_action::{ResolvedAdminAction, execute, resolve};
 use super::check::{TrialCheck, Unmet};
 use super::history_handle::HistoryHandle;
+use super::maintenance;
 use super::nemesis::InjectedFault;
 use kvraft_chaos::client::ClientInjection;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection};
@@ -28,7 +29,8 @@ use kvraft_consensus::types::{NodeId, Term};
 use kvraft_control::{
     Action, ClusterStatus, ControlError, NodeStatus, State, SupervisorClient, named_clients,
 };
-use kvraft_scenario::action::{StepAction, client_fault};
+use kvraft_net::login::Login;
+use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
 use kvraft_scenario::expectation::OperationKind;
 use kvraft_scenario::{Answered, ClusterObservation, Scenario, Step, StepScheduler, Timeline};
 
@@ -60,6 +62,7 @@ pub struct LiveScenarioRunner {
     is_unsure: bool,
     /// Allows faults even on a protected cluster.
     yes: bool,
+    login: Option<Login>,
     history_handle: HistoryHandle,
     began: Instant,
     /// Start in nanoseconds of the trial.
@@ -103,6 +106,7 @@ impl LiveScenarioRunner {
             is_silent: false,
             is_unsure: false,
             yes,
+            login: None,
             history_handle: history_handle.clone(),
             began: Instant::now(),
             began_nanos: history_handle.now(),
@@ -238,6 +242,11 @@ impl LiveScenarioRunner {
             StepAction::Nothing => {
                 if let Some(injection) = client_fault(&step.text) {
                     self.inject_into_clients(index, step, injection, messages).await?;
+                } else if let Some(request) = maintenance_step(&step.text) {
+                    let (login, timeout) = (self.login.clone(), self.scenario.lasts);
+                    let work = maintenance::prepare(request, status, login, timeout);
+                    self.spawn(work.map_err(|why| ControlError::Refused(why.into()))?, &step.text);
+                    messages.push((self.elapsed(), step.text.clone()));
                 }
             }
             StepAction::Heal => {
@@ -373,9 +382,13 @@ impl LiveScenarioRunner {
             }
             _ => {}
         }
-        let (sender, text) = (self.messages.0.clone(), text.to_owned());
         let end = self.began + self.scenario.lasts;
-        let work = execute(admin_action, self.supervisor.clone(), end);
+        self.spawn(execute(admin_action, self.supervisor.clone(), end), text);
+    }
+
+    /// Runs an operator's request in the background, and reports its result.
+    fn spawn(&mut self, work: impl Future<Output = String> + 'static, text: &str) {
+        let (sender, text) = (self.messages.0.clone(), text.to_owned());
         self.admin_tasks.push(tokio::task::spawn_local(async move {
             // Sending fails only if the scenario has ended.
             let _ = sender.send(format!("{text}: {}", work.await));
@@ -452,6 +465,11 @@ impl LiveScenarioRunner {
         self.timeline.answered = answered.collect();
         (self.timeline, self.scheduler.waits_for(&self.scenario))
     }
+}
+
+/// Sets the user who compacts and defragments.
+pub fn set_login(runner: &mut LiveScenarioRunner, login: Option<Login>) {
+    runner.login = login;
 }
 
 /// Returns the owner of the faults, which every status shows.

@@ -94,6 +94,51 @@ fn an_interrupted_run_has_a_verdict_and_a_killed_run_leaves_no_fault() {
     home.ok(&["put", "a", "b"]);
 }
 
+#[test]
+fn an_interrupted_member_change_leaves_the_same_voters() {
+    let home = Home::with(3);
+    let child = start_run(&home, &["--faults", "member,isolate", "--seed", "1", "-o", "json"]);
+    wait_until("one voter has come and gone, and another node joins", || {
+        let status = home.json(&["cluster", "status"]);
+        status["nodes"][3]["node"].as_u64() > Some(4)
+    });
+    send_signal(child.id(), Signal::SIGINT);
+    let ended = decode_output(child.wait_with_output().unwrap());
+    assert_eq!(ended.code, 0, "{}{}", ended.out, ended.err);
+    assert!(home.ok(&["cluster", "events"]).contains("member-removed"));
+    assert_eq!(home.ok(&["member", "list", "-o", "name"]), "1\n2\n3\n");
+    assert_eq!(home.ok(&["cluster", "status", "-o", "name"]), "1\n2\n3\n");
+}
+
+#[test]
+fn random_faults_and_scenarios_compact_and_defragment() {
+    let home = Home::with(1);
+    let scenario = path(&home, "maintenance.toml");
+    let text = "name = 'maintenance'\nteaches = ''\nnodes = 1\nlasts = '5m'\n\
+                etcd_flags = ['--snapshot-count=100']\n\
+                step = [{ do = 'compact' }, { do = 'defrag leader' }]";
+    std::fs::write(&scenario, text).unwrap();
+    assert!(home.fails(2, &["sim", "--scenario", &scenario]).contains("kvctl chaos run"));
+    let report = |field: &str| {
+        home.json(&["cluster", "status"])["nodes"][0]["report"][field].as_u64().unwrap_or(0)
+    };
+    let verify = ["verify", "--faults", "compact,defrag", "--workloads", "cas,watch", "--rate=50"];
+    for (arguments, code) in [(&["chaos", "run", &scenario][..], 130), (&verify, 0)] {
+        let snapshot = report("snapshot_index");
+        let old = home.json(&["put", "key", "old"])["revision"].to_string();
+        home.ok(&["put", "key", "new"]);
+        let mut command = home.command(arguments);
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        wait_until("the old value is compacted, and the node has a new snapshot", || {
+            home.run(&["get", "key", "--rev", &old]).err.contains("compacted")
+                && report("snapshot_index") > snapshot
+        });
+        send_signal(child.id(), Signal::SIGINT);
+        let ended = decode_output(child.wait_with_output().unwrap());
+        assert_eq!(ended.code, code, "{}{}", ended.out, ended.err);
+    }
+}
+
 /// Finds the supervisor's process without kvctl, which would start a new one.
 fn supervisor(home: &Home) -> Option<u32> {
     let directory = ClusterDirectory::at(home.path().join("default")).unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::faults::{SETS, Target};
 use super::output_files::temporary_runs_directory;
 use super::{Verify, check_and_report, exit_code, render};
 use crate::Global;
@@ -19,9 +20,9 @@ use kvraft_trial::etcd_trial::{EtcdTrial, OwnKeys, danger, numbered_voters};
 use kvraft_trial::{HistoryHandle, TrialCheck, Workload};
 
 pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> CommandResult {
-    let faults = command.fault_kinds(Algorithm::default(), false)?;
-    if let Some(kind) = faults.first().filter(|_| command.faults != ["all"]) {
-        return Err(unsupported(&format!("the fault `{}`", kind.name)));
+    Target::default().select(&command.faults)?;
+    if let Some(name) = command.faults.iter().find(|name| !SETS.contains(&name.as_str())) {
+        return Err(unsupported(&format!("the fault `{name}`")));
     }
     if command.users {
         return Err(unsupported("--users"));

@@ -4,6 +4,7 @@
 //! files, decides when the run ends and prints the results.
 
 pub mod etcd;
+mod faults;
 pub mod output_files;
 pub mod render;
 pub mod supervisor_watchdog;
@@ -17,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::OptionFuture;
 
+use self::faults::{Remote, Selection, Target};
 use self::output_files::{OutputFileArgs, OutputFiles};
 use self::supervisor_watchdog::SupervisorWatchdog;
 use super::check::{CheckResult, render as checked, run_blocking};
@@ -28,11 +30,11 @@ use kvraft_chaos::LIAR;
 use kvraft_checker::judge::{self, Limits};
 use kvraft_config::ClusterDirectory;
 use kvraft_consensus::Algorithm;
-use kvraft_control::{ClusterStatus, VerdictReport};
+use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
-use kvraft_trial::nemesis::fault_kinds::{self, NemesisFaultKind};
+use kvraft_trial::run::{cluster_config, start_with_admin_faults};
 use kvraft_trial::users::UserTrial;
 use kvraft_trial::{
     Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult, TrialVerdict,
@@ -59,6 +61,7 @@ Examples:
   kvctl verify
   kvctl verify --duration 5m --seed 7 --report report.html --history history.jsonl
   kvctl verify --faults partition,kill,disk --workloads cas --clients 20
+  kvctl verify --faults all                     also compact, defragment and change the members
   kvctl verify --faults none --rate 5000 -o json
   kvctl verify --users                          also check the rights of users while roles change
   kvctl verify --duration 10s --faults liar     breaks Raft, but not --consensus bft
@@ -74,10 +77,13 @@ workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
-power-cut (all nodes are killed and lose unsynced writes); liar; all, none.
+power-cut (all nodes are killed and lose unsynced writes). default selects those that the cluster
+can take. all adds compact (discards the past revisions of ALL keys), defrag and member (a new voter
+joins and is removed again; it stays if this command is killed). none selects no fault. Most faults
+outlast the cluster's election timeout, and some also a lease.
 
-With Raft, all excludes liar, which damages the data for good. In a cluster with --consensus bft,
-all includes liar unless a node lies already, and excludes the workloads with leases.
+With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
+bft, they include liar unless a node lies already, and the workloads with leases are excluded.
 
 Without --history and --report, both files are written to the cluster's directory (verify/…), where
 the files of the last five runs are kept. `kvctl check HISTORY` checks a history again.
@@ -106,7 +112,7 @@ pub struct Verify {
           value_parser = units::parse_positive_duration)]
     pub duration: Duration,
     /// Kinds of faults to inject
-    #[arg(long, default_value = "all", value_delimiter = ',', value_name = "KIND,…")]
+    #[arg(long, default_value = "default", value_delimiter = ',', value_name = "KIND,…")]
     pub faults: Vec<String>,
     /// Number of concurrent clients
     #[arg(long, default_value_t = 10, value_name = "N",
@@ -195,77 +201,43 @@ impl Verify {
         }
     }
 
-    /// Returns the kinds of fault. `has_liar` is true if a node lies already: a second one could be
-    /// more than the cluster tolerates.
-    fn fault_kinds(
+    async fn select_faults(
         &self,
-        algorithm: Algorithm,
-        has_liar: bool,
-    ) -> Result<Vec<&'static NemesisFaultKind>, Failure> {
-        let liar = fault_kinds::liar(algorithm);
-        let parse =
-            |name: &&str| if *name == liar.name { Ok(liar) } else { parse_fault_kind(name) };
-        match self.faults.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => {
-                let liar = (algorithm.capabilities().signatures && !has_liar).then_some(liar);
-                Ok(fault_kinds::FAULT_KINDS.iter().chain(liar).collect())
+        global: &Global,
+        supervisor: &SupervisorClient,
+        status: &ClusterStatus,
+    ) -> Result<Selection, Failure> {
+        let attachment = global.remote.attachment.as_ref();
+        let target = Target {
+            algorithm: status.consensus(),
+            has_liar: supervisor.faults().await?.iter().any(|it| it.kinds().contains(&LIAR)),
+            is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
+            remote: attachment.map(|it| Remote { can_inject: it.can_inject() }),
+        };
+        let selection = target.select(&self.faults)?;
+        if let Some(remote) = target.remote {
+            if self.faults.iter().any(|name| name == "default" || name == "all") {
+                output::note(remote.limit());
             }
-            ["none"] => Ok(Vec::new()),
-            ref names => names.iter().map(parse).collect(),
+            if !selection.kinds.is_empty() && !self.yes {
+                let what =
+                    "from time to time, the faults will take away the majority of this cluster";
+                return Err(Failure::usage(what).next("pass --yes to proceed"));
+            }
         }
+        Ok(selection)
     }
-}
-
-fn parse_fault_kind(name: &str) -> Result<&'static NemesisFaultKind, Failure> {
-    fault_kinds::by_name(name).ok_or_else(|| {
-        let known: Vec<_> = fault_kinds::FAULT_KINDS.iter().map(|row| row.name).collect();
-        let known = known.join(", ");
-        Failure::usage(format!(
-            "`{name}` is not a kind of fault; choose from {known}, liar; all, none"
-        ))
-    })
-}
-
-/// Returns those of `kinds` that a cluster on other machines allows. Fails if another was named.
-fn remote_fault_kinds(
-    command: &Verify,
-    kinds: Vec<&'static NemesisFaultKind>,
-    can_inject: bool,
-) -> Result<Vec<&'static NemesisFaultKind>, Failure> {
-    let (allowed, others): (Vec<_>, Vec<_>) =
-        kinds.into_iter().partition(|kind| can_inject && !kind.needs_processes());
-    let why = match can_inject {
-        true => "only faults of links, clocks and disks can be injected on other machines",
-        false => "no faults can be injected without --ssh or --exec",
-    };
-    match others.first() {
-        Some(kind) if command.faults != ["all"] => {
-            return Err(Failure::usage(format!("cannot inject `{}`: {why}", kind.name)));
-        }
-        Some(_) => output::note(why),
-        None => {}
-    }
-    if !allowed.is_empty() && !command.yes {
-        let what = "from time to time, the faults will take away the majority of this cluster";
-        return Err(Failure::usage(what).next("pass --yes to proceed"));
-    }
-    Ok(allowed)
 }
 
 pub async fn run(global: &Global, command: Verify) -> CommandResult {
     // A misspelt name is reported even if there is no cluster.
-    let algorithm = Algorithm::default();
-    command.fault_kinds(algorithm, false).and(command.workload(algorithm))?;
+    Target::default().select(&command.faults).and(command.workload(Algorithm::default()))?;
     let directory = connection::directory(global)?;
     let supervisor = cluster::supervisor(global).await?;
-    let algorithm = supervisor.status().await?.consensus();
-    let has_liar = supervisor.faults().await?.iter().any(|fault| fault.kinds().contains(&LIAR));
-    let (rows, workload) =
-        (command.fault_kinds(algorithm, has_liar)?, command.workload(algorithm)?);
-    let rows = match &global.remote.attachment {
-        Some(remote) => remote_fault_kinds(&command, rows, remote.can_inject())?,
-        None => rows,
-    };
+    let status = supervisor.status().await?;
+    let algorithm = status.consensus();
+    let workload = command.workload(algorithm)?;
+    let faults = command.select_faults(global, &supervisor, &status).await?;
     if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));
     }
@@ -276,7 +248,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let setup = TrialOptions {
         seed,
         workload,
-        faults: rows,
+        faults: faults.kinds,
         supervisor: directory.supervisor_address(),
         yes: command.yes,
         history: Some(history),
@@ -288,7 +260,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let login =
         users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
     let worked = async {
-        let mut trial = Trial::start_as(setup, login).await?;
+        let mut trial = start_with_admin_faults(setup, login, &faults.admin_kinds).await?;
         let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
         let interrupted =
             wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;

@@ -18,7 +18,7 @@ use crate::simulation::{ScheduledEvent, Simulation};
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{Fault, FaultId, FaultSpec, FaultTable, Injection, NodeFault};
 use kvraft_consensus::types::NodeId;
-use kvraft_scenario::action::{StepAction, client_fault};
+use kvraft_scenario::action::{StepAction, client_fault, maintenance_step};
 use kvraft_scenario::{Diagnostic, Scenario, Step};
 use kvraft_storage::DiskFaultPolicy;
 
@@ -29,6 +29,7 @@ const PERIOD: u64 = 100;
 pub fn unsupported_steps(scenario: &Scenario) -> Vec<Diagnostic> {
     let why = |step: &Step| match &step.deed {
         StepAction::Fault(FaultSpec::Node { fault, .. }) => unsupported_reason(fault),
+        _ if maintenance_step(&step.text).is_some() => Some("its nodes do not serve etcd's API"),
         _ => client_fault(&step.text).map(|_| "it has no named clients"),
     };
     let refusal = |step: &Step| {

@@ -2,12 +2,16 @@
 //!
 //! The nodes end each fault by themselves when its time is over. If this process is killed, its
 //! faults are gone a few seconds later. [`Nemesis::stop`] ends the active faults at once, but only
-//! those that this nemesis began.
+//! those that this nemesis began. It also removes a voter that the nemesis has added, which does
+//! not leave by itself.
 
+pub mod admin_faults;
+mod extra_voter;
 pub mod fault_kinds;
+mod pace;
 pub mod plan;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,7 +21,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use self::extra_voter::ExtraVoter;
+use self::pace::Pace;
 use self::plan::{NemesisPlan, PlannedFault};
+use super::credentials::ClientCredentials;
 use super::history_handle::{ClockFaultGuard, HistoryHandle};
 use kvraft_chaos::{Fault, FaultId, FaultSpec, Injection, NodeFault};
 use kvraft_config::Address;
@@ -35,7 +42,7 @@ pub struct InjectedFault {
     pub kind: String,
     /// Description of the fault.
     pub what: String,
-    /// Id that the supervisor assigned. `None` if the fault was refused.
+    /// Id that the supervisor assigned. `None` for a refused fault or an operator's request.
     pub id: Option<FaultId>,
     /// Start in nanoseconds of the trial. For a refused fault, the time of the refusal.
     pub begun: u64,
@@ -57,6 +64,10 @@ struct Shared {
     supervisor: Address,
     by: String,
     yes: bool,
+    pace: Pace,
+    credentials: ClientCredentials,
+    /// Voter that may have been added and is not yet removed.
+    extra_voter: Cell<Option<ExtraVoter>>,
     history_handle: HistoryHandle,
     stopped: watch::Receiver<bool>,
     injected: RefCell<Vec<InjectedFault>>,
@@ -74,11 +85,26 @@ impl Nemesis {
         yes: bool,
         history_handle: &HistoryHandle,
     ) -> Nemesis {
+        Nemesis::start_with(plan, supervisor, by, yes, history_handle, Default::default())
+    }
+
+    /// Same as [`Nemesis::start`], with credentials for compaction and defragmentation.
+    pub(crate) fn start_with(
+        plan: NemesisPlan,
+        supervisor: &Address,
+        by: String,
+        yes: bool,
+        history_handle: &HistoryHandle,
+        credentials: ClientCredentials,
+    ) -> Nemesis {
         let (stop, stopped) = watch::channel(false);
         let shared = Rc::new(Shared {
             supervisor: supervisor.clone(),
             by,
             yes,
+            pace: plan.pace,
+            credentials,
+            extra_voter: Cell::default(),
             history_handle: history_handle.clone(),
             stopped,
             injected: RefCell::default(),
@@ -116,7 +142,7 @@ impl Nemesis {
         for injected_fault in &mut *self.shared.injected.borrow_mut() {
             injected_fault.ended = injected_fault.ended.min(now.max(injected_fault.begun));
         }
-        Ok(())
+        self.shared.remove_extra_voter(|| false).await
     }
 }
 
@@ -129,12 +155,15 @@ impl Drop for Nemesis {
 }
 
 impl Shared {
-    async fn run(self: Rc<Self>, plan: NemesisPlan) {
-        for round in plan {
+    async fn run(self: Rc<Self>, mut plan: NemesisPlan) {
+        while let Some((round, admin_faults)) = plan.next_with_admin() {
             if !self.sleep(round.calm).await {
                 return;
             }
-            join_all(round.faults.iter().map(|planned| self.run_fault(planned))).await;
+            tokio::join!(
+                join_all(round.faults.iter().map(|planned| self.run_fault(planned))),
+                join_all(admin_faults.iter().map(|planned| self.run_admin_fault(planned))),
+            );
         }
     }
 
@@ -153,7 +182,7 @@ impl Shared {
         if !self.sleep(planned.after).await {
             return;
         }
-        let end = Instant::now() + RETRY_TIMEOUT;
+        let end = Instant::now() + self.pace.timeout(RETRY_TIMEOUT);
         let is_clock = matches!(&planned.wish, FaultSpec::Node { fault: NodeFault::Clock(_), .. });
         let clock_guard = is_clock.then(|| self.history_handle.begin_clock_fault());
         let injected_fault = loop {

@@ -2,13 +2,15 @@
 //!
 //! A round has one fault, or two that overlap, and some faults have two parts. A short pause
 //! precedes each round, so that the effects of the previous one can be seen. Most faults are short,
-//! because five elections fit into a second and failures occur when faults begin or end. One in ten
-//! is long enough for every timeout to expire.
+//! because failures occur when faults begin or end. One in ten is long enough for leases to expire.
 
 use std::time::Duration;
 
+use super::admin_faults::{AdminFaultKind, PlannedAdminFault};
 use super::fault_kinds::NemesisFaultKind;
+use super::pace::Pace;
 use kvraft_chaos::FaultSpec;
+use kvraft_config::Timings;
 use kvraft_consensus::types::{NodeId, Random};
 
 /// Planned fault.
@@ -34,15 +36,11 @@ pub struct Round {
 pub struct NemesisPlan {
     random: Random,
     kinds: Vec<&'static NemesisFaultKind>,
+    admin_kinds: Vec<AdminFaultKind>,
     nodes: Vec<NodeId>,
+    pub(super) pace: Pace,
 }
 
-const ROUND_PAUSE: std::ops::Range<Duration> =
-    Duration::from_millis(100)..Duration::from_millis(400);
-const SHORT_DURATION: std::ops::Range<Duration> =
-    Duration::from_millis(250)..Duration::from_millis(1_200);
-const LONG_DURATION: std::ops::Range<Duration> =
-    Duration::from_millis(2_000)..Duration::from_millis(4_000);
 /// Probability of a long fault.
 const LONG_PROBABILITY: f64 = 0.1;
 /// Time by which a fault is preceded by the other fault that it requires.
@@ -50,6 +48,11 @@ const PREREQUISITE_LEAD: std::ops::Range<Duration> =
     Duration::from_millis(200)..Duration::from_millis(900);
 /// Probability of a second fault that begins before the first one ends.
 const OVERLAP_PROBABILITY: f64 = 0.35;
+/// Minimum probability that a round has a compaction. It is high because a compaction takes no
+/// time, and matters only to the few requests and watches that it overtakes.
+const COMPACT_PROBABILITY: f64 = 0.5;
+/// Upper limit for the past revisions that a compaction keeps. Every other one keeps none.
+const MAX_KEPT_REVISIONS: u64 = 100;
 
 impl NemesisPlan {
     /// Plans faults of the kinds in `fault_kinds`, except those that need more nodes.
@@ -64,7 +67,42 @@ impl NemesisPlan {
             .filter(|fault_kind| fault_kind.least_nodes <= nodes.len())
             .collect();
         let random = Random::from_seed(seed ^ u64::from_le_bytes(*b"nemesis!"));
-        NemesisPlan { random, kinds: fault_kinds, nodes: nodes.to_vec() }
+        let (admin_kinds, pace) = Default::default();
+        NemesisPlan { random, kinds: fault_kinds, admin_kinds, nodes: nodes.to_vec(), pace }
+    }
+
+    pub(crate) fn with_timings(self, timings: &Timings) -> NemesisPlan {
+        NemesisPlan { pace: Pace::of(timings), ..self }
+    }
+
+    /// Ignores repeated kinds, because a round can change only one member.
+    pub(crate) fn with_admin_kinds(self, kinds: &[AdminFaultKind]) -> NemesisPlan {
+        let admin_kinds = AdminFaultKind::ALL.into_iter().filter(|it| kinds.contains(it)).collect();
+        NemesisPlan { admin_kinds, ..self }
+    }
+
+    /// Returns the next round with the operators' requests that accompany it.
+    pub(super) fn next_with_admin(&mut self) -> Option<(Round, Vec<PlannedAdminFault>)> {
+        let round = match self.next() {
+            Some(round) => round,
+            None if self.admin_kinds.is_empty() => return None,
+            None => Round { calm: self.random.duration(self.pace.pause()), faults: Vec::new() },
+        };
+        let span = round.faults.first().map_or(round.calm, |fault| fault.lasts);
+        let share = 1.0 / (self.kinds.len() + self.admin_kinds.len()) as f64;
+        let random = &mut self.random;
+        let admin_faults = self.admin_kinds.iter().filter_map(|&kind| {
+            let least = if kind == AdminFaultKind::Compact { COMPACT_PROBABILITY } else { 0.0 };
+            random.chance(share.max(least)).then(|| PlannedAdminFault {
+                kind,
+                after: random.duration(Duration::ZERO..span),
+                node: self.nodes[random.below(self.nodes.len() as u64) as usize],
+                keep: if random.chance(0.5) { 0 } else { random.below(MAX_KEPT_REVISIONS) as i64 },
+                lasts: random.duration(self.pace.short()),
+                leads: random.chance(0.5),
+            })
+        });
+        Some((round, admin_faults.collect()))
     }
 
     /// Draws a fault, preceded by the other fault that its kind requires, if any.
@@ -72,7 +110,7 @@ impl NemesisPlan {
         let fault_kind = self.kinds[self.random.below(self.kinds.len() as u64) as usize];
         let spec = (fault_kind.draw)(&mut self.random, &self.nodes);
         let lasts =
-            if self.random.chance(LONG_PROBABILITY) { LONG_DURATION } else { SHORT_DURATION };
+            if self.random.chance(LONG_PROBABILITY) { self.pace.long() } else { self.pace.short() };
         let lasts = whole_millis(self.random.duration(lasts));
         let fault = PlannedFault { kind: fault_kind.name, wish: spec, after, lasts };
         match fault_kind.under {
@@ -95,7 +133,7 @@ impl Iterator for NemesisPlan {
         if self.kinds.is_empty() {
             return None;
         }
-        let calm = self.random.duration(ROUND_PAUSE);
+        let calm = self.random.duration(self.pace.pause());
         let mut faults = self.fault(Duration::ZERO);
         if self.random.chance(OVERLAP_PROBABILITY) {
             let after = whole_millis(self.random.duration(Duration::ZERO..faults[0].lasts));
@@ -146,6 +184,36 @@ mod tests {
             }
             // The surplus is a reserve for the time that the injections take.
             assert!(faults >= 240, "seed {seed}: {faults}");
+        }
+    }
+
+    #[test]
+    fn most_faults_outlast_an_election_and_some_also_a_lease() {
+        for (millis, slow) in [(300, 1), (2_000, 1), (300, 20)] {
+            let timings = Timings {
+                election_timeout_max_millis: millis,
+                slow: kvraft_config::SlowMotion(slow),
+                ..Timings::default()
+            };
+            let longer_than = |time| {
+                let faults = plan(1, 5).with_timings(&timings).flat_map(|round| round.faults);
+                faults.take(1_000).filter(|fault| fault.lasts > time).count()
+            };
+            let election = Duration::from_millis(millis) * slow;
+            assert!(longer_than(election) > 900, "{timings:?}");
+            assert!(longer_than(election * 2 + Duration::from_secs(2)) > 50, "{timings:?}");
+        }
+    }
+
+    #[test]
+    fn every_admin_kind_occurs_and_at_most_once_in_a_round() {
+        for plan in [plan(1, 3), NemesisPlan::new(1, &[], &[NodeId(1)])] {
+            let mut plan = plan.with_admin_kinds(&AdminFaultKind::ALL.repeat(2));
+            let rounds: Vec<_> = (0..200).map(|_| plan.next_with_admin().unwrap().1).collect();
+            for kind in AdminFaultKind::ALL {
+                let counts = rounds.iter().map(|it| it.iter().filter(|it| it.kind == kind).count());
+                assert_eq!(counts.max(), Some(1), "{kind:?}");
+            }
         }
     }
 

@@ -1,0 +1,131 @@
+//! Selects the kinds of fault that `--faults` names and the cluster can take.
+
+use crate::failure::Failure;
+use kvraft_chaos::LIAR;
+use kvraft_consensus::Algorithm;
+use kvraft_protocol::unsupported;
+use kvraft_trial::nemesis::admin_faults::AdminFaultKind;
+use kvraft_trial::nemesis::fault_kinds::{self, FAULT_KINDS, NemesisFaultKind};
+
+/// Names of sets. A set omits the kinds that the cluster cannot take.
+pub const SETS: [&str; 3] = ["default", "all", "none"];
+
+/// Properties of a cluster that limit its faults.
+#[derive(Clone, Copy, Default)]
+pub struct Target {
+    pub algorithm: Algorithm,
+    /// True if a node lies already: a second one could be more than the cluster tolerates.
+    pub has_liar: bool,
+    /// True if the cluster is protected and the user has not passed `--yes`.
+    pub is_protected: bool,
+    /// Access to the nodes, if they run on other machines.
+    pub remote: Option<Remote>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Remote {
+    pub can_inject: bool,
+}
+
+impl Remote {
+    pub fn limit(self) -> &'static str {
+        match self.can_inject {
+            true => "only faults of links, clocks and disks can be injected on other machines",
+            false => "no faults can be injected without --ssh or --exec",
+        }
+    }
+}
+
+#[derive(Default)]
+pub struct Selection {
+    pub kinds: Vec<&'static NemesisFaultKind>,
+    pub admin_kinds: Vec<AdminFaultKind>,
+}
+
+impl Target {
+    /// Fails if a name is unknown, or names a kind that the cluster cannot take.
+    pub fn select(self, names: &[String]) -> Result<Selection, Failure> {
+        let liar = fault_kinds::liar(self.algorithm);
+        let tolerates_liar = self.algorithm.capabilities().signatures && !self.has_liar;
+        let mut selection = Selection::default();
+        for name in names.iter().map(String::as_str) {
+            let refuse = |why| Failure::usage(format!("cannot inject `{name}`: {why}"));
+            match name {
+                "none" if names.len() == 1 => {}
+                "none" => {
+                    return Err(Failure::usage("`none` cannot be combined with other faults"));
+                }
+                "default" | "all" => {
+                    let kinds = FAULT_KINDS.iter().chain(tolerates_liar.then_some(liar));
+                    selection.kinds.extend(kinds.flat_map(|kind| self.fit(kind)));
+                    let kinds = AdminFaultKind::ALL.into_iter().filter(|_| name == "all");
+                    selection.admin_kinds.extend(kinds.flat_map(|kind| self.fit_admin(kind)));
+                }
+                LIAR => selection.kinds.push(self.fit(liar).map_err(refuse)?),
+                _ if let Some(kind) = fault_kinds::by_name(name) => {
+                    selection.kinds.push(self.fit(kind).map_err(refuse)?);
+                }
+                _ => selection.admin_kinds.push(self.fit_admin(admin_kind(name)?).map_err(refuse)?),
+            }
+        }
+        Ok(selection)
+    }
+
+    fn fit(self, kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
+        match self.remote {
+            Some(it) if !it.can_inject || kind.needs_processes() => Err(it.limit().to_owned()),
+            _ => Ok(kind),
+        }
+    }
+
+    fn fit_admin(self, kind: AdminFaultKind) -> Result<AdminFaultKind, String> {
+        let core = self.algorithm.capabilities();
+        Err(match kind {
+            _ if self.remote.is_some() => {
+                "it needs a cluster that `kvctl cluster up` has started".to_owned()
+            }
+            AdminFaultKind::Defrag if !core.independent_snapshots => unsupported("defragmentation"),
+            AdminFaultKind::Member if !core.membership_changes => {
+                unsupported("changes of the members")
+            }
+            _ if self.is_protected => "the cluster is protected; pass --yes to proceed".to_owned(),
+            _ => return Ok(kind),
+        })
+    }
+}
+
+fn admin_kind(name: &str) -> Result<AdminFaultKind, Failure> {
+    AdminFaultKind::ALL.into_iter().find(|kind| kind.name() == name).ok_or_else(|| {
+        let known = FAULT_KINDS.iter().map(|kind| kind.name).chain([LIAR]);
+        let known: Vec<_> = known.chain(AdminFaultKind::ALL.map(AdminFaultKind::name)).collect();
+        let (known, sets) = (known.join(", "), SETS.join(", "));
+        Failure::usage(format!("`{name}` is not a kind of fault; choose from {known}; {sets}"))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::AdminFaultKind::Compact;
+    use super::*;
+
+    fn select(target: Target, names: &str) -> Option<Selection> {
+        target.select(&names.split(',').map(String::from).collect::<Vec<_>>()).ok()
+    }
+
+    #[test]
+    fn lasting_changes_need_a_request_and_a_cluster_that_allows_them() {
+        let admin = |target, names| select(target, names).map(|it| it.admin_kinds);
+        let local = Target::default();
+        assert_eq!(admin(local, "default"), Some(vec![]));
+        assert_eq!(admin(local, "default,compact"), Some(vec![Compact]));
+        assert_eq!(admin(local, "all"), Some(AdminFaultKind::ALL.to_vec()));
+        for (target, allowed) in [
+            (Target { algorithm: Algorithm::Bft, ..local }, vec![Compact]),
+            (Target { remote: Some(Remote { can_inject: true }), ..local }, vec![]),
+            (Target { is_protected: true, ..local }, vec![]),
+        ] {
+            assert_eq!(admin(target, "all"), Some(allowed));
+            assert_eq!(admin(target, "member"), None);
+        }
+    }
+}

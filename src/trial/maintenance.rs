@@ -1,0 +1,79 @@
+//! Compaction and defragmentation through etcd's API, for the nemesis and for scenarios.
+
+use std::time::Duration;
+
+use super::credentials::ClientCredentials;
+use kvraft_chaos::NodeSelector;
+use kvraft_consensus::types::NodeId;
+use kvraft_control::ClusterStatus;
+use kvraft_etcd_client::{Client, Options, pb};
+use kvraft_kv::Refusal;
+use kvraft_net::login::Login;
+use kvraft_scenario::action::MaintenanceStep;
+
+/// Node to compact through, or to defragment.
+pub struct Target {
+    node: NodeId,
+    client: Client,
+}
+
+impl Target {
+    pub fn new(
+        node: NodeId,
+        status: &ClusterStatus,
+        credentials: &ClientCredentials,
+        timeout: Duration,
+    ) -> Result<Target, String> {
+        let address = status.node(node).and_then(|state| state.grpc);
+        let address = address.ok_or_else(|| format!("node {node} does not serve etcd's API"))?;
+        let options = Options { timeout, attempt_timeout: timeout };
+        Ok(Target { node, client: credentials.etcd_client([address.to_string()], options)? })
+    }
+
+    /// Discards the history of all keys, except for the `keep` revisions before the node's last.
+    pub async fn compact(&self, keep: i64) -> Result<String, String> {
+        let status = self.client.status().await.map_err(|error| error.to_string())?;
+        let revision = (status.header.unwrap_or_default().revision - keep).max(1);
+        match self.client.compact(pb::CompactionRequest { revision, physical: true }).await {
+            Err(error) if !error.text.ends_with(&Refusal::Compacted.to_string()) => {
+                Err(error.to_string())
+            }
+            _ => Ok(format!("the history before revision {revision} is compacted")),
+        }
+    }
+
+    pub async fn defragment(&self) -> Result<String, String> {
+        self.client.defragment().await.map_err(|error| error.to_string())?;
+        Ok(format!("node {} is defragmented", self.node))
+    }
+}
+
+/// Resolves the roles in a scenario's step. Returns the work, which describes its result.
+pub fn prepare(
+    step: MaintenanceStep,
+    status: &ClusterStatus,
+    login: Option<Login>,
+    timeout: Duration,
+) -> Result<impl Future<Output = String> + use<>, String> {
+    let credentials = ClientCredentials::of(status, login).map_err(|error| error.to_string())?;
+    if credentials.remote.is_some() {
+        return Err("this step needs a cluster that `kvctl cluster up` has started".to_owned());
+    }
+    let selectors = match &step {
+        MaintenanceStep::Compact => &[NodeSelector::Leader][..],
+        MaintenanceStep::Defragment { nodes } => nodes,
+    };
+    let nodes = status.view().select(selectors, status.fault_model())?;
+    let targets = nodes.into_iter().map(|node| Target::new(node, status, &credentials, timeout));
+    let targets: Vec<Target> = targets.collect::<Result<_, _>>()?;
+    Ok(async move {
+        let results = targets.iter().map(async |target| {
+            let result = match step {
+                MaintenanceStep::Compact => target.compact(0).await,
+                MaintenanceStep::Defragment { .. } => target.defragment().await,
+            };
+            result.unwrap_or_else(|why| format!("not done: {why}"))
+        });
+        futures::future::join_all(results).await.join("; ")
+    })
+}
