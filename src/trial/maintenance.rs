@@ -5,11 +5,12 @@ use std::time::Duration;
 use super::credentials::ClientCredentials;
 use kvraft_chaos::NodeSelector;
 use kvraft_consensus::types::NodeId;
-use kvraft_control::ClusterStatus;
+use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_kv::Refusal;
 use kvraft_net::login::Login;
-use kvraft_scenario::action::MaintenanceStep;
+use kvraft_scenario::Scenario;
+use kvraft_scenario::action::{MaintenanceStep, maintenance_step};
 
 /// Node to compact through, or to defragment.
 pub struct Target {
@@ -48,6 +49,18 @@ impl Target {
     }
 }
 
+/// Refuses a scenario that would compact or defragment a cluster on other machines.
+pub fn check_is_local(scenario: &Scenario, status: &ClusterStatus) -> Result<(), ControlError> {
+    match scenario.steps.iter().find(|step| maintenance_step(&step.text).is_some()) {
+        Some(step) if ClientCredentials::of(status, None).is_ok_and(|it| it.remote.is_some()) => {
+            let why =
+                format!("`{}` needs a cluster that `kvctl cluster up` has started", step.text);
+            Err(ControlError::Refused(why.into()))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Resolves the roles in a scenario's step. Returns the work, which describes its result.
 pub fn prepare(
     step: MaintenanceStep,
@@ -56,9 +69,6 @@ pub fn prepare(
     timeout: Duration,
 ) -> Result<impl Future<Output = String> + use<>, String> {
     let credentials = ClientCredentials::of(status, login).map_err(|error| error.to_string())?;
-    if credentials.remote.is_some() {
-        return Err("this step needs a cluster that `kvctl cluster up` has started".to_owned());
-    }
     let selectors = match &step {
         MaintenanceStep::Compact => &[NodeSelector::Leader][..],
         MaintenanceStep::Defragment { nodes } => nodes,

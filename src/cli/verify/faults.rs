@@ -14,6 +14,7 @@ pub const SETS: [&str; 3] = ["default", "all", "none"];
 #[derive(Clone, Copy, Default)]
 pub struct Target {
     pub algorithm: Algorithm,
+    pub is_etcd: bool,
     /// True if a node lies already: a second one could be more than the cluster tolerates.
     pub has_liar: bool,
     /// True if the cluster is protected and the user has not passed `--yes`.
@@ -74,6 +75,7 @@ impl Target {
     fn fit(self, kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
         match self.remote {
             Some(it) if !it.can_inject || kind.needs_processes() => Err(it.limit().to_owned()),
+            _ if self.is_etcd => fault_kinds::for_etcd(kind),
             _ => Ok(kind),
         }
     }
@@ -110,6 +112,16 @@ mod tests {
 
     fn select(target: Target, names: &str) -> Option<Selection> {
         target.select(&names.split(',').map(String::from).collect::<Vec<_>>()).ok()
+    }
+
+    #[test]
+    fn an_etcd_gets_only_the_kinds_that_it_can_take() {
+        let etcd = Target { is_etcd: true, ..Target::default() };
+        let all: Vec<_> = select(etcd, "all").unwrap().kinds.iter().map(|it| it.name).collect();
+        assert!(all.contains(&"pause") && all.contains(&"disk"), "{all:?}");
+        for name in ["loss", "dup", "reorder", "clock", "power-cut", "corrupt", "liar"] {
+            assert!(!all.contains(&name) && select(etcd, name).is_none(), "{name}");
+        }
     }
 
     #[test]

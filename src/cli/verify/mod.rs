@@ -82,6 +82,9 @@ can take. all adds compact (discards the past revisions of ALL keys), defrag and
 joins and is removed again; it stays if this command is killed). none selects no fault. Most faults
 outlast the cluster's election timeout, and some also a lease.
 
+A cluster with --engine etcd cannot take loss, dup, reorder, clock, corrupt, power-cut or liar. Its
+disk faults are slow, stalled and failing syncs.
+
 With Raft, default and all exclude the fault liar, which damages the data for good. With --consensus
 bft, they include liar unless a node lies already, and the workloads with leases are excluded.
 
@@ -210,6 +213,7 @@ impl Verify {
         let attachment = global.remote.attachment.as_ref();
         let target = Target {
             algorithm: status.consensus(),
+            is_etcd: kvraft_control::engine::is_etcd(status),
             has_liar: supervisor.faults().await?.iter().any(|it| it.kinds().contains(&LIAR)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
             remote: attachment.map(|it| Remote { can_inject: it.can_inject() }),

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use kvraft_chaos::etcd_support;
 use kvraft_chaos::link::Policy;
 use kvraft_chaos::{ClockFault, FaultSpec, LIAR, LinkSelector, Links, NodeFault, NodeSelector};
 use kvraft_consensus::types::{NodeId, Random};
@@ -77,6 +78,19 @@ pub fn liar(algorithm: Algorithm) -> &'static NemesisFaultKind {
     static TOLERATED: NemesisFaultKind = NemesisFaultKind::new(LIAR, 4, lying_node);
     static HARMFUL: NemesisFaultKind = NemesisFaultKind::new(LIAR, 1, lying_leader);
     if algorithm.capabilities().signatures { &TOLERATED } else { &HARMFUL }
+}
+
+/// Returns the form of `kind` that a real etcd can take, or the reason why there is none.
+pub fn for_etcd(kind: &'static NemesisFaultKind) -> Result<&'static NemesisFaultKind, String> {
+    static DISK: NemesisFaultKind = NemesisFaultKind::new("disk", 1, syncs);
+    let kind = if kind.name == DISK.name { &DISK } else { kind };
+    check_on_etcd(kind, &mut Random::from_seed(0)).map(|()| kind)
+}
+
+/// Draws one fault of `kind`, and checks that etcd can take it.
+fn check_on_etcd(kind: &NemesisFaultKind, random: &mut Random) -> Result<(), String> {
+    kind.under.map_or(Ok(()), |under| etcd_support::check(&under(random)))?;
+    etcd_support::check(&(kind.draw)(random, &[1, 2, 3, 4].map(NodeId)))
 }
 
 /// Draws the lies of the last node. It is always the same one, because a lie outlasts its fault:
@@ -280,6 +294,17 @@ fn disk(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
     node_fault(one_or_several(random, nodes, NodeSelector::Minority), NodeFault::Disk(disk_policy))
 }
 
+/// Draws slow, failing or stalled syncs. A stalled sync returns when its fault ends.
+fn syncs(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
+    let healthy = DiskFaultPolicy::default();
+    let disk_policy = match random.below(4) {
+        0 => DiskFaultPolicy { delay_millis: 1 + random.below(300), ..healthy },
+        1 => DiskFaultPolicy { sync_error: true, ..healthy },
+        _ => DiskFaultPolicy { delay_millis: 60_000, ..healthy },
+    };
+    node_fault(leader_or_one(random, nodes), NodeFault::Disk(disk_policy))
+}
+
 fn corrupt(random: &mut Random, nodes: &[NodeId]) -> FaultSpec {
     node_fault(leader_or_one(random, nodes), NodeFault::Corrupt { segment: None })
 }
@@ -291,6 +316,14 @@ mod tests {
     use kvraft_consensus::FaultModel;
 
     #[test]
+    fn etcd_can_take_every_fault_of_its_kinds() {
+        let mut random = Random::from_seed(1);
+        for kind in FAULT_KINDS.iter().flat_map(for_etcd) {
+            (0..200).for_each(|_| check_on_etcd(kind, &mut random).unwrap());
+        }
+    }
+
+    #[test]
     fn every_generated_fault_can_be_injected() {
         for count in 3..=7 {
             let nodes: Vec<NodeId> = (1..=count).map(NodeId).collect();
@@ -298,7 +331,8 @@ mod tests {
             let voters = all.clone();
             let view =
                 ClusterView { voters, all, leader: Some(NodeId(2)), ..ClusterView::default() };
-            for kind in FAULT_KINDS.iter().filter(|kind| kind.least_nodes <= nodes.len()) {
+            let kinds = FAULT_KINDS.iter().chain(FAULT_KINDS.iter().flat_map(for_etcd));
+            for kind in kinds.filter(|kind| kind.least_nodes <= nodes.len()) {
                 let mut random = Random::from_seed(count);
                 for _ in 0..200 {
                     let under = kind.under.map(|under| under(&mut random));
