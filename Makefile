@@ -8,7 +8,7 @@ ARGS ?=
 export PREFIX NAME N ETCD FEATURES
 
 .PHONY: install up down ops test lint test-system dashboards soak museum fuzz watch-tests
-.PHONY: bench-links instructions recipes
+.PHONY: bench-links bench-engine instructions recipes
 .PHONY: clients bench otel bench-housekeeping upgrade hosts kubernetes packages schemas docs help
 
 install: ## Install the full build (FEATURES=otel) under PREFIX (~/.local)
@@ -79,6 +79,9 @@ bench-housekeeping: ## Measure snapshots, catch-up and monitoring (ARGS=--help l
 
 bench-links: ## Measure catch-up over slow links (TESTS="-k 100mbit")
 	@bash ops/bench-links.sh
+
+bench-engine: ## Measure what the supervisor costs a real etcd (ARGS go to kvctl bench)
+	@bash ops/bench-engine.sh $(ARGS)
 
 instructions: ## Compare the instructions per put and get with the checked-in figures
 	@bash ops/instructions.sh
