@@ -14,6 +14,7 @@ pub async fn run(global: &Global, command: Command) -> CommandResult {
         Command::Cluster(Cluster::Fork(_)) => "cluster fork",
         Command::Cluster(Cluster::Recover(_)) => "cluster recover",
         Command::Cluster(Cluster::Tls(_)) => "cluster tls",
+        Command::Audit(audit) if audit.data.is_none() => "audit",
         Command::Member(Member::Retain(_)) => "member retain",
         Command::Snapshot(Snapshot::Now(_)) => "snapshot now",
         Command::Snapshot(Snapshot::Save(command)) => return save_snapshot(global, command).await,

@@ -4,7 +4,7 @@
 
 mod against_etcd;
 mod cases;
-mod client;
+pub mod client;
 mod origins;
 mod websocket;
 

@@ -6,6 +6,7 @@
 
 mod client;
 mod commands;
+mod engine;
 mod native;
 mod process;
 mod proxy;

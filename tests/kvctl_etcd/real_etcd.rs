@@ -6,7 +6,7 @@ use super::server::TestServer;
 use crate::etcd::reference::ReferenceEtcd;
 use crate::kvctl_home::{Home, wait_until};
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
