@@ -18,6 +18,7 @@ fi
 have iptables-legacy || apt_install iptables
 have dnsmasq || apt_install dnsmasq-base
 pip_install "$place/python" tests/hosts/requirements.txt
+need_etcd
 build_debug
 
 say "images"
@@ -49,4 +50,4 @@ done </proc/self/cgroup
 
 export KUBERNETES_FILES=$place CGROUPS="${cgroups[*]}"
 # shellcheck disable=SC2086
-test_on_hosts "$place/python/bin/python" test_api_server test_chart ${TESTS:-}
+test_on_hosts "$place/python/bin/python" test_api_server test_from_etcd test_chart ${TESTS:-}

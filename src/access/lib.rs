@@ -23,6 +23,7 @@
 
 mod action;
 mod audit;
+pub mod bcrypt_hash;
 mod call;
 mod connection;
 mod jwt;

@@ -7,7 +7,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use super::AccessError;
+use super::{AccessError, bcrypt_hash};
 use kvraft_kv::auth::PasswordHash;
 use kvraft_protocol::{RefusalReason, Response};
 
@@ -39,7 +39,7 @@ impl PasswordHasher {
     }
 
     /// True if `password` has the hash `stored`. Without a hash it takes as long, so that the delay
-    /// does not reveal which users exist.
+    /// does not reveal which users exist. A bcrypt hash takes a different time.
     pub async fn verify(
         &self,
         password: String,
@@ -83,6 +83,9 @@ fn unfinished_hash() -> PasswordHash {
 
 /// Hashes `password` with the parameters and the salt of `other`.
 fn hash_like(password: &str, other: &PasswordHash) -> Option<PasswordHash> {
+    if bcrypt_hash::is_bcrypt(other) {
+        return bcrypt_hash::hash_like(password, other);
+    }
     let params = Params::new(other.memory_kib, other.passes, 1, None).ok()?;
     let mut hashed = other.clone();
     let argon2 = Argon2::new(Algorithm::Argon2id, Version::V0x13, params);

@@ -26,6 +26,8 @@ mod seccomp;
 mod status;
 mod syncs;
 
+pub use peers::{NAME_PREFIX, peer_url};
+
 use std::convert::Infallible;
 use std::io::PipeReader;
 use std::net::TcpListener;

@@ -221,7 +221,7 @@ impl Auth {
     }
 }
 
-fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
+pub(crate) fn permission(message: Option<authpb::Permission>) -> Result<Permission, Status> {
     let missing = || Status::invalid_argument("etcdserver: permission not given");
     let authpb::Permission { perm_type, key, range_end } = message.ok_or_else(missing)?;
     let kind = match Type::try_from(perm_type) {

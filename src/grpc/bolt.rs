@@ -1,4 +1,4 @@
-//! Writer for files of bbolt, the database in which etcd keeps its data.
+//! Files of bbolt, the database in which etcd keeps its data: their format and their writer.
 //!
 //! A file consists of pages. A page consists of a header, elements and their data. Numbers are
 //! little-endian.
@@ -11,12 +11,14 @@
 //! kind 4     pages 0 and 1: magic u32 · format u32 · bytes of a page u32 · 0 u32 · top bucket
 //!            · page of the free list u64 · pages u64 · transaction u64 · FNV-1a of these u64
 //! kind 16    the free list; it is empty, for all pages are in use
-//! bucket     root page of its tree u64 · 0 u64
+//! bucket     root page of its tree u64 · 0 u64; if the root is 0, the only leaf follows
 //! ```
 //!
 //! An offset counts from the beginning of its element. A branch identifies each child by its
 //! first key. The top bucket contains the other buckets, by name. A tree is written from its leaves
 //! up, in one pass, and only the first key of each page stays in memory.
+
+pub mod reader;
 
 use std::io::{self, Seek, SeekFrom, Write};
 
@@ -241,6 +243,11 @@ mod tests {
         for (name, root) in top {
             let (_, pairs) = buckets.iter().find(|(it, _)| it.as_bytes() == name).unwrap();
             assert_eq!(read(&file, number(&root, 0, 8), &mut seen), *pairs);
+        }
+        let mut reader = reader::Reader::open(Cursor::new(&file), file.len() as u64).unwrap();
+        for (name, pairs) in buckets {
+            let found = reader.bucket(name).unwrap().map(Result::unwrap);
+            assert!(found.map(|(key, value)| (key.to_vec(), value.to_vec())).eq(pairs));
         }
         seen.sort();
         assert!(seen.into_iter().eq(0..file.len() / PAGE_BYTES));

@@ -1,12 +1,14 @@
-//! Conversion of the state to a snapshot of etcd, for `etcdctl snapshot status` and `restore`.
+//! Snapshots of etcd, as `etcdctl snapshot save` writes them and `restore` reads them.
 //!
 //! The snapshot is a database (`bolt`) followed by its SHA-256. etcd keeps one record for each
-//! change of a key, by revision. This database contains only the last change of each key and is
-//! marked as compacted at its revision. etcd therefore continues from the same revision and refuses
-//! reads of earlier ones.
+//! change of a key, by revision. [`write()`] stores only the last change of each key, and marks the
+//! database as compacted at its revision. etcd therefore continues from the same revision and
+//! refuses reads of earlier ones.
 //!
 //! Leases keep their IDs and the time left at their last checkpoint. Members and alarms are not
 //! included: the new cluster has its own. Sessions have no counterpart in etcd.
+
+mod read;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
@@ -15,13 +17,21 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use super::bolt::Database;
+pub use super::bolt::reader::has_magic;
+use super::bolt::reader::{Reader, damaged};
 use super::convert::key_value;
 use kvraft_consensus::types::Revision;
 use kvraft_kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};
+pub use read::{EtcdFacts, read};
 
-/// Buckets that etcd expects, and fills itself.
-const EMPTY_BUCKETS: [&str; 7] =
-    ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"];
+pub const CHECKSUM_BYTES: usize = 32;
+
+/// Keys of the bucket `meta` that hold the revision of a compaction, in ascending order.
+const COMPACTION_MARKS: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
+
+/// Buckets that etcd expects, and that a new cluster fills itself.
+const CLUSTER_BUCKETS: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
+const AUTH_BUCKETS: [&str; 3] = ["auth", "authRoles", "authUsers"];
 
 /// Lease in etcd's storage format.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -39,7 +49,7 @@ struct StoredLease {
 /// Writes the keys and leases of `machine` to the empty `file`. Returns the length of the file.
 pub fn write(machine: &StateMachine, file: &mut File) -> io::Result<u64> {
     let mut database = Database::create(BufWriter::new(&mut *file))?;
-    for name in EMPTY_BUCKETS {
+    for name in CLUSTER_BUCKETS.into_iter().chain(AUTH_BUCKETS) {
         database.add_bucket(name, [])?;
     }
     let by_revision = RangeRequest {
@@ -61,11 +71,55 @@ pub fn write(machine: &StateMachine, file: &mut File) -> io::Result<u64> {
         (id.to_be_bytes().to_vec(), StoredLease { id, ttl, remaining_ttl }.encode_to_vec())
     });
     database.add_bucket("lease", leases)?;
-    let compacted = revision_key(answer.revision, 0);
-    let meta = ["finishedCompactRev", "scheduledCompactRev"];
-    database.add_bucket("meta", meta.map(|key| (key.into(), compacted.clone())))?;
+    database.add_bucket("meta", compaction_marks(answer.revision))?;
     database.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
     append_checksum(file)
+}
+
+/// Copies etcd's snapshot to the empty `file`, without its members and alarms. With `skip_to`, etcd
+/// continues at that later revision, and refuses earlier ones. Returns the length of the file.
+pub fn copy(from: impl Read + Seek, skip_to: Option<Revision>, file: &mut File) -> io::Result<u64> {
+    let (mut source, _) = open(from)?;
+    let mut database = Database::create(BufWriter::new(&mut *file))?;
+    for name in CLUSTER_BUCKETS {
+        database.add_bucket(name, [])?;
+    }
+    for name in AUTH_BUCKETS.into_iter().chain(["key", "lease", "meta"]) {
+        if let ("meta", Some(revision)) = (name, skip_to) {
+            database.add_bucket(name, compaction_marks(revision))?;
+            continue;
+        }
+        let mut result = Ok(());
+        let pairs = source.bucket(name)?.map_while(|it| it.map_err(|why| result = Err(why)).ok());
+        // The rest of `meta` describes the log of the old cluster.
+        let is_mark = |key: &[u8]| COMPACTION_MARKS.iter().any(|mark| mark.as_bytes() == key);
+        let pairs = pairs.filter(|(key, _)| name != "meta" || is_mark(key));
+        database.add_bucket(name, pairs.map(|(key, value)| (key.to_vec(), value.to_vec())))?;
+        result?;
+    }
+    database.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+    append_checksum(file)
+}
+
+/// Opens a snapshot and verifies its checksum. Also returns whether it has one.
+fn open<F: Read + Seek>(mut file: F) -> io::Result<(Reader<F>, bool)> {
+    let mut length = file.seek(SeekFrom::End(0))?;
+    // etcd's own rule: every page size is a multiple of 512.
+    let has_checksum = length % 512 == CHECKSUM_BYTES as u64;
+    if has_checksum {
+        length -= CHECKSUM_BYTES as u64;
+        file.rewind()?;
+        let (computed, mut stored) = (checksum((&mut file).take(length))?, [0; CHECKSUM_BYTES]);
+        file.read_exact(&mut stored)?;
+        if computed != stored {
+            return Err(damaged("its SHA-256 does not match"));
+        }
+    }
+    Ok((Reader::open(file, length)?, has_checksum))
+}
+
+fn compaction_marks(revision: Revision) -> [(Vec<u8>, Vec<u8>); 2] {
+    COMPACTION_MARKS.map(|key| (key.into(), revision_key(revision, 0)))
 }
 
 /// Returns a key of etcd's bucket `key`: a revision, and the number of a change within it.
@@ -75,14 +129,18 @@ fn revision_key(revision: Revision, number: u64) -> Vec<u8> {
 
 /// Appends the SHA-256 of the file's contents. Returns the length of the file.
 fn append_checksum(file: &mut File) -> io::Result<u64> {
-    file.seek(SeekFrom::Start(0))?;
+    file.rewind()?;
+    let sum = checksum(&mut *file)?;
+    file.write_all(&sum)?;
+    file.stream_position()
+}
+
+fn checksum(mut input: impl Read) -> io::Result<[u8; CHECKSUM_BYTES]> {
     let (mut sum, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
     loop {
-        match file.read(&mut buffer)? {
-            0 => break,
+        match input.read(&mut buffer)? {
+            0 => return Ok(sum.finalize().into()),
             count => sum.update(&buffer[..count]),
         }
     }
-    file.write_all(&sum.finalize())?;
-    file.stream_position()
 }

@@ -136,7 +136,7 @@ impl StateMachine {
         }
     }
 
-    fn raise(&mut self, to: u16) -> Result<Outcome, Refusal> {
+    pub(super) fn raise(&mut self, to: u16) -> Result<Outcome, Refusal> {
         if self.version.checked_add(1) != Some(to) {
             return Err(Refusal::UnknownVersion);
         }

@@ -49,6 +49,7 @@ mod deprecated;
 mod duplicates;
 mod encoding;
 pub mod hash;
+pub mod import;
 pub mod limits;
 mod pending_deletions;
 mod prefix;

@@ -6,8 +6,8 @@
 use super::StateMachine;
 use kvraft_consensus::types::Revision;
 
-/// Highest revision after a jump. Some JSON parsers preserve no more than 53 bits.
-const MAX_REVISION: u64 = 1 << 52;
+/// Highest revision after a jump or an import. Some JSON parsers preserve no more than 53 bits.
+pub const MAX_REVISION: u64 = 1 << 52;
 
 /// Adds `amount` to the revision, and compacts all history before it. Zero changes nothing.
 pub fn bump_revision(machine: &mut StateMachine, amount: u64) -> Result<(), String> {

@@ -31,9 +31,10 @@ use super::directory_lock::lock;
 use super::launch::removal;
 use super::offline_log::{self, OfflineError};
 use super::state::{Mode, StateError, StateFile};
+use kvraft_config::etcd::{self, EtcdSettings};
 use kvraft_config::{
-    ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, create_file,
-    json_file, new_cluster_id,
+    ClusterConfig, ClusterDirectory, ConfigError, Home, HostPort, LayoutError, Members,
+    NodeDirectory, create_file, json_file, new_cluster_id,
 };
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
@@ -41,7 +42,6 @@ use kvraft_grpc::snapshot::{self, UnwrapError};
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_kv::StateMachine;
-use kvraft_kv::revision_bump::bump_revision;
 use kvraft_storage::snapshot_format::{Item, SNAPSHOT_VERSION, SnapshotDecoder};
 use kvraft_storage::{Identity, LogOptions};
 
@@ -226,13 +226,6 @@ pub fn load(path: &Path) -> Result<(BackupInfo, StateMachine), BackupError> {
     Ok((info, machine))
 }
 
-/// Like [`load`], but the revision of the state jumps by `bump`.
-fn load_bumped(path: &Path, bump: u64) -> Result<(BackupInfo, StateMachine), BackupError> {
-    let (info, mut machine) = load(path)?;
-    let bumped = bump_revision(&mut machine, bump).map_err(io::Error::other);
-    bumped.map(|()| (info, machine)).map_err(io_error("restore", path))
-}
-
 /// Creates the cluster that `config` describes from the snapshot at `path`, without starting it.
 /// `progress` receives progress messages.
 pub fn restore(
@@ -241,37 +234,67 @@ pub fn restore(
     path: &Path,
     progress: &mut dyn FnMut(String),
 ) -> Result<BackupInfo, BackupError> {
-    restore_bumped(home, config, path, 0, progress)
+    check_destination(home, config)?;
+    progress("reading and checking the snapshot".to_owned());
+    let (info, machine) = load(path)?;
+    create_cluster(home, config, None, &mut |node| {
+        progress(format!("writing the log of node {}", node.id));
+        node.write_log(&machine, info.term)
+    })?;
+    Ok(info)
 }
 
-/// Same as [`restore`], with a jump of the revision by `bump`.
-pub fn restore_bumped(
-    home: &Home,
-    config: &ClusterConfig,
-    path: &Path,
-    bump: u64,
-    progress: &mut dyn FnMut(String),
-) -> Result<BackupInfo, BackupError> {
+/// Checks that the cluster that `config` describes can be created.
+pub fn check_destination(home: &Home, config: &ClusterConfig) -> Result<(), BackupError> {
     let directory = home.cluster(&config.name);
     directory.check_owner()?;
     if directory.cluster_toml().exists() {
         return Err(BackupError::Exists { path: directory.path().to_owned() });
     }
-    let is_there = directory.path().exists();
-    if is_there && !is_vacant(&directory)? {
+    if directory.path().exists() && !is_vacant(&directory)? {
         return Err(BackupError::Occupied { path: directory.path().to_owned() });
     }
     config.validate().map_err(|message| ConfigError::wrong(&directory.cluster_toml(), message))?;
-    progress("reading and checking the snapshot".to_owned());
-    let (info, machine) = load_bumped(path, bump)?;
-    let mut make = |staging: &ClusterDirectory| {
-        write_files(&directory, staging, config, &machine, &info, progress)
-    };
-    match is_there {
-        true => fill(&directory, &mut make)?,
-        false => create(home, &directory, config, &mut make)?,
+    Ok(())
+}
+
+/// Node of a cluster that is being restored.
+pub struct NewNode<'a> {
+    pub id: NodeId,
+    pub config: &'a ClusterConfig,
+    pub members: &'a Members,
+    pub directory: NodeDirectory,
+}
+
+impl NewNode<'_> {
+    /// Creates a log that begins with the state of `machine`, in `term`.
+    pub fn write_log(&self, machine: &StateMachine, term: Term) -> Result<(), BackupError> {
+        let configuration = self.members.configuration();
+        let mark = SnapshotMetadata { index: machine.applied_index(), term, configuration };
+        let identity = Identity { cluster: self.config.id, node: self.id };
+        let segment_bytes = self.config.node_settings(self.id).segment_bytes;
+        seed_log(&self.directory.log_directory(), identity, segment_bytes, &mark, machine)
     }
-    Ok(info)
+}
+
+type SeedNode<'a> = &'a mut dyn FnMut(NewNode<'_>) -> Result<(), BackupError>;
+
+/// Creates the cluster that `config` describes, without starting it. `seed` writes the data of each
+/// node. After an error, nothing remains.
+pub fn create_cluster(
+    home: &Home,
+    config: &ClusterConfig,
+    etcd: Option<&EtcdSettings>,
+    seed: SeedNode<'_>,
+) -> Result<(), BackupError> {
+    check_destination(home, config)?;
+    let directory = home.cluster(&config.name);
+    let mut make =
+        |staging: &ClusterDirectory| write_files(&directory, staging, config, etcd, seed);
+    match directory.path().exists() {
+        true => fill(&directory, &mut make),
+        false => create(home, &directory, config, &mut make),
+    }
 }
 
 type WriteFiles<'a> = &'a mut dyn FnMut(&ClusterDirectory) -> Result<(), BackupError>;
@@ -311,9 +334,10 @@ fn is_vacant(directory: &ClusterDirectory) -> Result<bool, BackupError> {
 
 /// Returns everything that a restore creates before `cluster.toml`. The staging directory is last,
 /// because it marks the others as remains.
-fn restored_paths(directory: &ClusterDirectory) -> [PathBuf; 4] {
+fn restored_paths(directory: &ClusterDirectory) -> [PathBuf; 5] {
     let [nodes, staging] = ["nodes", RESTORING].map(|name| directory.path().join(name));
-    [directory.members_toml(), directory.supervisor_json(), nodes, staging]
+    let engine = etcd::settings_file(directory.path());
+    [engine, directory.members_toml(), directory.supervisor_json(), nodes, staging]
 }
 
 fn remove_remains(directory: &ClusterDirectory) -> io::Result<()> {
@@ -325,7 +349,7 @@ fn fill(directory: &ClusterDirectory, make: WriteFiles<'_>) -> Result<(), Backup
     let path = directory.path();
     let occupied = || BackupError::Occupied { path: path.to_owned() };
     let _lock = lock(directory).map_err(|_| occupied())?;
-    // Checking a large backup takes a while, and the directory was not locked meanwhile.
+    // The directory was not locked during the first check.
     if !is_vacant(directory)? {
         return Err(occupied());
     }
@@ -359,31 +383,27 @@ fn write_files(
     directory: &ClusterDirectory,
     staging: &ClusterDirectory,
     config: &ClusterConfig,
-    machine: &StateMachine,
-    info: &BackupInfo,
-    progress: &mut dyn FnMut(String),
+    etcd: Option<&EtcdSettings>,
+    seed: SeedNode<'_>,
 ) -> Result<(), BackupError> {
     staging.create()?;
     let write = |path: PathBuf, text: String| {
         create_file(&path, text.as_bytes()).map_err(io_error("write", &path))
     };
     write(staging.cluster_toml(), config.to_commented_toml())?;
+    if let Some(settings) = etcd {
+        let path = etcd::settings_file(staging.path());
+        let text = settings.to_commented_toml().map_err(io::Error::other);
+        write(path.clone(), text.map_err(io_error("write", &path))?)?;
+    }
     let mut state = StateFile::new(config, directory)?;
     state.mode = Mode::Down;
     let members = state.members();
     write(staging.members_toml(), members.to_commented_toml())?;
-    let mark = SnapshotMetadata {
-        index: info.index,
-        term: info.term,
-        configuration: members.configuration(),
-    };
-    for (id, record) in &mut state.nodes {
-        progress(format!("writing the log of node {id}"));
-        let node_directory = staging.node(*id);
-        node_directory.create()?;
-        let identity = Identity { cluster: config.id, node: *id };
-        let segment_bytes = config.node_settings(*id).segment_bytes;
-        seed_log(&node_directory.log_directory(), identity, segment_bytes, &mark, machine)?;
+    for (&id, record) in &mut state.nodes {
+        let directory = staging.node(id);
+        directory.create()?;
+        seed(NewNode { id, config, members: &members, directory })?;
         record.initialised = true;
     }
     Ok(state.write(&staging.supervisor_json())?)
@@ -405,31 +425,32 @@ fn seed_log(
 /// Creates the `log` of a standalone node from the snapshot at `path`. The node is the only voter
 /// of a new cluster, at `host`. The log must not exist, or be empty.
 pub fn restore_host(log: &Path, host: &HostPort, path: &Path) -> Result<BackupInfo, BackupError> {
-    restore_host_bumped(log, host, path, 0)
+    let (info, machine) = load(path)?;
+    create_host(log, host, &machine, info.cluster, info.term).map(|()| info)
 }
 
-/// Same as [`restore_host`], with a jump of the revision by `bump`.
-pub fn restore_host_bumped(
+/// Same as [`restore_host`], for a state that comes from the cluster `origin`.
+pub fn create_host(
     log: &Path,
     host: &HostPort,
-    path: &Path,
-    bump: u64,
-) -> Result<BackupInfo, BackupError> {
-    let (info, machine) = load_bumped(path, bump)?;
+    machine: &StateMachine,
+    origin: ClusterId,
+    term: Term,
+) -> Result<(), BackupError> {
     let identity = Identity { cluster: new_cluster_id(), node: NodeId(1) };
     let configuration = voters_at([(identity.node, host)]);
-    let record = GenerationRecord::restored(info.cluster, machine.state_hash());
-    let mark = SnapshotMetadata { index: info.index, term: info.term, configuration };
+    let record = GenerationRecord::restored(origin, machine.state_hash());
+    let mark = SnapshotMetadata { index: machine.applied_index(), term, configuration };
     let staging = log.with_file_name(RESTORING);
     removal::remove_entry(&staging).map_err(io_error("remove", &staging))?;
-    let made = seed_log(&staging, identity, LogOptions::default().segment_bytes, &mark, &machine)
+    let made = seed_log(&staging, identity, LogOptions::default().segment_bytes, &mark, machine)
         .and_then(|()| {
             json_file::write(&staging.join(GenerationRecord::FILE), &record)
                 .and_then(|()| fs::rename(&staging, log))
                 .map_err(io_error("create", log))
         });
     made.inspect_err(|_| drop(fs::remove_dir_all(&staging)))?;
-    sync_directory(log.parent().unwrap_or(log)).map(|()| info)
+    sync_directory(log.parent().unwrap_or(log))
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use targets::{ALL, Target};
 /// Number of generated inputs for each target.
 const GENERATED: u64 = 3000;
 /// Maximum length of a generated input in bytes.
-const MAX_INPUT_BYTES: usize = 2048;
+const MAX_INPUT_BYTES: usize = 3072;
 
 #[test]
 fn no_target_panics_on_its_corpus_or_on_generated_inputs() {

@@ -73,21 +73,26 @@ class KubernetesTest(HostsTest):
         """Starts the hosts and an API server, with the settings of docs/kubernetes.md."""
         self.command += ["--settings", ROOT / "ops/kube-apiserver.toml"]
         self.start_cluster()
+        store = """
+            --etcd-servers https://h1:2379,https://h2:2379,https://h3:2379
+            --etcd-cafile pki/tls/root/ca.crt --etcd-certfile pki/tls/root/tls.crt
+            --etcd-keyfile pki/tls/root/tls.key"""
+        return self.spawn_api_server(ADDRESS, *store.split(), *options)
+
+    def spawn_api_server(self, address, *options):
+        """Starts an API server that kubectl reaches at `address`. The options name its store."""
         self.environment = {
             name: value for name, value in self.environment.items() if "proxy" not in name.lower()
         } | {"KUBECONFIG": str(self.directory / "kubeconfig"), "HOME": str(self.directory)}
         (self.directory / "tokens.csv").write_text("secret,admin,1,system:masters\n")
         for words in [
-            f"set-cluster test --server https://{ADDRESS}:6443 --insecure-skip-tls-verify",
+            f"set-cluster test --server https://{address}:6443 --insecure-skip-tls-verify",
             "set-credentials admin --token secret",
             "set-context test --cluster test --user admin",
             "use-context test",
         ]:
             self.kubectl("config", *words.split())
         flags = f"""
-            --etcd-servers https://h1:2379,https://h2:2379,https://h3:2379
-            --etcd-cafile pki/tls/root/ca.crt --etcd-certfile pki/tls/root/tls.crt
-            --etcd-keyfile pki/tls/root/tls.key
             --advertise-address {ADDRESS} --cert-dir certs --token-auth-file tokens.csv
             --service-cluster-ip-range {SERVICES} --kubelet-preferred-address-types InternalIP
             --service-account-issuer https://kubernetes.default.svc

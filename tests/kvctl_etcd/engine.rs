@@ -11,7 +11,7 @@ use super::real_etcd::words;
 use crate::etcd_gateway::client::HttpClient;
 use crate::kvctl_home::{Home, wait_until};
 
-fn engine() -> String {
+pub fn engine() -> String {
     let etcd = std::env::var("ETCD").unwrap_or("etcd".into());
     format!("--engine etcd --binary {etcd} --etcd-flag --strict-reconfig-check=false")
 }

@@ -12,6 +12,7 @@ mod process;
 mod proxy;
 mod real_etcd;
 mod server;
+mod snapshots;
 mod watching;
 
 /// Runs a future on a single thread, as kvctl and the nodes do, with what the client needs.

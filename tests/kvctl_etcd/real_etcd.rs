@@ -66,7 +66,7 @@ fn one_endpoint_is_enough_to_manage_an_etcd() {
     let file = etcd.home.path().join("backup").display().to_string();
     etcd.ok(&["snapshot", "save", &file]);
     assert!(etcd.etcdctl(&["snapshot", "status", &file, "-w", "json"]).contains("\"revision\":2,"));
-    assert!(etcd.home.fails(1, &["snapshot", "inspect", &file]).contains("snapshot of etcd"));
+    assert_eq!(etcd.home.json(&["snapshot", "inspect", &file])["revision"], 2);
 
     etcd.ok(&words(&format!("leader transfer {last}")));
     etcd.ok(&words(&format!("member remove {last}")));

@@ -5,22 +5,24 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
+use super::contents::{Contents, Summary};
 use super::save::{persist, refuse_to_overwrite, temp_file_beside};
 use super::source::{Decryption, Source};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
-use crate::output::{self, Format, Progress};
+use crate::output::{self, Format};
 use crate::units::short_size;
 use kvraft_consensus::types::Revision;
-use kvraft_grpc::etcd_database;
-use kvraft_supervisor::backup::{self, BackupError};
+use kvraft_supervisor::backup::{BackupError, BackupInfo};
 
 /// Write a saved snapshot in etcd's format
 ///
 /// `etcdctl snapshot status` and `restore` read the new file (`etcdutl` from etcd 3.6 on). An etcd
 /// that starts from it has all keys and leases and continues at the same revision; earlier
 /// revisions count as compacted. The input may also come from `etcdctl snapshot save`.
+///
+/// A snapshot of etcd itself keeps its history, users and roles, so this command also decrypts one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -71,10 +73,9 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     // The file is deleted unless it gets its final name, even after Ctrl-C.
     let file = temp_file_beside(path)?;
     let output = file.as_file().try_clone().map_err(write_failure)?;
-    let progress = Progress::spinner("converting the snapshot");
-    let work = tokio::task::spawn_blocking(move || convert(&source, output));
+    let work = super::with_progress("converting the snapshot", move || convert(&source, output));
     let converted = tokio::select! {
-        done = work => done.map_err(|error| Failure::failed(error.to_string()))?,
+        done = work => done?,
         () = interrupt.wait() => {
             let text = format!("interrupted: {} was not written", path.display());
             return Err(Failure::new(Exit::Interrupted, text));
@@ -82,7 +83,6 @@ pub async fn run(global: &Global, command: Convert) -> CommandResult {
     };
     let facts = converted?.map_err(write_failure)?;
     persist(file, path, command.force)?;
-    drop(progress);
     match global.output {
         Format::Json => output::json(&SnapshotConvertOutput { file: path, facts })?,
         Format::Name => output::line(path.display().to_string())?,
@@ -104,12 +104,10 @@ fn convert(
     source: &Source,
     mut output: File,
 ) -> Result<std::io::Result<ConversionSummary>, BackupError> {
-    let (facts, machine) = source.read(backup::load)?;
-    if machine.auth().user_names().len() + machine.auth().role_names().len() > 0 {
-        output::warn("users and roles are not converted: etcd will allow every request");
-    }
-    let written = etcd_database::write(&machine, &mut output)
+    let contents = Contents::load(source)?;
+    let written = contents
+        .write_for_etcd(source, &mut output)
         .and_then(|bytes| output.sync_all().map(|()| bytes));
-    let (revision, keys, leases) = (facts.revision, facts.keys, machine.leases());
+    let Summary { info: BackupInfo { revision, keys, .. }, leases, .. } = contents.summary;
     Ok(written.map(|bytes| ConversionSummary { bytes, revision, keys, leases }))
 }

@@ -10,6 +10,7 @@
 //! STREAM construction), so reordered and truncated files are noticed. The rest of the nonce is
 //! zero, because each file has its own key.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 
 use aead_stream::{DecryptorBE32, EncryptorBE32};
@@ -36,22 +37,45 @@ fn derive_key(passphrase: &str, salt: &[u8]) -> io::Result<Key> {
     Ok(key)
 }
 
+/// File that receives a snapshot, encrypted if there is a passphrase.
+pub struct Sink<'a> {
+    file: &'a File,
+    encryptor: Option<Encryptor<&'a File>>,
+}
+
+impl Sink<'_> {
+    pub fn new<'a>(file: &'a File, passphrase: Option<&str>) -> io::Result<Sink<'a>> {
+        Ok(Sink { file, encryptor: passphrase.map(|it| Encryptor::new(it, file)).transpose()? })
+    }
+
+    pub fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match &mut self.encryptor {
+            Some(encryptor) => encryptor.push(bytes),
+            None => self.file.write_all(bytes),
+        }
+    }
+
+    pub fn finish(self) -> io::Result<()> {
+        self.encryptor.map_or(Ok(()), Encryptor::finish)
+    }
+}
+
 /// Encrypts everything that is pushed into it. The output is incomplete until it is finished.
-pub struct Encryptor<W> {
+struct Encryptor<W> {
     output: W,
     stream: EncryptorBE32<ChaCha20Poly1305>,
     pending: Vec<u8>,
 }
 
 impl<W: Write> Encryptor<W> {
-    pub fn new(passphrase: &str, mut output: W) -> io::Result<Encryptor<W>> {
+    fn new(passphrase: &str, mut output: W) -> io::Result<Encryptor<W>> {
         let salt: [u8; SALT_BYTES] = rand::random();
         let stream = EncryptorBE32::new(&derive_key(passphrase, &salt)?, &Default::default());
         output.write_all(&[MAGIC, VERSION, &salt].concat())?;
         Ok(Encryptor { output, stream, pending: Vec::new() })
     }
 
-    pub fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.pending.extend_from_slice(bytes);
         for chunk in self.pending.chunks_exact(CHUNK_BYTES) {
             self.output.write_all(&self.stream.encrypt_next(chunk).map_err(invalid)?)?;
@@ -60,7 +84,7 @@ impl<W: Write> Encryptor<W> {
         Ok(())
     }
 
-    pub fn finish(mut self) -> io::Result<()> {
+    fn finish(mut self) -> io::Result<()> {
         self.output.write_all(&self.stream.encrypt_last(&self.pending[..]).map_err(invalid)?)
     }
 }

@@ -4,16 +4,19 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::contents::{Contents, Summary};
 use super::source::{Decryption, Source};
 use crate::Global;
-use crate::failure::CommandResult;
+use crate::failure::{CommandResult, Failure};
 use crate::output::{self, Format, format_ids};
-use kvraft_supervisor::backup::{self, BackupInfo};
+use crate::units::short_size;
+use kvraft_grpc::etcd_database::EtcdFacts;
+use kvraft_supervisor::backup::BackupInfo;
 
 /// Verify a snapshot file and show its contents
 ///
 /// Verifies every checksum, builds the state in memory and computes its hash. Accepts saved
-/// snapshots and the `.snap` files in a node's log directory.
+/// snapshots of kvraft and of etcd, and the `.snap` files in a node's log directory.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -21,7 +24,9 @@ Examples:
   kvctl snapshot inspect backup.snap -o json | jq .revision
 
 JSON fields: schema_version, file, bytes, format_version, cluster, index, term, voters, learners,
-revision, keys, sessions, state_hash")]
+revision, keys, sessions, state_hash, compacted_revision, leases, users, roles, auth_enabled,
+stored_bytes, etcd (null, or: version, term, has_checksum, alarms, detached_keys, unsupported). For
+etcd, format_version, cluster, voters and learners are zero or empty.")]
 pub struct Inspect {
     /// Snapshot to inspect
     #[arg(value_name = "FILE")]
@@ -35,11 +40,13 @@ pub struct Inspect {
 struct SnapshotInspectOutput<'a> {
     file: &'a std::path::Path,
     #[serde(flatten)]
-    facts: &'a BackupInfo,
+    facts: &'a Summary,
 }
 
-pub fn run(global: &Global, command: &Inspect) -> CommandResult {
-    let facts = Source::open(&command.file, &command.decryption)?.read(backup::inspect)?;
+pub async fn run(global: &Global, command: &Inspect) -> CommandResult {
+    let source = Source::open(&command.file, &command.decryption)?;
+    let load = move || Contents::load(&source).map(|contents| contents.summary);
+    let facts = super::with_progress("checking the snapshot", load).await??;
     match global.output {
         Format::Json => {
             output::json(&SnapshotInspectOutput { file: &command.file, facts: &facts })?
@@ -50,8 +57,31 @@ pub fn run(global: &Global, command: &Inspect) -> CommandResult {
     Ok(0)
 }
 
-fn print(facts: &BackupInfo) -> Result<(), crate::failure::Failure> {
-    output::line(super::describe(facts))?;
+fn print(summary: &Summary) -> Result<(), Failure> {
+    output::line(summary.to_string())?;
+    match &summary.etcd {
+        Some(etcd) => print_etcd(etcd)?,
+        None => print_kvraft(&summary.info)?,
+    }
+    let auth = if summary.auth_enabled { "enabled" } else { "disabled" };
+    output::line(format!("history     from revision {}", summary.compacted_revision.0.max(1)))?;
+    output::line(format!("leases      {}", summary.leases))?;
+    output::line(format!("users       {}; authentication is {auth}", summary.users))?;
+    output::line(format!("roles       {}", summary.roles))?;
+    output::line(format!("stored      {} of kvraft's quota", short_size(summary.stored_bytes)))
+}
+
+fn print_etcd(etcd: &EtcdFacts) -> Result<(), Failure> {
+    if let Some(why) = &etcd.unsupported {
+        output::warn(format!("kvraft cannot hold this state: {why}"));
+    }
+    let alarms = if etcd.alarms.is_empty() { "none".to_owned() } else { etcd.alarms.join(", ") };
+    output::line(format!("version     {}", etcd.version.as_deref().unwrap_or("unknown")))?;
+    output::line(format!("checksum    {}", if etcd.has_checksum { "matches" } else { "none" }))?;
+    output::line(format!("alarms      {alarms}"))
+}
+
+fn print_kvraft(facts: &BackupInfo) -> Result<(), Failure> {
     output::line(format!("cluster     {}", facts.cluster))?;
     output::line(format!("voters      {}", format_ids(&facts.voters)))?;
     output::line(format!("learners    {}", format_ids(&facts.learners)))?;

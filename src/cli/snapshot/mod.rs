@@ -1,8 +1,10 @@
 //! `kvctl snapshot`: the whole state as of one log entry, in one file.
 
+mod contents;
 mod convert;
 mod encryption;
 mod etcd;
+mod etcd_seed;
 mod inspect;
 mod now;
 mod restore;
@@ -12,7 +14,8 @@ mod source;
 
 use super::Global;
 use super::failure::{CommandResult, Failure};
-use kvraft_supervisor::backup::{BackupError, BackupInfo};
+use super::output::Progress;
+use kvraft_supervisor::backup::BackupError;
 
 /// Subcommands of `kvctl snapshot`.
 #[derive(Debug, clap::Subcommand)]
@@ -35,7 +38,7 @@ pub async fn run(global: &Global, command: Snapshot) -> CommandResult {
     match command {
         Snapshot::Now(command) => now::run(global, command).await,
         Snapshot::Save(command) => save::run(global, None, command).await,
-        Snapshot::Inspect(command) => inspect::run(global, &command),
+        Snapshot::Inspect(command) => inspect::run(global, &command).await,
         Snapshot::Restore(command) => restore::run(global, command).await,
         Snapshot::Convert(command) => convert::run(global, command).await,
     }
@@ -47,14 +50,11 @@ impl From<BackupError> for Failure {
     }
 }
 
-/// Summarizes a snapshot in one line.
-fn describe(facts: &BackupInfo) -> String {
-    format!(
-        "{} of state as of entry {} (term {}): {} keys at revision {}",
-        super::units::short_size(facts.bytes),
-        facts.index,
-        facts.term,
-        facts.keys,
-        facts.revision
-    )
+/// Does `work` on another thread, so that this one can show progress and notice signals.
+async fn with_progress<T: Send + 'static>(
+    what: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let _progress = Progress::spinner(what);
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::failed(error.to_string()))
 }

@@ -1,23 +1,39 @@
 //! `kvctl snapshot restore`: creates a new cluster from a saved snapshot.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::Serialize;
 
+use super::contents::{Contents, Summary};
+use super::etcd_seed::{EtcdSeed, find_tool};
 use super::source::{Decryption, Source};
-use crate::failure::{CommandResult, Failure};
+use super::with_progress;
+use crate::cluster::engine_options::EngineOptions;
+use crate::failure::{CommandResult, Exit, Failure};
 use crate::host_data::HostData;
+use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
-use crate::units::parse_positive_duration;
+use crate::units::{parse_positive_duration, short_size};
 use crate::{Global, cluster};
+use kvraft_config::etcd::{EtcdSettings, check_config};
+use kvraft_config::quota::Quota;
+use kvraft_config::retention::Retention;
 use kvraft_config::{
     ClusterConfig, Durability, Home, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
+use kvraft_consensus::types::Term;
 use kvraft_control::ClusterStatus;
-use kvraft_supervisor::backup::{self, BackupError, BackupInfo};
+use kvraft_kv::revision_bump::bump_revision;
+use kvraft_supervisor::backup::{self, BackupError, NewNode};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
+
+/// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
+/// they have seen, and etcd needs weeks of failed elections to reach this one.
+const ASSUMED_ETCD_TERM: Term = Term(1_000_000);
 
 /// Start a new cluster from a saved snapshot
 ///
@@ -25,6 +41,9 @@ use kvraft_supervisor::launch::{self, StartOptions, Until};
 /// nodes cannot be confused with those of the old cluster, which may continue to run. Its directory
 /// may exist if it is empty, such as a mounted volume. The whole file is verified before anything
 /// is created.
+///
+/// A snapshot of etcd keeps its revisions, history, leases, users and roles. --engine etcd needs
+/// etcdutl or etcdctl, and takes only the current keys and the leases from a snapshot of kvraft.
 ///
 /// With --data, the command instead fills the empty directory of a standalone node on this machine.
 /// That node is the only voter of a new cluster, and the other hosts join it.
@@ -34,11 +53,13 @@ Examples:
   kvctl snapshot restore backup.snap --name new
   kvctl snapshot restore backup.snap --name new -n 3 --no-start
   kvctl snapshot restore backup.snap --name new --bump-revision 1000000000 --mark-compacted
+  kvctl snapshot restore etcd.db --name new --quota 8GiB
+  kvctl snapshot restore etcd.db --name new --engine etcd
   kvctl snapshot restore backup.snap --data /var/lib/kvraft/data --host h1
 
 JSON fields: schema_version, file, name, nodes, started, snapshot (as `kvctl snapshot inspect`)")]
 pub struct Restore {
-    /// Snapshot written by `snapshot save`, or - for standard input
+    /// Snapshot of kvraft or of etcd, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Number of nodes in the new cluster
@@ -46,7 +67,12 @@ pub struct Restore {
           value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_NODES)))]
     pub nodes: u32,
     /// Transport between nodes, and from clients to nodes
-    #[arg(long, value_name = "unix|tcp", default_value = "unix")]
+    #[arg(
+        long,
+        value_name = "unix|tcp",
+        default_value = "unix",
+        default_value_if("engine", "etcd", "tcp")
+    )]
     pub transport: Transport,
     /// Durability of writes; with anything but fsync, acknowledged writes can be lost
     #[arg(long, value_name = "fsync|fsync-drop-unsynced|none", default_value = "fsync")]
@@ -54,6 +80,9 @@ pub struct Restore {
     /// Require TLS and client certificates on every TCP port
     #[arg(long)]
     pub tls: bool,
+    /// Stored size at which the new cluster refuses writes, or off [default: 2GiB]
+    #[arg(long, value_name = "SIZE")]
+    pub quota: Option<Quota>,
     /// Create the cluster without starting it; `cluster up` starts it
     #[arg(long)]
     pub no_start: bool,
@@ -62,7 +91,8 @@ pub struct Restore {
     pub timeout: Duration,
     /// Directory of a standalone node to restore into
     #[arg(long, value_name = "DIR", requires = "host",
-          conflicts_with_all = ["nodes", "transport", "durability", "tls", "no_start", "timeout"])]
+          conflicts_with_all = ["nodes", "transport", "durability", "tls", "no_start", "timeout",
+                                "quota", "engine", "binary", "etcd_flag"])]
     pub data: Option<PathBuf>,
     /// That node's entry in its --peers
     #[arg(long, value_name = "HOST", requires = "data",
@@ -72,6 +102,8 @@ pub struct Restore {
     pub decryption: Decryption,
     #[command(flatten)]
     bump: RevisionBump,
+    #[command(flatten)]
+    engine: EngineOptions,
 }
 
 /// JSON output of the command.
@@ -81,29 +113,49 @@ struct SnapshotRestoreOutput<'a> {
     name: &'a str,
     nodes: u32,
     started: bool,
-    snapshot: &'a BackupInfo,
+    snapshot: &'a Summary,
 }
+
+/// Writer of a node's data.
+type Seed = Box<dyn Fn(&NewNode<'_>) -> Result<(), BackupError> + Send>;
 
 pub async fn run(global: &Global, command: Restore) -> CommandResult {
     if let Some((path, host)) = command.data.as_ref().zip(command.host.as_ref()) {
         return restore_host(global, &command, path, host).await;
     }
     let home = Home::from_environment()?;
-    let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
-    (config.transport, config.durability) = (command.transport, command.durability);
-    config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
-    let source = Source::open(&command.file, &command.decryption)?;
-    let progress = Progress::spinner("restoring");
-    let mut on_progress = |what: String| progress.message(what);
-    let restored = source.read(|path| {
-        backup::restore_bumped(&home, &config, path, command.bump.amount(), &mut on_progress)
-    });
-    drop((progress, source));
-    let facts = restored.map_err(|error| explain(global, error))?;
+    let (mut config, etcd) = configure(global, &command).await?;
+    let tool = etcd.as_ref().map(find_tool).transpose()?;
+    backup::check_destination(&home, &config).map_err(|error| explain(global, error))?;
+    let (contents, source) = load(global, &command).await?;
+    let facts = contents.summary.clone();
+    let seed: Seed = match tool.zip(etcd.clone()) {
+        Some((tool, settings)) => {
+            let convert = move || EtcdSeed::new(tool, &settings, contents, &source);
+            let seed = with_progress("converting the snapshot", convert).await??;
+            Box::new(move |node| seed.write(node))
+        }
+        None => {
+            drop(source);
+            check_for_kvraft(&command, &contents)?;
+            if facts.etcd.is_some() {
+                config.storage.history = Retention::All;
+            }
+            Box::new(move |node| node.write_log(&contents.machine, last_term(&contents.summary)))
+        }
+    };
+    let mut interrupt = Interrupt::new()?;
+    create(global, &home, &config, etcd, seed, &mut interrupt).await?;
     command.bump.warn_if_missing();
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
-        start(global, &home, command.timeout).await?;
+        tokio::select! {
+            started = start(global, &home, command.timeout) => drop(started?),
+            () = interrupt.wait() => {
+                let text = "interrupted: the cluster was created, and may be running";
+                return Err(Failure::new(Exit::Interrupted, text));
+            }
+        }
     }
     let name = config.name.as_str();
     match global.output {
@@ -118,13 +170,31 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
         Format::Table => {
             let how = if command.no_start { "created" } else { "started" };
             output::line(format!(
-                "{how} the cluster `{name}` of {} from {}",
-                output::nodes(config.nodes),
-                super::describe(&facts)
+                "{how} the cluster `{name}` of {} from {facts}",
+                output::nodes(config.nodes)
             ))?;
         }
     }
     Ok(0)
+}
+
+async fn configure(
+    global: &Global,
+    command: &Restore,
+) -> Result<(ClusterConfig, Option<EtcdSettings>), Failure> {
+    if command.engine.is_etcd() && command.quota.is_some() {
+        return Err(Failure::usage("the engine etcd does not support --quota")
+            .next("use --etcd-flag=--quota-backend-bytes=BYTES"));
+    }
+    let mut config = ClusterConfig::new(global.name.clone(), command.nodes);
+    let etcd = command.engine.resolve(&mut config).await?;
+    (config.transport, config.durability) = (command.transport, command.durability);
+    config.tls.mode = if command.tls { TlsMode::Require } else { TlsMode::Off };
+    config.storage.quota = command.quota.unwrap_or_default();
+    if etcd.is_some() {
+        check_config(&config).map_err(Failure::usage)?;
+    }
+    Ok((config, etcd))
 }
 
 async fn restore_host(
@@ -133,19 +203,18 @@ async fn restore_host(
     path: &Path,
     host: &HostPort,
 ) -> CommandResult {
-    let source = Source::open(&command.file, &command.decryption)?;
+    let (contents, _) = load(global, command).await?;
+    check_for_kvraft(command, &contents)?;
     HostData::create(path)?;
     let data = HostData::take(path).await?;
     if data.directory.identity()?.is_some() {
         let failure = Failure::failed(format!("{} has a log already", path.display()));
         return Err(failure.next("stop the nodes, and move `log` out of their directories first"));
     }
-    let progress = Progress::spinner("restoring");
-    let restored = source.read(|file| {
-        backup::restore_host_bumped(&data.directory.log(), host, file, command.bump.amount())
-    });
-    drop(progress);
-    let snapshot = &restored.map_err(|error| explain(global, error))?;
+    let (log, address, snapshot) = (data.directory.log(), host.clone(), &contents.summary);
+    let (origin, term) = (snapshot.info.cluster, last_term(snapshot));
+    let create = move || backup::create_host(&log, &address, &contents.machine, origin, term);
+    with_progress("restoring", create).await?.map_err(|error| explain(global, error))?;
     command.bump.warn_if_missing();
     let (file, name) = (&command.file, &host.to_string());
     match global.output {
@@ -154,14 +223,94 @@ async fn restore_host(
         }
         Format::Name => output::line(name)?,
         Format::Table => {
-            output::line(format!(
-                "created a cluster on {host} from {}",
-                super::describe(snapshot)
-            ))?;
+            output::line(format!("created a cluster on {host} from {snapshot}"))?;
             output::note("next: start all hosts; the others must have no log, or the same restore");
         }
     }
     Ok(0)
+}
+
+/// Reads the snapshot and bumps its revision.
+async fn load(global: &Global, command: &Restore) -> Result<(Contents, Source), Failure> {
+    let source = Source::open(&command.file, &command.decryption)?;
+    let (loaded, source) =
+        with_progress("checking the snapshot", move || (Contents::load(&source), source)).await?;
+    let mut contents = loaded.map_err(|error| explain(global, error))?;
+    let bumped = bump_revision(&mut contents.machine, command.bump.amount());
+    bumped.map_err(|why| refuse(command, &why))?;
+    for alarm in contents.summary.etcd.iter().flat_map(|etcd| &etcd.alarms) {
+        output::warn(format!("etcd had raised the alarm {alarm}, which is not restored"));
+    }
+    Ok((contents, source))
+}
+
+fn refuse(command: &Restore, why: &str) -> Failure {
+    Failure::failed(format!("cannot restore {}: {why}", command.file.display()))
+        .next("nothing was created")
+}
+
+/// Refuses a state that kvraft cannot hold, and reports what will differ from its origin.
+fn check_for_kvraft(command: &Restore, contents: &Contents) -> Result<(), Failure> {
+    let (size, quota) = (contents.machine.size(), command.quota.unwrap_or_default());
+    let (etcd, is_standalone) = (contents.summary.etcd.as_ref(), command.data.is_some());
+    if quota.bytes().is_some_and(|quota| size > quota) {
+        let what = format!("the state takes {}, but the quota is {quota}", short_size(size));
+        if etcd.is_some() && !is_standalone {
+            return Err(refuse(command, &what).next("raise the setting `quota` with --quota"));
+        }
+        // A host has its own settings, and scripts rely on restoring any backup of kvraft.
+        output::warn(format!("{what}: writes fail unless the setting `quota` is higher"));
+    }
+    let Some(etcd) = etcd else { return Ok(()) };
+    if let Some(why) = &etcd.unsupported {
+        return Err(refuse(command, why));
+    }
+    if etcd.detached_keys > 0 {
+        output::warn(format!("keys that stay because their lease is gone: {}", etcd.detached_keys));
+    }
+    output::note(match is_standalone {
+        true => "unlike etcd, the nodes will compact the history, unless you set history = \"all\"",
+        false => "as in etcd, the history stays until you compact it: history = \"all\"",
+    });
+    Ok(())
+}
+
+/// Returns the term after which the new cluster holds its first election.
+fn last_term(summary: &Summary) -> Term {
+    summary.etcd.as_ref().map_or(summary.info.term, |etcd| etcd.term.unwrap_or(ASSUMED_ETCD_TERM))
+}
+
+/// Creates the cluster. After Ctrl-C, it finishes the current node and then removes everything.
+async fn create(
+    global: &Global,
+    home: &Home,
+    config: &ClusterConfig,
+    etcd: Option<EtcdSettings>,
+    seed: Seed,
+    interrupt: &mut Interrupt,
+) -> Result<(), Failure> {
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    let (home, config, must_stop) = (home.clone(), config.clone(), is_interrupted.clone());
+    let work = with_progress("writing the data of the nodes", move || {
+        backup::create_cluster(&home, &config, etcd.as_ref(), &mut |node| {
+            seed(&node)?;
+            if must_stop.load(Ordering::Relaxed) {
+                let (path, source) = (home.path().into(), std::io::ErrorKind::Interrupted.into());
+                return Err(BackupError::Io { what: "restore into", path, source });
+            }
+            Ok(())
+        })
+    });
+    tokio::pin!(work);
+    tokio::select! {
+        biased;
+        () = interrupt.wait() => {
+            is_interrupted.store(true, Ordering::Relaxed);
+            let what = if matches!(work.await, Ok(Ok(()))) { "the cluster" } else { "nothing" };
+            Err(Failure::new(Exit::Interrupted, format!("interrupted: {what} was created")))
+        }
+        done = &mut work => done?.map_err(|error| explain(global, error)),
+    }
 }
 
 fn explain(global: &Global, error: BackupError) -> Failure {

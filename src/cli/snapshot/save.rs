@@ -10,7 +10,7 @@
 //! disk.
 
 use std::fs::File;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::time::Instant;
 
-use super::encryption::Encryptor;
+use super::encryption::Sink;
 use super::retention::delete_older;
 use super::source::read_passphrase;
 use crate::connection::{self, ConnectOptions};
@@ -101,9 +101,9 @@ struct SnapshotSaveOutput {
 }
 
 pub async fn run(global: &Global, etcd: Option<&EtcdCluster>, command: Save) -> CommandResult {
-    // Both options need a reader of the file: to find its cluster, and to restore it.
-    if etcd.is_some() && (command.keep.is_some() || command.passphrase_file.is_some()) {
-        return Err(etcd_cluster::unsupported("a backup with --keep or --passphrase-file"));
+    if etcd.is_some() && command.keep.is_some() {
+        return Err(etcd_cluster::unsupported("a backup with --keep")
+            .next("etcd's snapshots do not name their cluster, so delete older ones yourself"));
     }
     let began = Instant::now();
     if !command.is_streamed() {
@@ -165,7 +165,7 @@ async fn save(
     };
     let sink = sink.map_err(unwritable)?;
     let (node, revision, SnapshotDescription { index, term, bytes }) = match etcd {
-        Some(etcd) => fetch_from_etcd(etcd, command, &sink).await?,
+        Some(etcd) => fetch_from_etcd(etcd, command, &sink, passphrase).await?,
         None => fetch(global, command, &sink, passphrase).await?,
     };
     if let Some(file) = file {
@@ -180,7 +180,8 @@ async fn save(
 async fn fetch_from_etcd(
     etcd: &EtcdCluster,
     command: &Save,
-    sink: &File,
+    file: &File,
+    passphrase: Option<&str>,
 ) -> Result<(NodeId, Revision, SnapshotDescription), Failure> {
     let survey = etcd.survey().await?;
     let member = match command.node {
@@ -196,7 +197,9 @@ async fn fetch_from_etcd(
     let (read, _) = store.query(&Query::Revision, Consistency::Linearizable).await?;
     let status = client.status().await?;
     let (index, term) = (LogIndex(status.raft_applied_index), Term(status.raft_term));
-    let bytes = super::etcd::copy(&client, sink, command.timeout).await?;
+    let mut sink = Sink::new(file, passphrase).map_err(unwritable)?;
+    let bytes = super::etcd::copy(&client, &mut sink, command.timeout).await?;
+    sink.finish().map_err(unwritable)?;
     Ok((member.node(), read.revision, SnapshotDescription { index, term, bytes }))
 }
 
@@ -306,7 +309,7 @@ fn unwritable(error: io::Error) -> Failure {
 async fn copy(
     client: &NodeClient,
     status: &NodeStatus,
-    mut file: &File,
+    file: &File,
     passphrase: Option<&str>,
 ) -> Result<SnapshotDescription, Failure> {
     let (snapshot, facts) = client.open_snapshot().await?;
@@ -320,8 +323,7 @@ async fn copy(
         Failure::failed(format!("the snapshot of node {} is damaged: {what}", status.node))
             .next("save another node's snapshot with --node")
     };
-    let encryptor = passphrase.map(|passphrase| Encryptor::new(passphrase, file));
-    let mut encryptor = encryptor.transpose().map_err(unwritable)?;
+    let mut sink = Sink::new(file, passphrase).map_err(unwritable)?;
     let mut check = SnapshotVerifier::default();
     let mut offset = 0;
     while offset < facts.bytes {
@@ -330,15 +332,12 @@ async fn copy(
             return Err(damaged(format!("it ends after {offset} bytes")));
         }
         check.push(&chunk, &mut |_| Ok(())).map_err(damaged)?;
-        match &mut encryptor {
-            Some(encryptor) => encryptor.push(&chunk).map_err(unwritable)?,
-            None => file.write_all(&chunk).map_err(unwritable)?,
-        }
+        sink.push(&chunk).map_err(unwritable)?;
         offset += chunk.len() as u64;
         progress.position(offset);
     }
     check.finish().map_err(damaged)?;
-    encryptor.map_or(Ok(()), Encryptor::finish).map_err(unwritable)?;
+    sink.finish().map_err(unwritable)?;
     Ok(facts)
 }
 

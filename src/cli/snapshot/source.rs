@@ -46,17 +46,16 @@ pub struct Source {
 impl Source {
     pub fn open(path: &Path, decryption: &Decryption) -> Result<Source, Failure> {
         let (given, name) = (path.to_owned(), path.display());
-        let piped = (path == Path::new("-")).then(|| {
-            in_memory(|mut copy| std::io::copy(&mut std::io::stdin(), &mut copy).map(drop))
-        });
+        let piped = (path == Path::new("-"))
+            .then(|| in_memory(|copy| std::io::copy(&mut std::io::stdin(), copy).map(drop)));
         let unreadable = |error| Failure::failed(format!("cannot read standard input: {error}"));
         let piped = piped.transpose().map_err(unreadable)?;
         let path = &piped.as_ref().map_or(given.clone(), path_of);
-        if super::etcd::is_snapshot(path) {
-            let what = format!("{name} is a snapshot of etcd, which kvctl cannot read");
+        if ["member/snap", "snap/db", "db"].iter().any(|inside| path.join(inside).exists()) {
+            let what = format!("{name} is a data directory of etcd, not a snapshot");
             return Err(Failure::failed(what)
-                .next("use etcdutl (before 3.5: etcdctl) snapshot status, or snapshot restore")
-                .next("to copy the keys of a running etcd, use kvctl export and kvctl import"));
+                .next("start that etcd, and run: kvctl snapshot save etcd.db --endpoints HOST")
+                .next("or: etcdctl snapshot save etcd.db"));
         }
         let (file, passphrase) = match (open_encrypted(path), &decryption.passphrase_file) {
             (Some(file), Some(passphrase)) => (file, read_passphrase(passphrase)?),
@@ -77,13 +76,17 @@ impl Source {
         Ok(Source { given, copy: Some(copy.map_err(failed)?) })
     }
 
+    /// Returns a path at which this process can read the snapshot.
+    pub fn path(&self) -> PathBuf {
+        self.copy.as_ref().map_or(self.given.clone(), path_of)
+    }
+
     /// Calls `read` with a path of the snapshot. Its errors name the file that the user gave.
     pub fn read<T>(
         &self,
         read: impl FnOnce(&Path) -> Result<T, BackupError>,
     ) -> Result<T, BackupError> {
-        let Some(copy) = &self.copy else { return read(&self.given) };
-        read(&path_of(copy)).map_err(|it| match it {
+        read(&self.path()).map_err(|it| match it {
             BackupError::Damaged { what, .. } => {
                 BackupError::Damaged { path: self.given.clone(), what }
             }
@@ -92,9 +95,9 @@ impl Source {
     }
 }
 
-fn in_memory(fill: impl FnOnce(&File) -> std::io::Result<()>) -> std::io::Result<File> {
-    let file = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
-    fill(&file).map(|()| file)
+pub fn in_memory(fill: impl FnOnce(&mut File) -> std::io::Result<()>) -> std::io::Result<File> {
+    let mut file = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
+    fill(&mut file).map(|()| file)
 }
 
 fn path_of(file: &File) -> PathBuf {

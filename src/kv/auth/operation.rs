@@ -62,7 +62,8 @@ pub enum AuthOperation {
     },
 }
 
-/// Argon2id hash of a password, with its parameters.
+/// Argon2id hash of a password, with its parameters. If `memory_kib` is zero, it is a bcrypt hash
+/// from etcd, and `passes` is its cost.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PasswordHash {
     pub memory_kib: u32,

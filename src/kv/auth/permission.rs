@@ -23,7 +23,7 @@ pub enum PermissionKind {
 
 impl Permission {
     /// True if the range has no first key, or ends before it.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         let end = self.end();
         self.key.is_empty() || (!end.is_empty() && end <= self.key)
     }

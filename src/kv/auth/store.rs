@@ -68,6 +68,10 @@ impl AuthStore {
         self.settings.changes.saturating_add(1)
     }
 
+    pub(crate) fn set_revision(&mut self, revision: u64) {
+        self.settings.changes = revision.saturating_sub(1);
+    }
+
     /// Returns a value that changes whenever any caller's rights may have changed.
     pub fn generation(&self) -> (u64, bool) {
         (self.settings.changes, self.settings.is_enabled)

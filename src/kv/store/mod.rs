@@ -33,7 +33,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use inline_key::InlineKey;
-use key_index::{KeyIndex, SetResult};
+use key_index::{KeyIndex, LiveKey, SetResult};
 pub use key_version::KeyVersion;
 pub use lease::{Lease, Leases};
 pub use lease_keys::LeaseKeys;
@@ -138,10 +138,10 @@ impl Store {
         self.revision.0 += 1;
     }
 
-    /// Continues at a later revision, without the history before it.
+    /// Drops the history before a revision, and continues there if it is a later one.
     pub(super) fn skip_to(&mut self, revision: Revision) {
         self.finish_deletions(usize::MAX);
-        self.revision = revision;
+        self.revision = self.revision.max(revision);
         self.operate(Operation::Compact { revision });
         // A watch may still read compacted changes that are not swept.
         while self.history.as_ref().is_some_and(RevisionLog::has_garbage) {
@@ -275,10 +275,16 @@ impl Store {
             let version = before.map_or(0, |before| before.version) + 1;
             KeyVersion::new(KeyValue { key, value, create_revision, mod_revision, version, lease })
         });
+        self.note_set(set, sub)
+    }
+
+    /// Accounts for a key that was set. Returns true if it existed.
+    #[inline]
+    fn note_set(&mut self, set: SetResult, sub: u32) -> bool {
         let SetResult { before, current: now, .. } = &set;
         self.digest.add(now.hash);
         self.bytes += now.bytes();
-        self.retire_version(before.as_deref(), lease, &now.kv.key);
+        self.retire_version(before.as_deref(), now.kv.lease, &now.kv.key);
         let existed = before.is_some();
         if let Some(history) = &mut self.history {
             history.note_set(set, sub);
@@ -288,15 +294,20 @@ impl Store {
 
     /// Removes a key. Returns true if it existed.
     fn delete(&mut self, changes: &mut ChangeCounter, key: &Bytes) -> bool {
-        let Some((name, live)) = self.keys.take(key) else { return false };
-        let (revision, sub) = self.next_change(changes);
-        self.retire_version(Some(&live.item), LeaseId(0), key);
+        let Some(taken) = self.keys.take(key) else { return false };
+        let at = self.next_change(changes);
+        self.note_deletion(taken, at);
+        true
+    }
+
+    /// Accounts for a key that was removed.
+    fn note_deletion(&mut self, (name, live): (InlineKey, LiveKey), (revision, sub): Position) {
+        self.retire_version(Some(&live.item), LeaseId(0), &live.item.kv.key);
         if let Some(history) = &mut self.history {
             let deletion = KeyVersion::tombstone(live.item.kv.key.clone(), revision);
             history.note_deletion(&live.item, deletion.clone(), sub);
             self.keys.add_tombstone((name, live), deletion);
         }
-        true
     }
 
     /// Accounts for a version that is no longer current, and attaches its key to `lease` instead.

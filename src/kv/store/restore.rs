@@ -144,6 +144,22 @@ impl Store {
         self.history.as_mut().ok_or("there is no history")?.restore_change(at, item)
     }
 
+    /// Repeats another store's change, as number `sub` of its revision.
+    pub(crate) fn replay(&mut self, change: KeyValue, sub: u32) -> Result<(), &'static str> {
+        self.revision = change.mod_revision;
+        if change.version != 0 {
+            self.check_numbers(&change)?;
+            let set = self.keys.set(change.key.clone(), true, |_, _| KeyVersion::new(change));
+            self.note_set(set, sub);
+        } else if let Some(taken) = self.keys.take(&change.key) {
+            self.note_deletion(taken, (self.revision, sub));
+        } else {
+            // A compaction has dropped the deleted version, but a watch may begin at the deletion.
+            self.restore_change((self.revision, sub), StoredChange::Deleted(change.key))?;
+        }
+        Ok(())
+    }
+
     /// True if the version that a change made can still be read, as the current one or an old one.
     pub fn is_known(&self, item: &KeyVersion) -> bool {
         self.known(&item.kv.key, item.kv.mod_revision).is_some()

@@ -7,6 +7,7 @@ mod deletion;
 mod exactly_once;
 mod history;
 mod history_model;
+mod import;
 mod lease;
 mod machine;
 mod model;

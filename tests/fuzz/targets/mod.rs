@@ -10,6 +10,7 @@
 
 pub mod client;
 pub mod configuration;
+pub mod etcd_snapshot;
 pub mod kv;
 pub mod peer;
 pub mod record;
@@ -37,6 +38,7 @@ pub const ALL: &[Target] = &[
     Target { name: "kv_restore", run: state::run_restore, samples: state::restore_samples },
     Target { name: "log_open", run: storage::run, samples: storage::samples },
     Target { name: "snapshot_file", run: snapshot::run, samples: snapshot::samples },
+    Target { name: "etcd_snapshot", run: etcd_snapshot::run, samples: etcd_snapshot::samples },
     Target { name: "record", run: record::run, samples: record::samples },
     Target { name: "raft_step", run: step::run, samples: step::samples },
 ];
