@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::credentials::ClientCredentials;
 use kvraft_chaos::NodeSelector;
+use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, pb};
@@ -11,6 +12,7 @@ use kvraft_kv::Refusal;
 use kvraft_net::login::Login;
 use kvraft_scenario::Scenario;
 use kvraft_scenario::action::{MaintenanceStep, maintenance_step};
+use kvraft_supervisor::remote::ClientAccess;
 
 /// Node to compact through, or to defragment.
 pub struct Target {
@@ -51,8 +53,9 @@ impl Target {
 
 /// Refuses a scenario that would compact or defragment a cluster on other machines.
 pub fn check_is_local(scenario: &Scenario, status: &ClusterStatus) -> Result<(), ControlError> {
+    let directory = ClusterDirectory::at(&status.directory);
     match scenario.steps.iter().find(|step| maintenance_step(&step.text).is_some()) {
-        Some(step) if ClientCredentials::of(status, None).is_ok_and(|it| it.remote.is_some()) => {
+        Some(step) if directory.is_ok_and(|it| ClientAccess::read(&it).is_some()) => {
             let why =
                 format!("`{}` needs a cluster that `kvctl cluster up` has started", step.text);
             Err(ControlError::Refused(why.into()))
