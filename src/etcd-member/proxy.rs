@@ -2,8 +2,8 @@
 //!
 //! An etcd member *receives* most messages over connections that it has dialled itself, so a proxy
 //! in front of a member cannot isolate it (etcd-io/etcd#17737). This proxy knows both ends of each
-//! connection, and applies faults by the direction of the bytes. A cut holds the bytes, as TCP would
-//! send them again, until etcd gives up the connection.
+//! connection, and applies faults by the direction of the bytes. A cut holds the bytes, as TCP
+//! would send them again, until etcd gives up the connection.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -15,8 +15,8 @@ const MAX_CHUNKS: usize = 64;
 /// Number of pieces in which a limited link sends the bytes of one second.
 pub const PIECES_PER_SECOND: u64 = 20;
 
-/// Copies until `from` ends. `admit` gets the arrival time and the number of some bytes, waits until
-/// a part of them may pass, and returns its size. The end of the stream passes as zero bytes.
+/// Copies until `from` ends. `admit` gets the arrival time and the number of some bytes, waits
+/// until a part of them may pass, and returns its size. The end of the stream is zero bytes.
 pub async fn carry(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -219,7 +219,7 @@ impl Launcher {
         });
     }
 
-    /// Treats the exit of an etcd that is being removed as a stop, because etcd exits by itself then.
+    /// Treats the exit of an etcd that is being removed as a stop, because etcd exits by itself.
     fn expect_exit_if_leaving(&self, id: NodeId) {
         let standing = self.cluster.state().nodes.get(&id).map(|record| record.standing);
         if standing == Some(MembershipIntent::Leaving) {

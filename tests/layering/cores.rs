@@ -14,6 +14,7 @@ const ADAPTERS: &[(&str, &str)] = &[
     ("src/node/core_choice/raft_liar.rs", "alters its messages"),
     ("src/sim/core_choice.rs", "chooses the core"),
     ("src/supervisor/core_choice.rs", "chooses the core"),
+    ("src/etcd-member/status.rs", "reads the state of etcd's Raft"),
     ("src/exports/", "keeps released paths"),
     ("src/node/deprecated.rs", "keeps released methods"),
     ("src/sim/deprecated.rs", "keeps released methods"),
