@@ -293,8 +293,15 @@ impl Membership {
         let settled = || matches!(state(), Some(State::Running | State::CrashLooping) | None);
         let time_limit = START_TIMEOUT.min(time_left(deadline));
         self.cluster.updates.wait_until(time_limit, settled).await;
+        // etcd refuses clients until it has announced itself, which it retries only after seconds.
+        let serves = || !self.cluster.is_etcd || self.nodes.report(id).is_some_and(|it| it.ready);
+        self.cluster
+            .updates
+            .wait_until(time_left(deadline), || serves() || state() != Some(State::Running))
+            .await;
         match state() {
-            Some(State::Running) => Ok(()),
+            Some(State::Running) if serves() => Ok(()),
+            Some(State::Running) => Err(GoalError::Unfinished(format!("node {id} is not ready"))),
             _ => Err(GoalError::Unfinished(format!("node {id} is {}", self.nodes.describe(id)))),
         }
     }
