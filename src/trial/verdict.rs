@@ -30,12 +30,15 @@ pub struct ClusterDescription {
 impl ClusterDescription {
     /// Returns the description in a supervisor's status.
     pub fn of(status: &ClusterStatus) -> ClusterDescription {
+        let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+        let etcd =
+            reports.max_by_key(|it| &it.build).filter(|_| kvraft_control::engine::is_etcd(status));
         ClusterDescription {
             name: status.name.clone(),
             nodes: status.nodes.len(),
             transport: status.transport.as_str().to_owned(),
             durability: status.durability.as_str().to_owned(),
-            build: status.build.clone(),
+            build: etcd.map_or(&status.build, |report| &report.build).clone(),
         }
     }
 }

@@ -15,8 +15,8 @@ fn learners_do_not_count_toward_the_quorum() {
 
 #[test]
 fn the_error_for_an_unknown_node_lists_the_existing_nodes() {
-    let all = [(NodeId(1), "unix:/1".parse().unwrap()), (NodeId(2), "unix:/2".parse().unwrap())];
-    assert_eq!(select_addresses(&all, Some(NodeId(2))).unwrap(), ["unix:/2".parse().unwrap()]);
+    let all = [(NodeId(1), "unix:/1"), (NodeId(2), "unix:/2")];
+    assert_eq!(select_addresses(&all, Some(NodeId(2))).unwrap(), ["unix:/2"]);
     assert_eq!(select_addresses(&all, None).unwrap().len(), 2);
     let failure = select_addresses(&all, Some(NodeId(3))).unwrap_err();
     assert!(failure.message.contains("the nodes are 1, 2"), "{}", failure.message);

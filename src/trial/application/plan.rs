@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::record::RunRecord;
 use kvraft_chaos::client::{CLIENT_KINDS, method};
+use kvraft_config::{ClusterConfig, Timings};
 use kvraft_consensus::types::Random;
 use kvraft_control::call_record::{CallRecord, WATCH_EVENTS};
 use kvraft_scenario::action::StepAction;
@@ -79,11 +80,18 @@ pub struct Planner {
     others: Deck,
     /// Time that outlasts the program's leases.
     long: Duration,
+    /// Time that outlasts an election.
+    election: Duration,
 }
 
 impl Planner {
     /// Returns `None` if no fault of the `allowed` kinds can meet the program.
-    pub fn new(baseline: &RunRecord, seed: u64, nodes: u32, allowed: &[String]) -> Option<Planner> {
+    pub fn new(
+        baseline: &RunRecord,
+        seed: u64,
+        config: &ClusterConfig,
+        allowed: &[String],
+    ) -> Option<Planner> {
         let targets = targets(baseline);
         let (mut logic, mut others) = (Deck::default(), Deck::default());
         for kind in kinds().filter(|kind| allowed.is_empty() || allowed.iter().any(|it| it == kind))
@@ -91,12 +99,21 @@ impl Planner {
             let deck = if LOGIC_KINDS.contains(&kind) { &mut logic } else { &mut others };
             let cards = baseline.clients.iter().map(|client| (kind, client.clone()));
             let cards = cards.filter(|card| targets.iter().any(|it| it.suits(card)));
-            deck.all.extend(cards.filter(|_| kind != "isolate" || nodes > 1));
+            deck.all.extend(cards.filter(|_| kind != "isolate" || config.nodes > 1));
         }
         let ttls = baseline.calls.iter().map(|call| call.ttl).filter(|ttl| *ttl <= MAX_TTL_SECONDS);
         let long = Duration::from_secs(ttls.fold(1, i64::max) as u64 + 1);
+        let Timings { election_timeout_max_millis: millis, slow, .. } = config.timings;
+        let election = Duration::from_millis(millis + millis / 2) * slow.0;
         let has_cards = logic.all.len() + others.all.len() > 0;
-        has_cards.then(|| Planner { random: Random::from_seed(seed), targets, logic, others, long })
+        has_cards.then(|| Planner {
+            random: Random::from_seed(seed),
+            targets,
+            logic,
+            others,
+            long,
+            election,
+        })
     }
 
     /// Stops selecting keys that `run` did not use, because the program makes them up each time.
@@ -179,7 +196,7 @@ impl Planner {
             "delay" => timed(fault + one_of(&[" 50ms", " 300ms"])),
             "rate" => timed(fault + " 2KiB"),
             "reset" | "refuse" => timed(fault),
-            _ => timed(format!("{kind} leader")),
+            _ => (before, format!("{kind} leader"), Some(lasts.max(self.election))),
         }
     }
 }

@@ -169,7 +169,7 @@ async fn search(
     let mut planner = None;
     if test.scenario.is_none() {
         session.timeout = test.timeout.unwrap_or(FAULT_ALLOWANCE + results.run.lasted * 3);
-        planner = Planner::new(&results.run, results.seed, session.config.nodes, &test.faults);
+        planner = Planner::new(&results.run, results.seed, &session.config, &test.faults);
     }
     if planner.is_none() && given.steps.is_empty() {
         results.summary = "None of the faults applies to the command's calls.".to_owned();

@@ -224,9 +224,16 @@ impl<'t> Results<'t> {
             (cluster.transport != Default::default())
                 .then(|| format!(" --transport {}", cluster.transport)),
             cluster.tls.then(|| " --tls".to_owned()),
+            cluster.engine.is_etcd().then(|| " --engine etcd".to_owned()),
+            cluster
+                .engine
+                .binary
+                .as_ref()
+                .map(|it| format!(" --binary {}", quote(&it.to_string_lossy()))),
         ];
         let settings = cluster.settings.iter().map(|it| format!(" --set {}", quote(it)));
-        let options: String = options.into_iter().flatten().chain(settings).collect();
+        let flags = cluster.engine.etcd_flag.iter().map(|it| format!(" --etcd-flag {}", quote(it)));
+        let options: String = options.into_iter().flatten().chain(settings).chain(flags).collect();
         let file = quote(&self.files.scenario.to_string_lossy());
         format!("kvctl chaos test --scenario {file}{options} -- {}", self.command())
     }
