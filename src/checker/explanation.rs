@@ -102,7 +102,7 @@ fn ranges(numbers: &[usize]) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-fn describe_operation(
+pub(crate) fn describe_operation(
     history: &History,
     operation: &Operation,
     answered: bool,
@@ -224,7 +224,7 @@ fn end_of_lease(history: &History, expiry: &Expiry) -> String {
     )
 }
 
-fn describe_position(position: HistoryPosition) -> String {
+pub(crate) fn describe_position(position: HistoryPosition) -> String {
     let line = position.line;
     match position.time {
         // Readers compare these times, so they have three to nine decimals, without trailing zeros.

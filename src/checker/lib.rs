@@ -16,6 +16,7 @@
 //! 4. [`judge`]: the verdict on all keys.
 //! 5. [`shrink`]: the smallest contradictory part of a history. [`explanation`]: the explanation of
 //!    that part for readers.
+//! 6. [`kubernetes`]: the rules for revisions, ranges and watch streams, which need no search.
 //!
 //! [`generate`] creates correct histories, to test the checker.
 
@@ -24,6 +25,7 @@ pub mod explanation;
 pub mod generate;
 pub mod history;
 pub mod judge;
+pub mod kubernetes;
 pub mod linearizable;
 pub mod model;
 pub mod multi_key;

@@ -24,6 +24,7 @@ pub enum HistoryVerdict {
 
 impl History {
     /// Parses a history in one of the [supported formats](crate::history), one event per line.
+    /// It omits the process `kubernetes`: see [`Reader::finish_with_log`].
     pub fn parse(text: &str) -> Result<History, BadLine> {
         let mut reader = Reader::default();
         for line in text.trim_start_matches('\u{feff}').lines() {
@@ -109,6 +110,7 @@ mod tests {
         ];
         let verdict = History::parse(&lines.concat().join("\n")).unwrap().check();
         assert!(matches!(&verdict, HistoryVerdict::Violated(all) if all[0].part == [0, 2, 3]));
+        assert!(verdict.to_string().contains("After line 5, lease l had to live until 8.000 s"));
     }
 
     #[test]

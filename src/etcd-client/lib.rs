@@ -39,6 +39,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod pool;
+mod raw_watch;
 pub mod survey;
 mod watch;
 
@@ -56,6 +57,7 @@ pub use error::{ConnectError, Error, Kind};
 pub use identify::is_etcd;
 pub use keep_alive::{KeepAlive, LeaseLost};
 pub use lease::{GrantedLease, TimeToLive};
+pub use raw_watch::RawWatch;
 pub use watch::{
     Event, WatchError, WatchOptions, WatchResponse, Watcher, event_revision, is_delete, unfiltered,
 };

@@ -33,7 +33,7 @@ use super::error::{self, AttemptFailure, Kind};
 use super::{Client, Error, header_revision, pb, revision, signed};
 use kvraft_consensus::types::Revision;
 
-const WATCH: Method = Method::read("/etcdserverpb.Watch/Watch").with_leader(true);
+pub(super) const WATCH: Method = Method::read("/etcdserverpb.Watch/Watch").with_leader(true);
 
 /// Maximum pause before the next attempt to find an endpoint.
 const MAX_BACKOFF: Duration = Duration::from_millis(500);

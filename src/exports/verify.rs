@@ -35,6 +35,10 @@ pub mod judge {
     };
 }
 
+pub mod kubernetes {
+    pub use kvraft_checker::kubernetes::Log;
+}
+
 pub mod linearizable {
     pub use kvraft_checker::linearizable::{
         Budget, Model, Operation, SearchVerdict as Verdict, SearchVerdict, check_within,

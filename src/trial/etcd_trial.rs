@@ -4,7 +4,7 @@
 //! injects no faults and never compacts. It also avoids two requests that damage etcd:
 //!
 //! - A transaction that writes and reads a compacted revision makes the members diverge
-//!   (etcd-io/etcd#18667). No workload names a revision in a transaction.
+//!   (etcd-io/etcd#18667). [`Compaction::Never`] rules it out.
 //! - A read-only transaction can crash some versions: see [`danger`].
 
 use std::io::Write;
@@ -19,8 +19,9 @@ use super::credentials::ClientCredentials;
 use super::final_checks::{self, EQUAL_REPLICAS, FinalChecks};
 use super::generator::KeyPrefixes;
 use super::history_handle::HistoryHandle;
+use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
-use super::load_generator::LoadGenerator;
+use super::load_generator::{LoadGenerator, add_kubernetes};
 use super::node_endpoints::NodeEndpoints;
 use super::verdict::{ClusterDescription, TrialRecording};
 use super::workload::{Workload, WorkloadKind};
@@ -117,6 +118,10 @@ impl<'a> EtcdTrial<'a> {
         let polled = voters().map(|(node, contact)| (node, contact.clone())).collect();
         let monitor = LeaderMonitor::start_on_etcd(polled, &handle);
         EtcdTrial { history_handle: handle, survey, keys, seed, workload, nodes, load, monitor }
+    }
+
+    pub fn add_kubernetes(&mut self) {
+        add_kubernetes(&mut self.load, Compaction::Never);
     }
 
     /// Stops the clients, reads every key through every voter, and compares the replicas.

@@ -38,6 +38,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 const LEASE_EXPIRY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Error message of a learner that refuses a request through etcd's API.
 const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
+const OTHER_WRITER: &str = "cannot compare the replicas: another client keeps writing";
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -77,9 +78,14 @@ pub async fn run_final_checks(
     let can_see = recovery.held != ExpectationResult::Unknown;
     let may_lie = !load.connector.credentials.witnesses.is_empty();
     let nodes = async { running(supervisor).await.unwrap_or_else(|| known.to_vec()) };
+    let (objects, connector) = (load.objects.clone(), load.connector.clone());
     let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
     checks.expectations.insert(0, recovery);
-    checks.expectations.push(replicas_agree(supervisor).await);
+    let compared = match objects.get() {
+        Some(objects) => objects.fail_on_compacted_read(compare(supervisor, &connector)).await,
+        None => compare(supervisor, &connector).await,
+    };
+    checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
     checks.expectations.push(match may_lie {
         false => monitor.one_leader_a_term(),
         true => TrialCheck::new("evidence", super::convictions::check(supervisor).await),
@@ -97,6 +103,7 @@ pub(super) async fn stop_and_read(
 ) -> FinalChecks {
     let worked = Duration::from_nanos(history_handle.now());
     let (connector, prefixes) = (&load.connector.clone(), load.prefixes.clone());
+    let objects = load.objects.clone();
     let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
     let (nodes, mut expectations) = (nodes.await, Vec::new());
     if has_leases {
@@ -118,6 +125,9 @@ pub(super) async fn stop_and_read(
     let keys = history_handle.keys();
     expectations
         .push(read_everywhere(&keys, &nodes, connector, lane, history_handle, can_see).await);
+    if let Some(objects) = objects.get() {
+        expectations.push(objects.finish().await);
+    }
     FinalChecks { worked, expectations, seen }
 }
 
@@ -274,14 +284,14 @@ async fn read_at(
 pub const EQUAL_REPLICAS: &str = "equal replicas";
 
 /// Checks that all replicas that have applied the same log have the same state.
-async fn replicas_agree(supervisor: &Address) -> TrialCheck {
-    TrialCheck::new(EQUAL_REPLICAS, compare(supervisor).await)
-}
-
-async fn compare(supervisor: &Address) -> Result<String, Unmet> {
+async fn compare(supervisor: &Address, connector: &Connector) -> Result<String, Unmet> {
     let end = Instant::now() + CATCH_UP_TIMEOUT;
     let supervisor = SupervisorClient::connect(supervisor).await?;
-    let first = applied(&supervisor.status().await?);
+    let status = supervisor.status().await?;
+    if connector.etcd_members.is_some() {
+        return compare_etcds(&NodeEndpoints::running(&status), connector, end).await;
+    }
+    let first = applied(&status);
     loop {
         let status = supervisor.status().await?;
         if let Some(verdict) = compare_hashes(&status) {
@@ -292,8 +302,7 @@ async fn compare(supervisor: &Address) -> Result<String, Unmet> {
             let advances =
                 |(node, at): (&NodeId, &LogIndex)| first.get(node).is_some_and(|it| it < at);
             if !last.is_empty() && last.iter().all(advances) {
-                let why = "cannot compare the replicas: another client keeps writing";
-                return Err(Unmet::Unseen(why.to_owned()));
+                return Err(Unmet::Unseen(OTHER_WRITER.to_owned()));
             }
             let applied = status.nodes.iter().map(|node| match &node.report {
                 Some(report) => format!("node {} at {}", node.node, report.applied_index),
@@ -305,6 +314,47 @@ async fn compare(supervisor: &Address) -> Result<String, Unmet> {
                 "the replicas' applied indexes still differ: {all}"
             )));
         }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Compares the revisions and HashKV of etcd's voters, whose status has no hash.
+async fn compare_etcds(
+    nodes: &[NodeEndpoints],
+    connector: &Connector,
+    end: Instant,
+) -> Result<String, Unmet> {
+    let unseen = |error: kvraft_etcd_client::Error| Unmet::Unseen(error.to_string());
+    let client = etcd(nodes, connector).ok_or(Unmet::Unseen("no node is running".to_owned()))?;
+    let mut before = Vec::new();
+    loop {
+        let mut states = Vec::new();
+        for (node, member) in nodes.iter().zip(client.each()) {
+            if member.status().await.map_err(unseen)?.is_learner {
+                continue;
+            }
+            // After a linearizable read, the member has applied everything that was committed.
+            last_revision(&member, "verify/".into()).await.map_err(Unmet::Unseen)?;
+            let answer = member.hash_kv(Revision(0)).await.map_err(unseen)?;
+            let revision = answer.header.unwrap_or_default().revision;
+            states
+                .push((node.node, format!("the hash {:08x} at revision {revision}", answer.hash)));
+        }
+        if let Some((_, first)) = states.first()
+            && states.iter().all(|(_, state)| state == first)
+        {
+            return Ok(format!("{} replicas have {first}", states.len()));
+        }
+        // Two equal rounds show that no write came between the answers of two members.
+        if states == before && !states.is_empty() {
+            let all: Vec<_> =
+                states.iter().map(|it| format!("node {} has {}", it.0, it.1)).collect();
+            return Err(Unmet::Broken(all.join(", ")));
+        }
+        if Instant::now() >= end {
+            return Err(Unmet::Unseen(OTHER_WRITER.to_owned()));
+        }
+        before = states;
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -11,6 +11,7 @@ use super::history_writer::{
 };
 use super::lease_tracker::{LeaseTracker, unknown_revoke_events};
 use kvraft_checker::history::Event;
+use kvraft_checker::kubernetes::Log;
 use kvraft_consensus::types::LeaseId;
 use kvraft_text::unix_millis;
 
@@ -28,6 +29,13 @@ struct SharedHistory {
     processes: RefCell<Vec<u64>>,
     writer: RefCell<Option<HistoryWriter>>,
     leases: RefCell<LeaseTracker>,
+    log: RefCell<Log>,
+}
+
+/// Returns the lines of the workload `kubernetes`, once the recording has ended.
+/// [`RecordedHistory`] is released, and cannot gain a field for them.
+pub fn take_log(history_handle: &HistoryHandle) -> Log {
+    history_handle.inner.log.take()
 }
 
 /// Marks a clock as wrong until this value is dropped.
@@ -51,6 +59,7 @@ impl HistoryHandle {
             processes: RefCell::new((0..lanes.max(1)).collect()),
             writer: RefCell::new(Some(HistoryWriter::new(out))),
             leases: RefCell::default(),
+            log: RefCell::default(),
         };
         HistoryHandle { inner: Rc::new(inner) }
     }
@@ -117,6 +126,14 @@ impl HistoryHandle {
         }
     }
 
+    /// Same as [`HistoryHandle::note`], for a JSON object that is not an [`Event`].
+    pub(crate) fn note_json(&self, mut line: serde_json::Value) {
+        if let Some(writer) = &mut *self.inner.writer.borrow_mut() {
+            line["time"] = self.now().into();
+            writer.write_line(&format!("{line}\n"));
+        }
+    }
+
     /// Returns every key in a request so far.
     pub fn keys(&self) -> Vec<String> {
         let writer = self.inner.writer.borrow();
@@ -137,8 +154,8 @@ impl HistoryHandle {
     /// Returns the history and ends the recording. Fails if the history was already returned.
     pub fn finish(&self) -> Result<RecordedHistory, String> {
         let writer = self.inner.writer.borrow_mut().take();
-        writer
-            .map(HistoryWriter::finish)
-            .ok_or_else(|| "the recording has already ended".to_owned())
+        let (recording, log) = writer.ok_or("the recording has already ended")?.finish_with_log();
+        self.inner.log.replace(log);
+        Ok(recording)
     }
 }

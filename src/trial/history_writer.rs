@@ -15,6 +15,7 @@ use super::workload::WorkloadKind;
 use kvraft_checker::history::{
     Call, Event, Found, History, Outcome, Reader, Step, TxnAction, Type,
 };
+use kvraft_checker::kubernetes::Log;
 
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,7 +131,10 @@ impl HistoryWriter {
     }
 
     fn write_event(&mut self, event: &Event) {
-        let line = event.to_line();
+        self.write_line(&event.to_line());
+    }
+
+    pub(crate) fn write_line(&mut self, line: &str) {
         self.lines += 1;
         self.hash.update(line.as_bytes());
         if let Some(out) = &mut self.out
@@ -160,16 +164,17 @@ impl HistoryWriter {
     }
 
     /// Returns the history. The outcome of operations in progress stays unknown.
-    pub fn finish(mut self) -> RecordedHistory {
+    pub fn finish(self) -> RecordedHistory {
+        self.finish_with_log().0
+    }
+
+    pub(crate) fn finish_with_log(mut self) -> (RecordedHistory, Log) {
         if let Some(Err(error)) = self.out.as_mut().map(|out| out.flush()) {
             self.error.get_or_insert(format!("the history cannot be written: {error}"));
         }
-        RecordedHistory {
-            history: self.reader.finish(),
-            hash: format!("{:016x}", self.hash.digest()),
-            lines: self.lines,
-            trouble: self.error,
-        }
+        let (history, log) = self.reader.finish_with_log();
+        let hash = format!("{:016x}", self.hash.digest());
+        (RecordedHistory { history, hash, lines: self.lines, trouble: self.error }, log)
     }
 }
 

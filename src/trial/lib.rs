@@ -63,6 +63,7 @@ pub mod final_checks;
 pub mod generator;
 pub mod history_handle;
 pub mod history_writer;
+pub mod kubernetes;
 pub mod leader_monitor;
 pub mod lease_tracker;
 pub mod load_generator;

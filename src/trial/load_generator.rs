@@ -7,14 +7,14 @@
 //! with a new connection and a new session replaces the client. Clients have different timeouts,
 //! and the short ones produce unknown outcomes for the checker.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connector::{Connector, NodeClients};
@@ -22,11 +22,13 @@ use super::credentials::ClientCredentials;
 use super::generator::{Generator, KeyPool, KeyPrefixes, lease_id_range};
 use super::history_handle::HistoryHandle;
 use super::history_writer::{Invocation, OperationEnd};
+use super::kubernetes::{Compaction, Member, Objects};
 use super::node_endpoints::NodeEndpoints;
 use super::watchers::Watchers;
 use super::workload::Workload;
-use kvraft_checker::history::Outcome;
-use kvraft_consensus::types::Random;
+use kvraft_checker::history::{Found, Outcome};
+use kvraft_consensus::types::{NodeId, Random};
+use kvraft_etcd_client::Options;
 
 /// Number of operations that a client performs on one node before it switches to another.
 const OPERATIONS_PER_NODE: std::ops::Range<u64> = 20..100;
@@ -37,6 +39,8 @@ const MAX_REFUSALS: u32 = 3;
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 /// Timeout for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Share of the clients' turns for the workload `kubernetes`.
+const KUBERNETES_SHARE: f64 = 0.2;
 
 /// Running clients. If this value is dropped, they are aborted.
 pub struct LoadGenerator {
@@ -45,6 +49,26 @@ pub struct LoadGenerator {
     remainder: StoppedLoad,
     pub(super) connector: Connector,
     pub(super) prefixes: KeyPrefixes,
+    /// Workload `kubernetes`, if it was added.
+    pub(super) objects: Rc<OnceCell<Rc<Objects>>>,
+    object_watches: JoinSet<()>,
+    members: Vec<Member>,
+    history_handle: HistoryHandle,
+    seed: u64,
+}
+
+/// Adds the workload `kubernetes` on the nodes that serve etcd's API. It is no
+/// [`WorkloadKind`](crate::WorkloadKind), because that type is released.
+pub fn add_kubernetes(load: &mut LoadGenerator, compaction: Compaction) {
+    let LoadGenerator { prefixes, members, seed, history_handle, object_watches, .. } = load;
+    // The watches of the other workloads must not cover these keys.
+    let prefix = format!("{}-objects/", prefixes.keys.trim_end_matches('/'));
+    let members = std::mem::take(members);
+    if !members.is_empty() {
+        load.objects.get_or_init(|| {
+            Objects::start(prefix, members, compaction, *seed, history_handle, object_watches)
+        });
+    }
 }
 
 /// Remains of the load after the clients have ended.
@@ -101,6 +125,7 @@ impl LoadGenerator {
             let lane = u64::from(workload.clients);
             Watchers::start_with(seed, prefix, &keys, nodes, lane, history_handle, &connector)
         });
+        let objects = Rc::new(OnceCell::new());
         let worker = |number: u32| Worker {
             lane: number.into(),
             process: history_handle.process(number.into()),
@@ -108,6 +133,7 @@ impl LoadGenerator {
             // A separate source, so that switching nodes does not change the operations.
             random: Random::from_seed(seed ^ u64::from(number + 1).wrapping_mul(0x9e37_79b9)),
             keys: keys.clone(),
+            objects: objects.clone(),
             nodes: nodes.to_vec(),
             connector: connector.clone(),
             workload: workload.clone(),
@@ -123,7 +149,23 @@ impl LoadGenerator {
             lane: clients_lanes + watcher_lanes,
             onlookers: watchers,
         };
-        LoadGenerator { stop, clients: Tasks(clients), remainder: left, connector, prefixes }
+        let timeout = workload.timeout() / 2;
+        let member = |it: &NodeEndpoints| {
+            let client = connector.etcd_client([it], Options { timeout, attempt_timeout: timeout });
+            Some(Member { node: it.node, client: client.ok()? })
+        };
+        LoadGenerator {
+            members: nodes.iter().filter_map(member).collect(),
+            stop,
+            clients: Tasks(clients),
+            remainder: left,
+            connector,
+            prefixes,
+            objects,
+            object_watches: JoinSet::new(),
+            history_handle: history_handle.clone(),
+            seed,
+        }
     }
 
     /// Returns the number of lanes for the clients and for the watch clients.
@@ -164,6 +206,7 @@ struct Worker {
     generator: Generator,
     random: Random,
     keys: Rc<RefCell<KeyPool>>,
+    objects: Rc<OnceCell<Rc<Objects>>>,
     nodes: Vec<NodeEndpoints>,
     connector: Connector,
     workload: Workload,
@@ -183,10 +226,13 @@ impl Worker {
                 if self.unless_stopped(sleep_until(turn)).await.is_none() {
                     return;
                 }
-                let ended = self.run_operation(&node_clients).await;
+                let outcome = match self.run_kubernetes_request(node_clients.node).await {
+                    Some(outcome) => outcome,
+                    None => self.run_operation(&node_clients).await.outcome,
+                };
                 let pace = self.random.duration(interval / 2..interval * 3 / 2);
                 turn = (turn + pace).max(Instant::now());
-                match ended.outcome {
+                match outcome {
                     Outcome::Unknown => {
                         self.process = self.history_handle.process(self.lane);
                         break;
@@ -221,6 +267,15 @@ impl Worker {
             _ = self.stopped.wait_for(|stopped| *stopped) => None,
             done = work => Some(done),
         }
+    }
+
+    /// Gives this turn to the workload `kubernetes`, or returns `None`.
+    async fn run_kubernetes_request(&mut self, node: NodeId) -> Option<Outcome> {
+        let objects = self.objects.get().filter(|_| self.random.chance(KUBERNETES_SHARE))?;
+        Some(match objects.perform(node, &mut self.random).await {
+            true => Outcome::Ok { found: Found::Nothing, rev: None },
+            false => Outcome::Failed,
+        })
     }
 
     /// Performs one operation, and records its start and its end.

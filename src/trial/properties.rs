@@ -1,10 +1,15 @@
 //! Verdicts on the individual properties, so that a report also shows which of them held.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use kvraft_checker::history::{History, KeyKind};
-use kvraft_checker::judge::{Property, Subject, SubjectVerdict};
+use kvraft_checker::judge::{Property, Subject, SubjectVerdict, Violation};
 use kvraft_scenario::ExpectationResult;
+
+/// Maximum number of violations that are explained.
+const MAX_KINDS: usize = 30;
 
 /// Verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -18,11 +23,35 @@ pub struct PropertyVerdict {
 /// Returns verdicts on the properties that the history tests. If the search of a subject gave up,
 /// each property of its kind stays undecided, unless another subject violates it.
 pub fn properties(history: &History, subjects: &[Subject]) -> Vec<PropertyVerdict> {
+    tested(history, subjects).into_iter().map(|it| verdict(history, subjects, it)).collect()
+}
+
+/// Returns the properties that the history has operations for, or that are violated.
+pub fn tested(history: &History, subjects: &[Subject]) -> Vec<Property> {
     let counts = history.counts();
     let is_tested = |property: &Property| {
         property.needs().is_none_or(|function| counts.iter().any(|count| count.f == function))
+            || violations(subjects).any(|(_, it)| it.property == *property)
     };
-    Property::ALL.into_iter().filter(is_tested).map(|it| verdict(history, subjects, it)).collect()
+    Property::ALL.into_iter().filter(is_tested).collect()
+}
+
+fn violations(subjects: &[Subject]) -> impl Iterator<Item = (&Subject, &Violation)> {
+    subjects.iter().filter_map(|subject| match &subject.verdict {
+        SubjectVerdict::Violated(violation) => Some((subject, &**violation)),
+        _ => None,
+    })
+}
+
+/// Returns the first violation of each kind. Violations are of one kind if they concern the same
+/// property, and their reasons differ only in numbers, keys and values.
+pub fn distinct_violations(subjects: &[Subject]) -> Vec<(&Subject, &Violation)> {
+    let mut kinds = BTreeSet::new();
+    let is_new = |(_, it): &(_, &Violation)| {
+        let unquoted = it.story.why.split('`').step_by(2).flat_map(str::chars);
+        kinds.insert((it.property, unquoted.filter(|it| it.is_alphabetic()).collect::<String>()))
+    };
+    violations(subjects).filter(is_new).take(MAX_KINDS).collect()
 }
 
 fn verdict(history: &History, subjects: &[Subject], property: Property) -> PropertyVerdict {
@@ -32,7 +61,7 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
             let kind = history.keys[subject.keys[0]].kind;
             matches!(kind, KeyKind::Watched { .. }) == of_watches && is(&subject.verdict)
         });
-        about.map(|subject| subject.keys.len()).sum()
+        about.flat_map(|subject| &subject.keys).collect::<BTreeSet<_>>().len()
     };
     let noun = |count| match (of_watches, count) {
         (true, 1) => "1 watched range".to_owned(),

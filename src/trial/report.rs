@@ -14,12 +14,12 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::check::TrialCheck;
-use super::properties::{PropertyVerdict, properties};
+use super::properties::{PropertyVerdict, distinct_violations, properties};
 use super::statistics::{Curves, Statistics};
 use super::verdict::{ClusterDescription, TrialRecording, TrialResult, TrialVerdict};
 use super::workload::Workload;
 use kvraft_checker::history::{Call, FUNCTIONS, Found, History, Operation, Outcome};
-use kvraft_checker::judge::{Subject, SubjectVerdict, Violation};
+use kvraft_checker::judge::{Subject, Violation};
 use kvraft_observe::VERSION;
 
 const TEMPLATE: &str = include_str!("report.html");
@@ -32,8 +32,6 @@ const MAX_DRAWN: usize = 20_000;
 const SLOW_NANOS: u64 = 100_000_000;
 /// Maximum number of characters shown of a value.
 const MAX_SHOWN: usize = 60;
-/// Maximum number of contradictions explained.
-const MAX_VIOLATIONS: usize = 10;
 
 #[derive(Serialize)]
 struct ReportData<'a> {
@@ -106,7 +104,7 @@ fn data<'a>(
     path: &str,
 ) -> ReportData<'a> {
     let history = record.history();
-    let violations = violations(judgement);
+    let violations = distinct_violations(&judgement.subjects);
     let part: BTreeSet<usize> =
         violations.iter().flat_map(|(_, it)| it.part.iter().copied()).collect();
     let injected_fault = |it: &super::InjectedFault| {
@@ -144,15 +142,6 @@ fn data<'a>(
                          "xxh3": record.recording.hash }),
         check_again: format!("kvctl check {path}"),
     }
-}
-
-/// Returns the violations that the page explains.
-fn violations(judgement: &TrialResult) -> Vec<(&Subject, &Violation)> {
-    let violated = judgement.subjects.iter().filter_map(|subject| match &subject.verdict {
-        SubjectVerdict::Violated(violation) => Some((subject, &**violation)),
-        _ => None,
-    });
-    violated.take(MAX_VIOLATIONS).collect()
 }
 
 fn reported_violation<'a>(

@@ -12,7 +12,8 @@ use super::nemesis::InjectedFault;
 use super::watchers::WatchObservations;
 use super::workload::Workload;
 use kvraft_checker::history::History;
-use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
+use kvraft_checker::kubernetes::Log;
 use kvraft_control::ClusterStatus;
 use kvraft_scenario::ExpectationResult;
 
@@ -76,14 +77,19 @@ impl TrialRecording {
     /// Checks the history for contradictions. This takes a while, so it must not run on an event
     /// loop.
     pub fn judge(&self, limits: Limits<'_>) -> TrialResult {
-        let subjects = check_history(self.history(), limits);
-        let verdict = match TrialVerdict::of(&subjects, &self.expectations) {
-            // A trial without operations proves nothing.
-            TrialVerdict::Valid if self.history().operations.is_empty() => TrialVerdict::Unknown,
-            verdict => verdict,
-        };
-        TrialResult { subjects, verdict }
+        judge_with_log(self, &Log::default(), limits)
     }
+}
+
+/// Same as [`TrialRecording::judge`], but also checks the workload `kubernetes`.
+pub fn judge_with_log(record: &TrialRecording, log: &Log, limits: Limits<'_>) -> TrialResult {
+    let subjects = log.check_with(record.history(), limits);
+    let verdict = match TrialVerdict::of(&subjects, &record.expectations) {
+        // A trial without operations proves nothing.
+        TrialVerdict::Valid if record.history().operations.is_empty() => TrialVerdict::Unknown,
+        verdict => verdict,
+    };
+    TrialResult { subjects, verdict }
 }
 
 /// Verdict on a trial.

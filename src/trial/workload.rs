@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use kvraft_protocol::Consistency;
 
+/// Name of the workload [`kubernetes`](crate::kubernetes).
+pub const KUBERNETES: &str = "kubernetes";
+
 /// Kind of operations. Each kind has its own keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -90,6 +93,15 @@ impl FromStr for WorkloadKind {
             format!("`{text}` is not a workload; choose from {known}")
         })
     }
+}
+
+/// Parses the names of workloads, and omits `kubernetes`. That one takes turns from the other
+/// workloads, so `register` accompanies it if there are none.
+pub fn parse_kinds(names: &[String]) -> Result<Vec<WorkloadKind>, String> {
+    let others = names.iter().filter(|name| *name != KUBERNETES).map(|name| name.parse());
+    let kinds: Result<Vec<_>, String> = others.collect();
+    let kinds = kinds.map_err(|why| format!("{why}, {KUBERNETES}"))?;
+    Ok(if kinds.is_empty() { vec![WorkloadKind::Register] } else { kinds })
 }
 
 /// Consistency of the clients' reads.

@@ -19,6 +19,8 @@ const REGISTER: &str = "register";
 #[derive(Debug, PartialEq)]
 pub enum Line {
     Event(Event),
+    /// Line of the process [`kubernetes`](crate::kubernetes).
+    Kubernetes(Value),
     /// The line describes no operation.
     Other,
 }
@@ -32,7 +34,10 @@ pub fn line(text: &[u8]) -> Option<Line> {
     if text.is_empty() {
         return Some(Line::Other);
     }
-    let parsed = serde_json::from_str(text).ok().or_else(|| edn::parse(text))?;
+    let parsed: Value = serde_json::from_str(text).ok().or_else(|| edn::parse(text))?;
+    if parsed["process"] == "kubernetes" {
+        return Some(Line::Kubernetes(parsed));
+    }
     let Value::Object(mut fields) = parsed else { return None };
     let process = match fields.get("process")? {
         Value::String(name) => name.parse().ok(),

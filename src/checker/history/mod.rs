@@ -75,6 +75,8 @@
 //! watches for a long time records a `watch` now and then, and continues with another one from
 //! `upto` + 1.
 //!
+//! Ranges, compares of revisions and raw watch streams have [their own lines](crate::kubernetes).
+//!
 //! ## Histories of other tools
 //! Jepsen's histories can be read too, in EDN or JSON. Numbers are read as strings, operations
 //! without a key concern a single register, `[key, value]` in place of a value names the key, and

@@ -9,6 +9,7 @@ use super::{
     Call, Event, FUNCTIONS, History, HistoryPosition, Key, MAX_LINE, MAX_OPERATIONS, Operation,
     Outcome, TxnAction, Type, jepsen,
 };
+use crate::kubernetes::Log;
 use kvraft_text::why_not_text;
 
 /// Invalid line.
@@ -24,6 +25,7 @@ pub struct BadLine {
 #[derive(Debug, Default)]
 pub struct Reader {
     history: History,
+    log: Log,
     indexes: BTreeMap<Key, usize>,
     processes: BTreeMap<u64, Process>,
     /// Line on which each lease was granted, by the lease's index among the keys.
@@ -55,6 +57,11 @@ impl Reader {
         self.history
     }
 
+    /// Same as [`Reader::finish`], but also returns the lines of the process `kubernetes`.
+    pub fn finish_with_log(self) -> (History, Log) {
+        (self.history, self.log)
+    }
+
     fn parse_line(&mut self, text: &[u8]) -> Result<(), String> {
         if text.len() > MAX_LINE {
             return Err(format!("the line is longer than {MAX_LINE} bytes"));
@@ -66,6 +73,10 @@ impl Reader {
             Ok(event) => event,
             Err(error) => match jepsen::line(text) {
                 Some(jepsen::Line::Event(event)) => event,
+                Some(jepsen::Line::Kubernetes(fields)) => {
+                    let intern = |key| intern_key(key, &mut self.indexes, &mut self.history.keys);
+                    return self.log.add(self.line, &fields, intern);
+                }
                 Some(jepsen::Line::Other) => return Ok(()),
                 None => {
                     return Err(why_not_text(text).unwrap_or_else(|| describe_json_error(&error)));

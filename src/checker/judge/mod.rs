@@ -131,7 +131,8 @@ pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
             verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
         }
         done += keys.len();
-        violated += usize::from(matches!(verdict, SubjectVerdict::Violated(_)));
+        let is_shrunk = |it: &Violation| it.property != Property::Watches;
+        violated += usize::from(matches!(&verdict, SubjectVerdict::Violated(it) if is_shrunk(it)));
         results.push(Subject { keys, verdict });
     }
     results.sort_by_key(|subject| subject.keys[0]);

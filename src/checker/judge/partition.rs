@@ -8,6 +8,7 @@
 //! handles all keys at once ([`multi_key`](crate::multi_key)).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -341,6 +342,30 @@ impl SubjectChecker<'_> {
         all
     }
 
+    /// Describes the first lease in `part` whose renewal there covers all of `part`.
+    fn lease_promise(&self, part: &[ExplainedOperation]) -> Option<String> {
+        let operations = &self.history.operations;
+        let shown = || part.iter().filter_map(|it| operations.get(it.place));
+        let end = shown().filter_map(|it| it.ended).max()?;
+        self.expiries.iter().find_map(|Expiry { lease, life, .. }| {
+            let renewed = shown().rfind(|it| it.key == *lease && it.outcome.is_ok())?.called;
+            let until = Duration::from_nanos(renewed.time?).saturating_add(*life);
+            let is_revoked = self.indexes.iter().map(|at| &operations[*at]).any(|it| {
+                let may_revoke = it.call == Call::Revoke
+                    && !matches!(it.outcome, Outcome::Failed | Outcome::Mismatch);
+                may_revoke && it.key == *lease && it.called < end
+            });
+            (!is_revoked && until > Duration::from_nanos(end.time?)).then(|| {
+                format!(
+                    " After line {}, {} had to live until {:.3} s, and no client had revoked it.",
+                    renewed.line,
+                    self.history.keys[*lease],
+                    until.as_secs_f64()
+                )
+            })
+        })
+    }
+
     fn violated(
         &self,
         property: Property,
@@ -349,6 +374,7 @@ impl SubjectChecker<'_> {
     ) -> SubjectVerdict {
         let names = self.keys.len() > 1;
         let part = &self.with_lease_lifetimes(property, part);
+        let why = why + &self.lease_promise(part).unwrap_or_default();
         let story = explanation::explain(self.history, self.expiries, part, names, why);
         let count = self.history.operations.len();
         let mut part: Vec<usize> = part.iter().map(|explained| explained.place).collect();

@@ -1,6 +1,7 @@
 //! Tests of the checker against an oracle that tries every order, and against planted faults.
 
 mod generated;
+mod kubernetes;
 mod multi_key;
 mod oracle;
 mod planted;

@@ -7,6 +7,7 @@
 mod evidence;
 pub mod render;
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use super::interrupt::Interrupt;
 use super::output::Progress;
 use super::{Global, units};
 use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
-use kvraft_checker::judge::{Limits, Subject, SubjectVerdict, check_history};
+use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
+use kvraft_checker::kubernetes::Log;
 use kvraft_text::TextReader;
 
 /// Check whether a recorded history is linearizable, or check the evidence against a liar
@@ -59,6 +61,8 @@ in an ok) are optional. null means absent. The value depends on f:
           \"upto\":REVISION}: all events that the watch received for these revisions
 A cas, check, keep-alive, revoke or release whose condition does not hold is a fail with
 \"error\":\"mismatch\". A lease is granted once.
+The workload kubernetes of kvctl verify adds lines with \"process\":\"kubernetes\": ranges, compares
+of revisions and raw watch streams. Their violations name their lines in story, not in part.
 Jepsen histories are accepted too (history.edn, or its lines as JSON), including numeric values,
 operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
@@ -112,7 +116,7 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
     }
     let began = Instant::now();
     let file = command.file.clone();
-    let history = run_blocking(move || read_history(&file)).await??;
+    let (history, log) = run_blocking(move || read_history(&file)).await??;
     let done = Arc::new(AtomicUsize::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let deadline = began + command.timeout;
@@ -123,7 +127,7 @@ pub async fn run(global: &Global, command: Check) -> CommandResult {
             is_done.store(keys, Ordering::Relaxed);
             Instant::now() < deadline && !is_stopped.load(Ordering::Relaxed)
         };
-        let subjects = check_history(&history, Limits { steps, go_on: &mut go_on });
+        let subjects = log.check_with(&history, Limits { steps, go_on: &mut go_on });
         (history, subjects)
     });
     tokio::pin!(work);
@@ -157,7 +161,7 @@ impl CheckResult<'_> {
     /// Counts the keys of all subjects whose verdict satisfies `is`.
     fn count(&self, is: impl Fn(&SubjectVerdict) -> bool) -> usize {
         let subjects = self.subjects.iter().filter(|subject| is(&subject.verdict));
-        subjects.map(|subject| subject.keys.len()).sum()
+        subjects.flat_map(|subject| &subject.keys).collect::<BTreeSet<_>>().len()
     }
 
     /// Counts the keys of valid subjects: those of watches, or all others.
@@ -202,7 +206,7 @@ pub async fn run_blocking<T: Send + 'static>(
 
 /// Reads a history. The size of a line is limited, so that a line without an end cannot exhaust
 /// memory.
-fn read_history(path: &Path) -> Result<History, Failure> {
+fn read_history(path: &Path) -> Result<(History, Log), Failure> {
     let is_stdin = path.as_os_str() == "-";
     let name = match is_stdin {
         true => "standard input".to_owned(),
@@ -220,7 +224,7 @@ fn read_history(path: &Path) -> Result<History, Failure> {
         line.clear();
         let most = MAX_LINE as u64 + 2;
         if (&mut input).take(most).read_until(b'\n', &mut line).map_err(cannot)? == 0 {
-            return Ok(reader.finish());
+            return Ok(reader.finish_with_log());
         }
         let text = line.strip_suffix(b"\n").unwrap_or(&line);
         reader.line(text).map_err(|bad| Failure::usage(format!("{name}, {bad}")))?;

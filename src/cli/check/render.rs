@@ -12,6 +12,7 @@ use crate::output::{self, Format};
 use crate::units::short_duration;
 use kvraft_checker::history::{Count, KeyKind};
 use kvraft_checker::judge::{Property, Subject, SubjectVerdict, UnknownReason, Violation};
+use kvraft_trial::properties::{distinct_violations, tested};
 
 #[derive(Serialize)]
 pub struct CheckJson<'a> {
@@ -23,6 +24,9 @@ pub struct CheckJson<'a> {
     pub keys_unknown: usize,
     seconds: f64,
     violations: Vec<ViolationJson<'a>>,
+    /// First violation of each kind, for the text.
+    #[serde(skip)]
+    distinct: Vec<ViolationJson<'a>>,
     unknown: Vec<UnknownKeyJson>,
 }
 
@@ -86,6 +90,10 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
         keys_unknown: checked.unknown(),
         seconds: checked.elapsed.as_secs_f64(),
         violations: violations.collect(),
+        distinct: distinct_violations(checked.subjects)
+            .into_iter()
+            .map(|(subject, it)| violation_json(checked, named(subject), it))
+            .collect(),
         unknown: unknown.collect(),
     }
 }
@@ -120,9 +128,6 @@ fn reason(why: UnknownReason) -> &'static str {
     }
 }
 
-/// Maximum number of violations printed in full.
-const MAX_PRINTED: usize = 10;
-
 fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), Failure> {
     print_operations(&printed.operations)?;
     print_violations(printed)?;
@@ -153,15 +158,15 @@ pub fn print_operations(counts: &[Count]) -> Result<(), Failure> {
     output::print_table(&mut table)
 }
 
-/// Prints the contradictions.
+/// Prints one contradiction of each kind.
 pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
-    for found in printed.violations.iter().take(MAX_PRINTED) {
+    for found in &printed.distinct {
         output::line(format!("\n{} of `{}` is violated:", found.property, found.key))?;
         found.story.iter().try_for_each(|line| output::line(format!("  {line}")))?;
         output::line(format!("  {}", found.why))?;
     }
-    if printed.violations.len() > MAX_PRINTED {
-        output::line(format!("\n… and {} more keys", printed.violations.len() - MAX_PRINTED))?;
+    if let more @ 1.. = printed.violations.len() - printed.distinct.len() {
+        output::line(format!("\n… and {more} more like these, which `kvctl check -o json` lists"))?;
     }
     Ok(())
 }
@@ -186,11 +191,7 @@ pub fn print_hints(printed: &CheckJson<'_>, again: &str) {
 pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
     let mut report = Report::new(name);
     report.set_time(checked.elapsed);
-    let counts = checked.history.counts();
-    let is_tested = |property: &Property| {
-        property.needs().is_none_or(|f| counts.iter().any(|count| count.f == f))
-    };
-    for property in Property::ALL.into_iter().filter(is_tested) {
+    for property in tested(checked.history, checked.subjects) {
         let mut suite = TestSuite::new(property.name());
         for subject in checked.subjects {
             let kind = checked.history.keys[subject.keys[0]].kind;

@@ -1,0 +1,106 @@
+//! Watches of the workload. Each is one stream to one node, and records every message.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::requests::Write;
+use super::{ALL, Compaction, KEYS, MAX_DISTANCE, Member, Objects, random_range};
+use kvraft_consensus::types::Random;
+use kvraft_etcd_client::{Event, RawWatch, is_delete, pb};
+
+/// Pause between two watches.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Duration of a short watch. etcd serves watches of the past every 100 ms.
+const SAMPLE_DURATION: Duration = Duration::from_millis(400);
+/// Silence after which a watch requests a progress notification.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+/// Time between compactions. It leaves the other watches a past to start from.
+const COMPACTION_INTERVAL: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(30);
+
+/// Watches all keys on one node for as long as its stream lasts, also while the node is cut off.
+pub async fn follow(objects: Rc<Objects>, member: usize) {
+    loop {
+        sleep(PAUSE).await;
+        if let start @ 1.. = objects.newest.get() {
+            watch(&objects, &objects.members[member], ALL, start, false).await;
+        }
+    }
+}
+
+/// Runs short watches from the past, from the future and from the revision of a compaction.
+pub async fn sample(objects: Rc<Objects>, mut random: Random) {
+    let mut compact_at = Instant::now();
+    for round in 0u64.. {
+        sleep(PAUSE).await;
+        let member = &objects.members[random.below(objects.members.len() as u64) as usize];
+        let (keys, start, asks_at_once) = if objects.newest.get() == 0 {
+            continue;
+        } else if objects.compaction == Compaction::Allowed && Instant::now() >= compact_at {
+            let Some(start) = compact_at_delete(&objects, member).await else { continue };
+            compact_at = Instant::now() + random.duration(COMPACTION_INTERVAL);
+            (ALL, start, false)
+        } else if round % 3 == 0 {
+            (ALL, objects.newest.get() + random.below(MAX_DISTANCE), true)
+        } else {
+            (random_range(&mut random), objects.past_revision(&mut random), true)
+        };
+        // The end of the time is the usual end of this watch.
+        let _ = timeout(SAMPLE_DURATION, watch(&objects, member, keys, start, asks_at_once)).await;
+    }
+}
+
+/// Deletes a key and compacts at that revision, which it returns. A store must keep this deletion
+/// for watches, although no read needs it (etcd-io/etcd#18089).
+async fn compact_at_delete(objects: &Objects, member: &Member) -> Option<u64> {
+    let present = |key| Some((key, *objects.revisions.borrow().get(key).filter(|it| **it > 0)?));
+    let (key, expect) = KEYS.into_iter().find_map(present)?;
+    let rev =
+        objects.transact(member, &[Write { key, expect, delete: true }], None).await.ok()??;
+    objects.compact(&member.with_default_timeout(), rev).await;
+    Some(rev)
+}
+
+/// Records one stream until it ends. `asks_at_once` requests progress together with the watch.
+async fn watch(
+    objects: &Objects,
+    member: &Member,
+    keys: [&str; 2],
+    start: u64,
+    asks_at_once: bool,
+) {
+    let line = json!({ "from": keys[0], "to": keys[1], "start": start });
+    let id = objects.begin(member, "watch", line);
+    let create = pb::WatchCreateRequest {
+        key: objects.key(keys[0]),
+        range_end: objects.key(keys[1]),
+        start_revision: start as i64,
+        prev_kv: true,
+        ..Default::default()
+    };
+    let fail = |error: String| objects.record(id, "failed", json!({ "error": error }));
+    let opened = RawWatch::open(&member.client, create, asks_at_once).await;
+    let Ok(mut stream) = opened.map_err(fail) else { return };
+    let event = |event: &Event| {
+        let item = objects.item(&event.kv.clone().unwrap_or_default(), is_delete(event));
+        json!([item, event.prev_kv.as_ref().map(|kv| objects.item(kv, false))])
+    };
+    loop {
+        match timeout(PROGRESS_INTERVAL, stream.next()).await {
+            Err(_) => stream.ask_progress(),
+            Ok(Err(error)) => return fail(error),
+            Ok(Ok(message)) if !message.events.is_empty() => {
+                let events: Value = message.events.iter().map(event).collect();
+                objects.record(id, "events", json!({ "events": events }));
+            }
+            Ok(Ok(message)) if message.created => {}
+            Ok(Ok(message)) => {
+                let rev = message.header.unwrap_or_default().revision;
+                objects.record(id, "progress", json!({ "rev": rev }));
+            }
+        }
+    }
+}
