@@ -34,11 +34,17 @@ pub struct Scenario {
     pub mentions: Mentions,
 }
 
+/// Names of the workloads of `kvctl verify`.
+pub const WORKLOADS: [&str; 9] =
+    ["register", "cas", "multi-key", "txn", "lease", "lock", "lock-service", "watch", "kubernetes"];
+
 /// Settings that only a live cluster uses. [`Scenario`] is released, and cannot gain fields.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LiveSettings {
     /// Extra flags for an etcd that is started for the scenario, as `--name` or `--name=value`.
     pub etcd_flags: Vec<String>,
+    /// Workloads of the clients, from [`WORKLOADS`]. None means `register`.
+    pub workloads: Vec<String>,
 }
 
 /// Workload of the clients.

@@ -8,7 +8,7 @@ use toml::de::DeTable;
 use super::action::{self, StepAction};
 use super::command_line::SelectorParser;
 use super::diagnostic::{Diagnostic, Source};
-use super::model::{Expected, LiveSettings, Scenario, Step, Workload};
+use super::model::{Expected, LiveSettings, Scenario, Step, WORKLOADS, Workload};
 use super::table_reader::{TableReader, TomlString, WithSpan};
 use super::trigger::{self, Condition, Trigger};
 use super::{expectation, lint};
@@ -88,7 +88,8 @@ fn parse_scenario<'t>(
         let error = Diagnostic::new(at.clone(), format!("`{name}` is not a node or a client"));
         fields.report(error.help(format!("list a client at the top: clients = [\"{name}\"]")));
     }
-    let settings = LiveSettings { etcd_flags: etcd_flags(&mut fields) };
+    let settings =
+        LiveSettings { etcd_flags: etcd_flags(&mut fields), workloads: workloads(&mut fields) };
     fields.finish();
     diagnostics.append(&mut nested);
     let scenario = Scenario {
@@ -106,6 +107,15 @@ fn parse_scenario<'t>(
         mentions: reader.mentions,
     };
     (scenario, settings)
+}
+
+fn workloads(fields: &mut TableReader<'_, '_>) -> Vec<String> {
+    let names = fields.texts("workloads");
+    for name in names.iter().filter(|name| !WORKLOADS.contains(&name.text.as_str())) {
+        let error = Diagnostic::new(name.span(), format!("`{}` is not a workload", name.text));
+        fields.report(error.near(&name.text, WORKLOADS));
+    }
+    names.into_iter().map(|name| name.text).collect()
 }
 
 fn etcd_flags(fields: &mut TableReader<'_, '_>) -> Vec<String> {

@@ -68,7 +68,7 @@ pub mod leader_monitor;
 pub mod lease_tracker;
 pub mod load_generator;
 pub mod lock_service;
-mod maintenance;
+pub mod maintenance;
 pub mod nemesis;
 pub mod node_endpoints;
 pub mod planned_operation;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::credentials::ClientCredentials;
+use super::kubernetes::Compaction;
 use kvraft_chaos::NodeSelector;
 use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
@@ -48,6 +49,16 @@ impl Target {
     pub async fn defragment(&self) -> Result<String, String> {
         self.client.defragment().await.map_err(|error| error.to_string())?;
         Ok(format!("node {} is defragmented", self.node))
+    }
+}
+
+/// Allows a workload to compact if the scenario itself does.
+pub fn compaction(scenario: &Scenario, status: &ClusterStatus) -> Compaction {
+    let mut steps = scenario.steps.iter().filter_map(|step| maintenance_step(&step.text));
+    match steps.any(|it| it == MaintenanceStep::Compact) && check_is_local(scenario, status).is_ok()
+    {
+        true => Compaction::Allowed,
+        false => Compaction::Never,
     }
 }
 

@@ -8,8 +8,9 @@ use super::credentials::ClientCredentials;
 use super::final_checks::{self, FinalChecks};
 use super::history_handle::HistoryHandle;
 use super::history_writer::TrialProgress;
+use super::kubernetes::Compaction;
 use super::leader_monitor::LeaderMonitor;
-use super::load_generator::LoadGenerator;
+use super::load_generator::{LoadGenerator, add_kubernetes};
 use super::nemesis::admin_faults::AdminFaultKind;
 use super::nemesis::fault_kinds::NemesisFaultKind;
 use super::nemesis::plan::NemesisPlan;
@@ -52,13 +53,24 @@ pub struct Trial {
     monitor: LeaderMonitor,
 }
 
-/// Same as [`Trial::start_as`], with operators' requests as further faults.
+/// Same as [`Trial::start_as`], with operators' requests as further faults, and optionally the
+/// workload `kubernetes`. The handle gives that workload's lines at the end.
 pub async fn start_with_admin_faults(
     setup: TrialOptions,
     login: Option<Login>,
     admin_kinds: &[AdminFaultKind],
-) -> Result<Trial, TrialError> {
-    Trial::start_with(setup, login, admin_kinds).await
+    has_kubernetes: bool,
+) -> Result<(Trial, HistoryHandle), TrialError> {
+    let mut trial = Trial::start_with(setup, login, admin_kinds).await?;
+    if has_kubernetes {
+        let compaction = match admin_kinds.contains(&AdminFaultKind::Compact) {
+            true => Compaction::Allowed,
+            false => Compaction::Never,
+        };
+        add_kubernetes(&mut trial.load, compaction);
+    }
+    let history_handle = trial.history_handle.clone();
+    Ok((trial, history_handle))
 }
 
 /// Reads the cluster's settings, if its directory has valid ones.

@@ -209,3 +209,14 @@ impl Workload {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scenarios_know_every_workload() {
+        let names = kvraft_scenario::model::WORKLOADS.map(String::from);
+        assert_eq!(parse_kinds(&names).unwrap(), WorkloadKind::ALL);
+    }
+}

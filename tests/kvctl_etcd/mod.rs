@@ -7,6 +7,7 @@
 mod client;
 mod commands;
 mod engine;
+mod known_faults;
 mod native;
 mod process;
 mod proxy;

@@ -46,9 +46,13 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> Comman
     keys.test().await.map_err(unusable)?;
     announce(&survey, &keys);
 
-    let trial = EtcdTrial::start(&survey, &keys, credentials, seed, workload, history);
+    let mut trial = EtcdTrial::start(&survey, &keys, credentials, seed, workload, history);
+    if command.has_kubernetes() {
+        trial.add_kubernetes();
+    }
+    let handle = trial.history_handle.clone();
     let interrupted = tokio::select! {
-        () = wait_for_end(&trial.history_handle, command.duration) => false,
+        () = wait_for_end(&handle, command.duration) => false,
         () = interrupt.signalled() => true,
     };
     let progress = Progress::spinner("reading every key through every node");
@@ -62,7 +66,8 @@ pub async fn run(global: &Global, etcd: &EtcdCluster, command: Verify) -> Comman
     let mut record = record?;
     record.expectations.push(TrialCheck::new("clean-up", cleaned));
     let (_, judgement) =
-        check_and_report(global, &command, record, &files, interrupted, &mut interrupt).await?;
+        check_and_report(global, &command, record, &handle, &files, interrupted, &mut interrupt)
+            .await?;
     Ok(exit_code(judgement.verdict))
 }
 

@@ -34,11 +34,14 @@ use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
 use kvraft_scenario::ExpectationResult;
 use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_trial::history_handle::take_log;
 use kvraft_trial::run::{cluster_config, start_with_admin_faults};
 use kvraft_trial::users::UserTrial;
+use kvraft_trial::verdict::judge_with_log;
+use kvraft_trial::workload::{KUBERNETES, parse_kinds};
 use kvraft_trial::{
-    Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult, TrialVerdict,
-    Workload, WorkloadKind, WorkloadReads, report,
+    HistoryHandle, Statistics, Trial, TrialError, TrialOptions, TrialRecording, TrialResult,
+    TrialVerdict, Workload, WorkloadKind, WorkloadReads, report,
 };
 
 /// Inject random faults while clients use the cluster, and verify its guarantees
@@ -72,8 +75,10 @@ Workloads: register (reads, writes), cas (compare-and-swap) and multi-key (appen
 native protocol. txn (transactions on several keys), lease (keys attached to leases that are kept
 alive, revoked or left to expire), lock (locks built from leases and transactions; some holders
 crash) and lock-service (the same with etcd's lock service, where clients wait for their turn) use
-etcd's API. watch observes the other workloads with two watches on each node. all selects every
-workload.
+etcd's API. watch observes the other workloads with two watches on each node. kubernetes
+(compares of revisions, ranges, past revisions, raw watch streams) runs beside the others, or beside
+register. With the fault compact, it also compacts, and ends with a transaction that makes etcd's
+members diverge: see docs/verification.md. all selects every workload.
 
 Faults: partition, isolate, one-way, rings, bridge, cut, stall, delay, loss, dup, reorder, rate,
 pause, kill, terminate, crash-loop, slow-cpu, memory, clock, disk, corrupt (see kvctl chaos --help),
@@ -194,14 +199,20 @@ impl Verify {
     fn kinds(&self, algorithm: Algorithm) -> Result<Vec<WorkloadKind>, Failure> {
         let is_possible =
             |kind: &WorkloadKind| algorithm.capabilities().leases || !kind.needs_leases();
-        let parse = |name: &&str| match name.parse()? {
-            kind if is_possible(&kind) => Ok(kind),
-            kind => Err(unsupported(&format!("leases, which the workload {kind} needs"))),
-        };
-        match self.workloads.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["all"] => Ok(WorkloadKind::ALL.into_iter().filter(is_possible).collect()),
-            ref names => names.iter().map(parse).collect::<Result<_, _>>().map_err(Failure::usage),
+        if self.workloads == ["all"] {
+            return Ok(WorkloadKind::ALL.into_iter().filter(is_possible).collect());
         }
+        let kinds = parse_kinds(&self.workloads).map_err(Failure::usage)?;
+        match kinds.iter().find(|kind| !is_possible(kind)) {
+            Some(kind) => Err(Failure::usage(unsupported(&format!(
+                "leases, which the workload {kind} needs"
+            )))),
+            None => Ok(kinds),
+        }
+    }
+
+    fn has_kubernetes(&self) -> bool {
+        self.workloads.iter().any(|name| name == "all" || name == KUBERNETES)
     }
 
     async fn select_faults(
@@ -264,20 +275,31 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let login =
         users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
     let worked = async {
-        let mut trial = start_with_admin_faults(setup, login, &faults.admin_kinds).await?;
+        let (mut trial, handle) =
+            start_with_admin_faults(setup, login, &faults.admin_kinds, command.has_kubernetes())
+                .await?;
         let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
         let interrupted =
             wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;
-        finish(global, trial, &mut interrupt, &output_files).await.map(|it| (it, interrupted))
+        finish(global, trial, &mut interrupt, &output_files)
+            .await
+            .map(|it| (it, handle, interrupted))
     };
     let worked = worked.await;
     // Even after an error, because the users' setup may lock out other clients.
     let user_checks = OptionFuture::from(users.map(UserTrial::finish)).await;
-    let (mut record, interrupted) = worked?;
+    let (mut record, handle, interrupted) = worked?;
     record.expectations.extend(user_checks.into_iter().flatten());
-    let (record, judgement) =
-        check_and_report(global, &command, record, &output_files, interrupted, &mut interrupt)
-            .await?;
+    let (record, judgement) = check_and_report(
+        global,
+        &command,
+        record,
+        &handle,
+        &output_files,
+        interrupted,
+        &mut interrupt,
+    )
+    .await?;
     // Add the verdict to the cluster's history and metrics. A cluster that is gone has neither.
     if let Ok(supervisor) = cluster::supervisor(global).await
         && let Err(error) = supervisor.judged(&verdict_report(&record, &judgement)).await
@@ -292,12 +314,13 @@ async fn check_and_report(
     global: &Global,
     command: &Verify,
     record: TrialRecording,
+    handle: &HistoryHandle,
     output_files: &OutputFiles,
     interrupted: bool,
     interrupt: &mut Interrupt,
 ) -> Result<(TrialRecording, TrialResult), Failure> {
     let (record, judgement, took) =
-        check_with_progress(record, command.check_timeout, interrupt).await?;
+        check_with_progress(record, handle, command.check_timeout, interrupt).await?;
     let statistics = Statistics::of(&record);
     let path = output_files.history.display().to_string();
     output_files::write(
@@ -406,6 +429,7 @@ async fn finish(
 /// Checks the history in its own thread.
 pub async fn check_with_progress(
     record: TrialRecording,
+    handle: &HistoryHandle,
     timeout: Duration,
     interrupt: &mut Interrupt,
 ) -> Result<(TrialRecording, TrialResult, Duration), Failure> {
@@ -414,12 +438,14 @@ pub async fn check_with_progress(
     let progress = Progress::count("checking keys", record.history().keys.len() as u64);
     let stop = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let (is_done, is_stopped) = (Arc::clone(&done), Arc::clone(&stop));
+    let log = take_log(handle);
     let work = run_blocking(move || {
         let mut go_on = |keys| {
             is_done.store(keys, Ordering::Relaxed);
             began.elapsed() < timeout && !is_stopped.load(Ordering::Relaxed)
         };
-        let judgement = record.judge(Limits { steps: MAX_STEPS, go_on: &mut go_on });
+        let judgement =
+            judge_with_log(&record, &log, Limits { steps: MAX_STEPS, go_on: &mut go_on });
         (record, judgement, began.elapsed())
     });
     tokio::pin!(work);

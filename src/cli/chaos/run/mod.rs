@@ -362,7 +362,8 @@ async fn run_scenario(
         casualties: monitor.disruptions(),
         workload,
     };
-    let checked = verify::check_with_progress(record, CHECK_TIMEOUT, interrupt).await?;
+    let checked =
+        verify::check_with_progress(record, &history_handle, CHECK_TIMEOUT, interrupt).await?;
     let result = collect_results(scenario, checked, runner, events, output_files);
     let statistics = Statistics::of(&result.record);
     let path = result.output_files.history.display().to_string();
