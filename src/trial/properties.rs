@@ -10,6 +10,8 @@ use kvraft_scenario::ExpectationResult;
 
 /// Maximum number of violations that are explained.
 const MAX_KINDS: usize = 30;
+/// Number of operations above which a violation is explained only if its property has no other.
+const MAX_SHORT: usize = 20;
 
 /// Verdict on one property.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -43,15 +45,19 @@ fn violations(subjects: &[Subject]) -> impl Iterator<Item = (&Subject, &Violatio
     })
 }
 
-/// Returns the first violation of each kind. Violations are of one kind if they concern the same
+/// Returns the shortest violation of each kind. Violations are of one kind if they concern the same
 /// property, and their reasons differ only in numbers, keys and values.
 pub fn distinct_violations(subjects: &[Subject]) -> Vec<(&Subject, &Violation)> {
-    let mut kinds = BTreeSet::new();
+    let mut all: Vec<_> = violations(subjects).collect();
+    all.sort_by_key(|(_, it)| it.part.len());
+    let (mut kinds, mut properties) = (BTreeSet::new(), BTreeSet::new());
     let is_new = |(_, it): &(_, &Violation)| {
         let unquoted = it.story.why.split('`').step_by(2).flat_map(str::chars);
-        kinds.insert((it.property, unquoted.filter(|it| it.is_alphabetic()).collect::<String>()))
+        (properties.insert(it.property) || it.part.len() <= MAX_SHORT)
+            && kinds
+                .insert((it.property, unquoted.filter(|it| it.is_alphabetic()).collect::<String>()))
     };
-    violations(subjects).filter(is_new).take(MAX_KINDS).collect()
+    all.into_iter().filter(is_new).take(MAX_KINDS).collect()
 }
 
 fn verdict(history: &History, subjects: &[Subject], property: Property) -> PropertyVerdict {
@@ -83,4 +89,27 @@ fn verdict(history: &History, subjects: &[Subject], property: Property) -> Prope
         (violated, _) => (ExpectationResult::No, format!("violated by {}", noun(violated))),
     };
     PropertyVerdict { name: property.name(), held, detail }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kvraft_checker::explanation::Explanation;
+
+    #[test]
+    fn the_shortest_violation_of_each_kind_is_explained() {
+        let subjects = [
+            (Property::Leases, 5, "Revision 1 lost `a`."),
+            (Property::Leases, 2, "Revision 22 lost `b`."),
+            (Property::Leases, 3, "Another reason."),
+            (Property::Leases, 80, "Not shrunk."),
+            (Property::Locks, 90, "Not shrunk."),
+        ];
+        let subjects = subjects.map(|(property, length, why)| {
+            let story = Explanation { lines: Vec::new(), why: why.to_owned() };
+            let violation = Box::new(Violation { property, part: vec![0; length], story });
+            Subject { keys: vec![0], verdict: SubjectVerdict::Violated(violation) }
+        });
+        assert!(distinct_violations(&subjects).iter().map(|it| it.1.part.len()).eq([2, 3, 90]));
+    }
 }

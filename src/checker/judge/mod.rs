@@ -28,6 +28,8 @@ mod revisions;
 mod steps;
 mod watches;
 
+use std::collections::BTreeMap;
+
 pub use self::leases::Expiry;
 use self::leases::expiries;
 use super::explanation::Explanation;
@@ -92,7 +94,8 @@ pub struct Limits<'a> {
     pub go_on: &'a mut dyn FnMut(usize) -> bool,
 }
 
-/// Maximum number of subjects whose contradictions are shrunk. Other violations are only reported.
+/// Maximum number of subjects whose contradictions are shrunk, counted separately for plain keys,
+/// transactions, leases and locks. Other violations are only reported.
 const MAX_SHRUNK: usize = 10;
 
 /// Checks all keys of a history. Each key belongs to one subject, and the subjects are in the order
@@ -101,12 +104,15 @@ pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
     let expiries = expiries(history);
     let watches = watches::ChangeIndex::of(history);
     let Limits { steps, go_on } = limits;
-    let (mut stopped, mut done, mut violated) = (false, 0, 0);
+    let (mut stopped, mut done, mut violated) = (false, 0, BTreeMap::new());
     let mut results = Vec::new();
     let mut subjects = partition::subjects(history);
     // Small subjects come first, so that a hard one does not hold up those that can be decided.
     subjects.sort_by_key(|(_, indexes)| indexes.len());
     for (keys, indexes) in subjects {
+        let has = |f| indexes.iter().any(|at| history.operations[*at].call.name() == f);
+        let kind = Property::ALL.into_iter().rfind(|it| it.needs().is_some_and(has));
+        let violated = violated.entry(kind).or_insert(0);
         let mut ask = |_| {
             stopped = stopped || !go_on(done);
             !stopped
@@ -122,7 +128,7 @@ pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
                     keys: &keys,
                     indexes: &indexes,
                     expiries: &expiries,
-                    should_shrink: violated < MAX_SHRUNK,
+                    should_shrink: *violated < MAX_SHRUNK,
                 }
                 .run(steps, &mut ask),
             };
@@ -131,8 +137,7 @@ pub fn check_history(history: &History, limits: Limits<'_>) -> Vec<Subject> {
             verdict = SubjectVerdict::Unknown(UnknownReason::Stopped);
         }
         done += keys.len();
-        let is_shrunk = |it: &Violation| it.property != Property::Watches;
-        violated += usize::from(matches!(&verdict, SubjectVerdict::Violated(it) if is_shrunk(it)));
+        *violated += usize::from(matches!(verdict, SubjectVerdict::Violated(_)));
         results.push(Subject { keys, verdict });
     }
     results.sort_by_key(|subject| subject.keys[0]);

@@ -24,7 +24,7 @@ pub struct CheckJson<'a> {
     pub keys_unknown: usize,
     seconds: f64,
     violations: Vec<ViolationJson<'a>>,
-    /// First violation of each kind, for the text.
+    /// One violation of each kind, for the text.
     #[serde(skip)]
     distinct: Vec<ViolationJson<'a>>,
     unknown: Vec<UnknownKeyJson>,
@@ -166,7 +166,7 @@ pub fn print_violations(printed: &CheckJson<'_>) -> Result<(), Failure> {
         output::line(format!("  {}", found.why))?;
     }
     if let more @ 1.. = printed.violations.len() - printed.distinct.len() {
-        output::line(format!("\n… and {more} more like these, which `kvctl check -o json` lists"))?;
+        output::line(format!("\n… and {more} more, which `kvctl check -o json` lists"))?;
     }
     Ok(())
 }
