@@ -19,6 +19,8 @@ pub struct Target {
     pub has_liar: bool,
     /// True if the cluster is protected and the user has not passed `--yes`.
     pub is_protected: bool,
+    /// True if the settings keep the whole history. Only a named `compact` then discards it.
+    pub keeps_history: bool,
     /// Access to the nodes, if they run on other machines.
     pub remote: Option<Remote>,
 }
@@ -60,6 +62,8 @@ impl Target {
                     let kinds = FAULT_KINDS.iter().chain(tolerates_liar.then_some(liar));
                     selection.kinds.extend(kinds.flat_map(|kind| self.fit(kind)));
                     let kinds = AdminFaultKind::ALL.into_iter().filter(|_| name == "all");
+                    let kinds =
+                        kinds.filter(|it| *it != AdminFaultKind::Compact || !self.keeps_history);
                     selection.admin_kinds.extend(kinds.flat_map(|kind| self.fit_admin(kind)));
                 }
                 LIAR => selection.kinds.push(self.fit(liar).map_err(refuse)?),
@@ -131,6 +135,9 @@ mod tests {
         assert_eq!(admin(local, "default"), Some(vec![]));
         assert_eq!(admin(local, "default,compact"), Some(vec![Compact]));
         assert_eq!(admin(local, "all"), Some(AdminFaultKind::ALL.to_vec()));
+        let archive = Target { keeps_history: true, ..local };
+        assert!(!admin(archive, "all").unwrap().contains(&Compact));
+        assert_eq!(admin(archive, "compact"), Some(vec![Compact]));
         for (target, allowed) in [
             (Target { algorithm: Algorithm::Bft, ..local }, vec![Compact]),
             (Target { remote: Some(Remote { can_inject: true }), ..local }, vec![]),

@@ -29,6 +29,7 @@ use super::{Global, cluster, connection, units};
 use kvraft_chaos::LIAR;
 use kvraft_checker::judge::{self, Limits};
 use kvraft_config::ClusterDirectory;
+use kvraft_config::retention::Retention;
 use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
@@ -227,6 +228,8 @@ impl Verify {
             is_etcd: kvraft_control::engine::is_etcd(status),
             has_liar: supervisor.faults().await?.iter().any(|it| it.kinds().contains(&LIAR)),
             is_protected: !self.yes && cluster_config(status).is_some_and(|it| it.protected),
+            keeps_history: cluster_config(status)
+                .is_some_and(|it| it.storage.history == Retention::All),
             remote: attachment.map(|it| Remote { can_inject: it.can_inject() }),
         };
         let selection = target.select(&self.faults)?;
@@ -253,6 +256,9 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let algorithm = status.consensus();
     let workload = command.workload(algorithm)?;
     let faults = command.select_faults(global, &supervisor, &status).await?;
+    if command.users && kvraft_control::engine::is_etcd(&status) {
+        return Err(connection::local_etcd::unsupported("--users"));
+    }
     if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));
     }
