@@ -93,6 +93,12 @@ fn syncs_stall_and_fail_and_the_rest_is_refused_by_name() {
     for (code, line, name) in [
         (1, "chaos disk full 1", "`disk-full`"),
         (2, "chaos drill --exercise lossy-network", "`loss`"),
+        (2, "verify --users", "--users"),
+        (
+            2,
+            concat!("chaos run ", env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/lossy-wan.toml"),
+            "`loss`",
+        ),
         (2, "cluster fork copy", "cluster fork"),
         (2, "cluster up --engine kvraft", "the engine etcd"),
     ] {

@@ -13,32 +13,36 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::load;
+use super::lint::{load, load_with_settings};
 use crate::cluster::engine_options::EngineOptions;
 use crate::cluster::{self, TemporaryCluster};
+use crate::connection::local_etcd;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::verify;
 use crate::verify::output_files::{self, OutputFileArgs, OutputFiles};
 use crate::verify::supervisor_watchdog::SupervisorWatchdog;
-use crate::{Global, connection};
+use crate::{Global, connection, output};
 use kvraft_checker::judge::SubjectVerdict;
 use kvraft_config::{ClusterConfig, ClusterDirectory, Home};
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_evidence::evidence_file;
-use kvraft_scenario::lint::{check_cluster, check_leaderless};
+use kvraft_scenario::lint::{check_cluster, check_etcd, check_leaderless};
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
 use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
 use kvraft_trial::final_checks::{self, FinalChecks};
-use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage, check_fired};
+use kvraft_trial::load_generator::add_kubernetes;
+use kvraft_trial::scenario_runner::{POLL_INTERVAL, TimedMessage, check_fired, set_login};
 use kvraft_trial::verdict::ClusterDescription;
+use kvraft_trial::workload::{KUBERNETES, parse_kinds};
 use kvraft_trial::{
     HistoryHandle, LeaderMonitor, LiveScenarioRunner, LoadGenerator, NodeEndpoints, Statistics,
-    TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, report,
+    TrialCheck, TrialRecording, TrialResult, TrialVerdict, Workload, WorkloadKind, maintenance,
+    report,
 };
 
 /// Run a scenario on a live cluster: its steps, its clients and its expectations
@@ -94,6 +98,9 @@ pub struct Run {
     pub yes: bool,
     #[command(flatten)]
     pub engine: EngineOptions,
+    /// Workloads that the scenario names.
+    #[arg(skip)]
+    workloads: Vec<String>,
 }
 
 /// Time allowed for the cluster to become ready.
@@ -103,15 +110,24 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// Clock error configured for a new cluster if leaders are to serve reads by lease.
 pub const CLOCK_ERROR_MILLIS: u64 = 5;
 
-pub async fn run(global: &Global, command: Run) -> CommandResult {
+pub async fn run(global: &Global, mut command: Run) -> CommandResult {
     let mut interrupt = Interrupt::new()?;
+    let is_etcd = if command.up { command.engine.is_etcd() } else { local_etcd::is_named(global) };
     let fits_core = |scenario: &Scenario, algorithms: &[Algorithm]| match algorithms {
+        _ if is_etcd => check_etcd(scenario),
         _ if algorithms.iter().any(|it| !it.capabilities().stable_leader) => {
             check_leaderless(scenario)
         }
         _ => Vec::new(),
     };
-    let scenario = load(&command.file, |it| fits_core(it, &command.consensus))?;
+    let (scenario, settings) =
+        load_with_settings(&command.file, |it| fits_core(it, &command.consensus))?;
+    command.workloads = settings.workloads;
+    if command.engine.is_etcd() {
+        command.engine.etcd_flag.splice(..0, settings.etcd_flags);
+    } else if is_etcd && !settings.etcd_flags.is_empty() {
+        output::warn("the scenario's etcd_flags apply only to a new cluster: add --engine etcd");
+    }
     if !command.up {
         let directory = connection::directory(global)?;
         let running = cluster::supervisor(global).await;
@@ -271,12 +287,12 @@ impl ScenarioRunResult {
     }
 }
 
-fn workload(scenario: &Scenario) -> Workload {
+fn workload(scenario: &Scenario, kinds: Vec<WorkloadKind>) -> Workload {
     let wanted = &scenario.workload;
     let rate = wanted.clients as f64 / wanted.pause.as_secs_f64().max(1e-6);
     Workload {
         clients: wanted.clients as u32,
-        kinds: vec![WorkloadKind::Register],
+        kinds,
         rate: (rate as u32).max(1),
         keys: wanted.keys as u32,
         timeout_millis: (wanted.timeout.as_millis() as u64).max(1),
@@ -305,7 +321,7 @@ async fn run_scenario(
     let nodes = NodeEndpoints::running(&status);
     let credentials = ClientCredentials::of(&status, global.login.get()?)?;
     credentials.test(&nodes, "scenario/").await?;
-    let workload = workload(&scenario);
+    let workload = workload(&scenario, parse_kinds(&command.workloads).map_err(Failure::usage)?);
     workload.validate().map_err(Failure::usage)?;
     let history = BufWriter::with_capacity(256 << 10, output_files.create_files()?);
     // Nodes that join during the run are also read at the end.
@@ -315,10 +331,14 @@ async fn run_scenario(
     let history_handle = HistoryHandle::start(lanes, Some(Box::new(history) as Box<dyn Write>));
     let prefix = format!("scenario/{}/", history_handle.began_unix_millis());
     let monitor = LeaderMonitor::start(&supervisor, &history_handle);
-    let load =
+    let mut load =
         LoadGenerator::start_with(&workload, seed, &prefix, &nodes, &history_handle, credentials);
     let mut runner =
         LiveScenarioRunner::start(&scenario, &supervisor, command.yes, &history_handle).await?;
+    set_login(&mut runner, global.login.get()?);
+    if command.workloads.iter().any(|name| name == KUBERNETES) {
+        add_kubernetes(&mut load, maintenance::compaction(&scenario, &status));
+    }
     let mut events = Vec::new();
     let mut watchdog = SupervisorWatchdog::new(directory, start_options);
     let interrupted = drive(global, &mut runner, &mut events, &mut watchdog, interrupt).await?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
 
-use super::lint::load;
+use super::lint::{load, load_with_settings};
 use super::run::CLOCK_ERROR_MILLIS;
 use crate::Global;
 use crate::cluster::options::ClusterOptions;
@@ -19,7 +19,7 @@ use crate::output;
 use crate::units::parse_positive_duration;
 use kvraft_chaos::client::check_client_name;
 use kvraft_scenario::Scenario;
-use kvraft_scenario::lint::check_leaderless;
+use kvraft_scenario::lint::{check_etcd, check_leaderless};
 use kvraft_trial::application::plan::{self, Planner, empty_scenario, with_steps};
 use kvraft_trial::application::record::Outcome;
 use results::{Reproduced, Results, Verdict};
@@ -115,10 +115,15 @@ pub struct Test {
     pub command: Vec<OsString>,
 }
 
-pub async fn run(global: &Global, test: Test) -> CommandResult {
+pub async fn run(global: &Global, mut test: Test) -> CommandResult {
     let (interrupt, mut config) = (Interrupt::new()?, test.cluster.config(global)?);
     let has_leader = config.consensus.capabilities().stable_leader;
     let scenario = match &test.scenario {
+        Some(file) if test.cluster.engine.is_etcd() => {
+            let (scenario, settings) = load_with_settings(file, check_etcd)?;
+            test.cluster.engine.etcd_flag.splice(..0, settings.etcd_flags);
+            scenario
+        }
         Some(file) => load(file, |it| if has_leader { Vec::new() } else { check_leaderless(it) })?,
         None => empty_scenario(config.nodes).map_err(Failure::usage)?,
     };
