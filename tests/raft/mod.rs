@@ -85,6 +85,7 @@ stories! {
     a_cut_off_leader_serves_no_read
     reads_share_a_round
     a_round_is_confirmed_though_the_next_has_begun
+    a_read_survives_the_removal_of_the_last_follower
     a_follower_serves_reads
     two_of_five_confirm_no_read
     a_question_to_a_deposed_leader_is_asked_anew

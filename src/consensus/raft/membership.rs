@@ -159,6 +159,8 @@ impl Raft {
         }
         self.replicate(now);
         self.advance_commit(now);
+        // A leader that is now the only voter gets no response that would end its round of reads.
+        self.confirm_reads(now);
     }
 
     /// Takes the next step of a change after a configuration is committed.
