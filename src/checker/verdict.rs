@@ -114,6 +114,22 @@ mod tests {
     }
 
     #[test]
+    fn a_key_that_vanishes_is_explained_with_the_lease_of_its_last_write() {
+        let calls = [
+            r#""write","key":"k","value":"a""#,
+            r#""lease","key":"l","value":["grant",3000]"#,
+            r#""write","key":"k","value":"b","lease":"l""#,
+            r#""read","key":"k","value":null"#,
+        ];
+        let lines = calls.map(|call| {
+            ["invoke", "ok"]
+                .map(|it| format!(r#"{{"process":1,"type":"{it}","time":0,"f":{call}}}"#))
+        });
+        let verdict = History::parse(&lines.concat().join("\n")).unwrap().check().to_string();
+        assert!(verdict.contains("lease l had to live until 3.000 s"), "{verdict}");
+    }
+
+    #[test]
     fn windows_text_is_parsed_and_a_bad_line_is_named() {
         let windows = format!("\u{feff}{}", WRITE_THEN_READ.trim().replace('\n', "\r\n"));
         assert_eq!(History::parse(&windows).unwrap().operations.len(), 2);

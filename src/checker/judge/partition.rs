@@ -20,7 +20,7 @@ use crate::explanation::{self, ExplainedOperation};
 use crate::history::{Call, History, KeyKind, Outcome, TxnAction};
 use crate::linearizable::{self, Budget, SearchVerdict};
 use crate::multi_key::{self, CellStep};
-use crate::register::Action;
+use crate::register::{Action, RegisterResponse};
 use crate::shrink::{IndexedOperation, Shrinkable, shrink};
 
 /// Returns the subjects of a history: the keys of each, and the operations on them.
@@ -274,7 +274,10 @@ impl SubjectChecker<'_> {
         items: Vec<IndexedOperation>,
         go_on: &mut dyn FnMut(u64) -> bool,
     ) -> SubjectVerdict {
-        let part = if self.should_shrink { shrink(items, go_on) } else { items };
+        let mut part =
+            if self.should_shrink { shrink(items.clone(), go_on) } else { items.clone() };
+        part.extend(self.vanished_write(&items, &part).cloned());
+        part.sort_by_key(|item| item.operation.called);
         let mut property = self.property(&part);
         if property == Property::Linearizability && is_lost(self.history, key, self.indexes, &part)
         {
@@ -282,6 +285,28 @@ impl SubjectChecker<'_> {
         }
         let why = explanation::violation_reason(self.history, key, property, &part);
         self.violated(property, &explained_operations(&part), why)
+    }
+
+    /// Returns the last write before the final operation of `part`, if that found no key and the
+    /// write had a lease. Shrinking may keep an older write instead, which hides that lease.
+    fn vanished_write<'i>(
+        &self,
+        items: &'i [IndexedOperation],
+        part: &[IndexedOperation],
+    ) -> Option<&'i IndexedOperation> {
+        let last = &part.last()?.operation;
+        let found_nothing = matches!(
+            (&last.action, &last.returned.as_ref()?.1),
+            (_, RegisterResponse::Found(None))
+                | (Action::CompareAndSwap { expected: None, .. }, RegisterResponse::Swapped)
+        );
+        let write = items.iter().rfind(|item| match item.operation.returned {
+            Some((at, RegisterResponse::Done | RegisterResponse::Swapped)) => at < last.called,
+            _ => false,
+        })?;
+        let has_lease = self.history.operations[write.place].lease.is_some();
+        (found_nothing && has_lease && part.iter().all(|it| it.place != write.place))
+            .then_some(write)
     }
 
     /// Returns the property that a contradiction violates.

@@ -395,7 +395,8 @@ responses."
 ok (revision 2) at 0.003 s (line 4)
 3. after that, process 2 requested lock door for `b` at 0.050 s (line 5) and received ok (revision \
 4) at 0.060 s (line 6)
-In every order of these operations, two clients hold the lock door at the same time."
+In every order of these operations, two clients hold the lock door at the same time. \
+         After line 1, lease l had to live until 0.100 s, and no client had revoked it."
     );
 }
 
