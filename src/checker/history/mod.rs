@@ -90,6 +90,7 @@ mod count;
 mod edn;
 mod event;
 mod jepsen;
+pub(crate) mod log;
 mod reader;
 mod types;
 

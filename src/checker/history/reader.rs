@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use super::call::{attached_lease, matches_request, parse_request, parse_response};
+use super::log::Log;
 use super::{
     Call, Event, FUNCTIONS, History, HistoryPosition, Key, MAX_LINE, MAX_OPERATIONS, Operation,
     Outcome, TxnAction, Type, jepsen,
 };
-use crate::kubernetes::Log;
 use kvraft_text::why_not_text;
 
 /// Invalid line.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::log::{Answer, Item, Request, Response, Write};
 use crate::explanation::{Explanation, describe_position};
+use crate::history::log::{Answer, Item, Request, Response, Write};
 use crate::judge::{Property, Violation};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -33,16 +33,15 @@
 //! until the next change. Refusals are never violations, because anybody may have compacted.
 
 mod findings;
-mod log;
 mod order;
 mod reads;
 mod versions;
 mod watches;
 
 use self::findings::Findings;
-pub use self::log::Log;
 use self::versions::Versions;
 use crate::history::History;
+pub use crate::history::log::Log;
 use crate::judge::{Limits, Property, Subject, SubjectVerdict, check_history};
 
 impl Log {

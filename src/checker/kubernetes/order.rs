@@ -1,9 +1,9 @@
 //! Checks that the revisions of all keys form one order, which agrees with real time.
 
 use super::findings::{Findings, Rule};
-use super::log::{Answer, Request, Response};
 use super::versions::Versions;
 use crate::explanation::describe_operation;
+use crate::history::log::{Answer, Request, Response};
 use crate::history::{Call, History, Operation, TxnAction};
 
 /// Response that names the store's revision. `called` and `ended` are lines.

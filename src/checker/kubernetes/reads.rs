@@ -1,8 +1,8 @@
 //! Checks ranges, and the reads of transactions whose compare was false.
 
 use super::findings::{Findings, Rule};
-use super::log::{Answer, Item, Request, Response};
 use super::versions::Versions;
+use crate::history::log::{Answer, Item, Request, Response};
 
 pub(super) fn check(versions: &Versions<'_>, findings: &mut Findings) {
     for answer in &versions.answers {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::findings::{Findings, Rule};
-use super::log::{Answer, Item, Log, Response, Write};
+use crate::history::log::{Answer, Item, Log, Response, Write};
 
 pub(super) struct Version<'a> {
     pub item: Item,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::findings::{Findings, Rule};
-use super::log::{Answer, Item, Log, Request, Response};
 use super::versions::Versions;
+use crate::history::log::{Answer, Item, Log, Request, Response};
 
 pub(super) fn check(log: &Log, versions: &Versions<'_>, findings: &mut Findings) {
     let (mut compactions, mut reads) = (BTreeMap::new(), Vec::new());

@@ -1,11 +1,11 @@
-//! Requests and responses of the workload, and the validation of their lines.
+//! Requests and responses of the workload `kubernetes`, and the validation of their lines.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::history::{HistoryPosition, Key, KeyKind, MAX_OPERATIONS};
+use super::{HistoryPosition, Key, KeyKind, MAX_OPERATIONS};
 
 const MAX_LINES: usize = 2 * MAX_OPERATIONS;
 
@@ -14,14 +14,14 @@ const MAX_LINES: usize = 2 * MAX_OPERATIONS;
 #[derive(Debug, Default)]
 pub struct Log {
     /// Indexes of the prefix among the history's keys: as data, and as a watched range.
-    pub(super) subject_keys: Option<[usize; 2]>,
-    pub(super) exchanges: BTreeMap<u64, Exchange>,
+    pub(crate) subject_keys: Option<[usize; 2]>,
+    pub(crate) exchanges: BTreeMap<u64, Exchange>,
     lines: usize,
 }
 
 /// Request with its responses. Only a watch has more than one.
 #[derive(Debug)]
-pub(super) struct Exchange {
+pub(crate) struct Exchange {
     pub id: u64,
     pub node: Option<u64>,
     pub called: HistoryPosition,
@@ -31,7 +31,7 @@ pub(super) struct Exchange {
 
 #[derive(Debug, Deserialize)]
 #[serde(tag = "f", rename_all = "lowercase")]
-pub(super) enum Request {
+pub(crate) enum Request {
     Txn { writes: Vec<Write>, flaw: Option<String> },
     Range { from: String, to: String, at: u64, limit: usize },
     Watch { from: String, to: String, start: u64 },
@@ -39,7 +39,7 @@ pub(super) enum Request {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Write {
+pub(crate) struct Write {
     pub key: String,
     pub expect: u64,
     pub delete: bool,
@@ -47,7 +47,7 @@ pub(super) struct Write {
 
 #[derive(Debug, Deserialize)]
 #[serde(tag = "f", rename_all = "lowercase")]
-pub(super) enum Response {
+pub(crate) enum Response {
     Done { rev: u64 },
     Mismatch { rev: u64, items: Vec<Item> },
     Listed { rev: u64, items: Vec<Item>, count: usize, more: bool },
@@ -59,7 +59,7 @@ pub(super) enum Response {
 
 /// Version of a key, or its deletion.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub(super) struct Item {
+pub(crate) struct Item {
     pub key: String,
     pub value: Option<String>,
     pub modified: u64,
@@ -69,7 +69,7 @@ pub(super) struct Item {
 
 /// One response with its request.
 #[derive(Clone, Copy)]
-pub(super) struct Answer<'a> {
+pub(crate) struct Answer<'a> {
     pub to: &'a Exchange,
     pub at: HistoryPosition,
     pub response: &'a Response,
