@@ -46,6 +46,9 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum time of fast polling after the last change, even if something is still missing.
 const FAST_POLL_DURATION: Duration = Duration::from_secs(10);
 
+/// Time that SIGSTOP may take to reach all threads of etcd.
+const ETCD_STOP_MILLIS: u64 = 2_000;
+
 /// Timeout of one request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -85,7 +88,7 @@ impl Poller {
                 let _ = changes.changed().await;
                 continue;
             };
-            if state != State::Paused || !process.is_paused() {
+            if state != State::Paused || !(process.is_paused() || self.may_be_stopping(id)) {
                 connection = connection
                     .filter(|(of, client)| *of == process.identity && !client.is_closed());
                 match self.request_status(id, connection.take().map(|(_, client)| client)).await {
@@ -110,6 +113,13 @@ impl Poller {
                     tokio::time::timeout(interval - FAST_POLL_INTERVAL, changes.changed()).await;
             }
         }
+    }
+
+    /// True if a paused etcd may not have stopped yet. Its other threads and its sidecar still
+    /// answer while its main thread is in a sync, or waits for a CPU.
+    fn may_be_stopping(&self, id: NodeId) -> bool {
+        let since = self.nodes.get(id).map_or(0, |node| node.since_millis);
+        self.cluster.is_etcd && unix_millis().abs_diff(since) < ETCD_STOP_MILLIS
     }
 
     async fn request_status(
