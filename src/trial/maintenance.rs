@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::credentials::ClientCredentials;
 use super::kubernetes::Compaction;
 use kvraft_chaos::NodeSelector;
-use kvraft_config::ClusterDirectory;
+use kvraft_config::{ClusterConfig, ClusterDirectory};
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, ControlError};
 use kvraft_etcd_client::{Client, Options, pb};
@@ -52,27 +52,33 @@ impl Target {
     }
 }
 
-/// Allows a workload to compact if the scenario itself does.
-pub fn compaction(scenario: &Scenario, status: &ClusterStatus) -> Compaction {
+/// Allows a workload to compact if the scenario does. It must have passed [`check_allowed`].
+pub fn compaction(scenario: &Scenario) -> Compaction {
     let mut steps = scenario.steps.iter().filter_map(|step| maintenance_step(&step.text));
-    match steps.any(|it| it == MaintenanceStep::Compact) && check_is_local(scenario, status).is_ok()
-    {
+    match steps.any(|it| it == MaintenanceStep::Compact) {
         true => Compaction::Allowed,
         false => Compaction::Never,
     }
 }
 
-/// Refuses a scenario that would compact or defragment a cluster on other machines.
-pub fn check_is_local(scenario: &Scenario, status: &ClusterStatus) -> Result<(), ControlError> {
-    let directory = ClusterDirectory::at(&status.directory);
-    match scenario.steps.iter().find(|step| maintenance_step(&step.text).is_some()) {
-        Some(step) if directory.is_ok_and(|it| ClientAccess::read(&it).is_some()) => {
-            let why =
-                format!("`{}` needs a cluster that `kvctl cluster up` has started", step.text);
-            Err(ControlError::Refused(why.into()))
-        }
-        _ => Ok(()),
-    }
+/// Refuses to compact or defragment a cluster on other machines, or a protected one without `yes`.
+pub fn check_allowed(
+    scenario: &Scenario,
+    status: &ClusterStatus,
+    yes: bool,
+) -> Result<(), ControlError> {
+    let step = scenario.steps.iter().find(|step| maintenance_step(&step.text).is_some());
+    let (Some(step), Ok(directory)) = (step, ClusterDirectory::at(&status.directory)) else {
+        return Ok(());
+    };
+    let needs = if ClientAccess::read(&directory).is_some() {
+        "a cluster that `kvctl cluster up` has started"
+    } else if !yes && ClusterConfig::read(&directory.cluster_toml()).is_ok_and(|it| it.protected) {
+        "--yes, because this cluster is protected"
+    } else {
+        return Ok(());
+    };
+    Err(ControlError::Refused(format!("`{}` needs {needs}", step.text).into()))
 }
 
 /// Resolves the roles in a scenario's step. Returns the work, which describes its result.

@@ -92,7 +92,7 @@ impl LiveScenarioRunner {
     ) -> Result<LiveScenarioRunner, ControlError> {
         let client = SupervisorClient::connect(supervisor).await?;
         let status = client.status().await?;
-        maintenance::check_is_local(scenario, &status)?;
+        maintenance::check_allowed(scenario, &status, yes)?;
         let mut timeline = Timeline::new(scenario);
         timeline.leads(Duration::ZERO, status.leader);
         let observation = ClusterObservation {

@@ -28,3 +28,15 @@ fn a_failed_transaction_has_no_effect_on_kvraft() {
     let history = std::fs::read_to_string(result["history"]["path"].as_str().unwrap()).unwrap();
     assert!(history.contains("read the compacted revision"));
 }
+
+#[test]
+fn the_scenarios_are_valid_and_do_not_compact_a_protected_cluster() {
+    let (home, directory) =
+        (Home::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/ops/scenarios/etcd"));
+    for file in std::fs::read_dir(directory).unwrap() {
+        home.ok(&["chaos", "lint", file.unwrap().path().to_str().unwrap()]);
+    }
+    home.up_with(1, &["protected = true"]);
+    let ended = home.run(&["chaos", "run", &format!("{directory}/compacted-delete.toml")]);
+    assert!(ended.code != 0 && ended.err.contains("`compact` needs --yes"), "{}", ended.err);
+}

@@ -337,7 +337,7 @@ async fn run_scenario(
         LiveScenarioRunner::start(&scenario, &supervisor, command.yes, &history_handle).await?;
     set_login(&mut runner, global.login.get()?);
     if command.workloads.iter().any(|name| name == KUBERNETES) {
-        add_kubernetes(&mut load, maintenance::compaction(&scenario, &status));
+        add_kubernetes(&mut load, maintenance::compaction(&scenario));
     }
     let mut events = Vec::new();
     let mut watchdog = SupervisorWatchdog::new(directory, start_options);
