@@ -314,7 +314,8 @@ async fn explain(
                 add_missing_nodes(global, Failure { message: brief + &reasons, ..failure }, &status)
             }
         },
-        Err(_) if none_reachable => not_running(global),
+        // An etcd gets requests only while it runs, and its errors list no endpoints.
+        Err(_) if none_reachable && !local_etcd::is_selected(global) => not_running(global),
         Err(_) => failure,
     }
 }
