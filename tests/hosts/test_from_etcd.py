@@ -17,7 +17,10 @@ class FromEtcd(KubernetesTest):
 
     def start_store(self, name, *command):
         store = self.spawn(name, *command)
-        answers = lambda: self.kvctl("scan", "--count-only", check=False).returncode == 0
+
+        def answers():
+            return self.kvctl("scan", "--count-only", check=False).returncode == 0
+
         wait_until(f"{name} answers", answers)
         return store
 
@@ -43,7 +46,10 @@ class FromEtcd(KubernetesTest):
 
         self.kvctl("snapshot", "save", "backup.snap")
         revision = self.json("snapshot", "inspect", "backup.snap")["revision"]
-        everything = lambda: self.etcdctl("get", "", "--prefix")
+
+        def everything():
+            return self.etcdctl("get", "", "--prefix")
+
         before = everything()
         etcd.terminate()
         etcd.wait()
@@ -62,7 +68,10 @@ class FromEtcd(KubernetesTest):
         version = secrets[0]["metadata"]["resourceVersion"]
         path = f"{SECRETS}?watch=1&resourceVersion={version}"
         self.spawn("watch", "kubectl", "get", "--raw", path)
-        lines = lambda: (self.directory / "watch.log").read_text().split("\n")[:-1]
+
+        def lines():
+            return (self.directory / "watch.log").read_text().split("\n")[:-1]
+
         wait_until("the watch has the events of both stores", lambda: len(lines()) >= 3)
         kinds = [json.loads(line)["type"] for line in lines()]
         self.assertEqual(kinds, ["ADDED", "DELETED", "MODIFIED"])
