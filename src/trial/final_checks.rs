@@ -15,6 +15,7 @@ use super::history_writer::{Invocation, RecordedHistory};
 use super::leader_monitor::LeaderMonitor;
 use super::load_generator::{LoadGenerator, StoppedLoad};
 use super::node_endpoints::NodeEndpoints;
+use super::partial_recovery::check_partial_recovery;
 use super::planned_operation::PlannedOperation;
 use super::watchers::WatchObservations;
 use super::workload::{WorkloadKind, WorkloadReads};
@@ -74,16 +75,26 @@ pub async fn run_final_checks(
     history_handle: &HistoryHandle,
     monitor: &LeaderMonitor,
 ) -> FinalChecks {
-    let recovery = check_recovery(supervisor).await;
-    let can_see = recovery.held != ExpectationResult::Unknown;
+    let began = history_handle.began_unix_millis();
+    let (recovery, cut_off) =
+        match check_partial_recovery(supervisor, began, RECOVERY_TIMEOUT).await {
+            Some(partial) => partial,
+            None => (check_recovery(supervisor).await, Vec::new()),
+        };
+    let can_see = recovery.held != ExpectationResult::Unknown && cut_off.is_empty();
     let may_lie = !load.connector.credentials.witnesses.is_empty();
-    let nodes = async { running(supervisor).await.unwrap_or_else(|| known.to_vec()) };
+    let nodes = async {
+        let mut nodes = running(supervisor).await.unwrap_or_else(|| known.to_vec());
+        nodes.retain(|it| !cut_off.contains(&it.node));
+        nodes
+    };
     let (objects, connector) = (load.objects.clone(), load.connector.clone());
     let mut checks = stop_and_read(load, nodes, history_handle, can_see).await;
     checks.expectations.insert(0, recovery);
+    let compared = compare(supervisor, &connector, &cut_off);
     let compared = match objects.get() {
-        Some(objects) => objects.fail_on_compacted_read(compare(supervisor, &connector)).await,
-        None => compare(supervisor, &connector).await,
+        Some(objects) => objects.fail_on_compacted_read(compared).await,
+        None => compared.await,
     };
     checks.expectations.push(TrialCheck::new(EQUAL_REPLICAS, compared));
     checks.expectations.push(match may_lie {
@@ -284,16 +295,28 @@ async fn read_at(
 pub const EQUAL_REPLICAS: &str = "equal replicas";
 
 /// Checks that all replicas that have applied the same log have the same state.
-async fn compare(supervisor: &Address, connector: &Connector) -> Result<String, Unmet> {
+async fn compare(
+    supervisor: &Address,
+    connector: &Connector,
+    cut_off: &[NodeId],
+) -> Result<String, Unmet> {
     let end = Instant::now() + CATCH_UP_TIMEOUT;
     let supervisor = SupervisorClient::connect(supervisor).await?;
-    let status = supervisor.status().await?;
+    let reachable = async || {
+        let mut status = supervisor.status().await?;
+        status.nodes.retain(|it| !cut_off.contains(&it.node));
+        match status.nodes.is_empty() {
+            true => Err(Unmet::Unseen("no node can be reached".to_owned())),
+            false => Ok(status),
+        }
+    };
+    let status = reachable().await?;
     if connector.etcd_members.is_some() {
         return compare_etcds(&NodeEndpoints::running(&status), connector, end).await;
     }
     let first = applied(&status);
     loop {
-        let status = supervisor.status().await?;
+        let status = reachable().await?;
         if let Some(verdict) = compare_hashes(&status) {
             return verdict.map_err(Unmet::Broken);
         }

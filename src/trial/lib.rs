@@ -71,6 +71,7 @@ pub mod lock_service;
 pub mod maintenance;
 pub mod nemesis;
 pub mod node_endpoints;
+mod partial_recovery;
 pub mod planned_operation;
 pub mod properties;
 pub mod report;

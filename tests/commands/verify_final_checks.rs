@@ -72,6 +72,14 @@ fn a_node_that_stays_cut_off() {
 }
 
 #[test]
+fn a_partition_from_before_the_run_is_no_violation() {
+    let home = Home::with(3);
+    ok(&home, "chaos partition 1|2,3");
+    let out = ok(&home, "verify --faults none --workloads register --duration 2s");
+    assert!(out.contains("node 1 is not checked") && out.contains("held: 2 replicas"), "{out}");
+}
+
+#[test]
 fn users_with_more_rights_than_the_trial_has_granted() {
     let it = UserCluster::of(1);
     let verify = start_as(&it.home, it.kvctl_as("root", &format!("{VERIFY} --users")));
