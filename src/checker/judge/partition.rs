@@ -367,8 +367,8 @@ impl SubjectChecker<'_> {
         all
     }
 
-    /// Describes the first lease in `part` whose renewal there covers all of `part`.
-    fn lease_promise(&self, part: &[ExplainedOperation]) -> Option<String> {
+    /// Returns and describes the first lease in `part` whose renewal there covers all of `part`.
+    fn lease_promise(&self, part: &[ExplainedOperation]) -> Option<(usize, String)> {
         let operations = &self.history.operations;
         let shown = || part.iter().filter_map(|it| operations.get(it.place));
         let end = shown().filter_map(|it| it.ended).max()?;
@@ -381,14 +381,25 @@ impl SubjectChecker<'_> {
                 may_revoke && it.key == *lease && it.called < end
             });
             (!is_revoked && until > Duration::from_nanos(end.time?)).then(|| {
-                format!(
+                let promise = format!(
                     " After line {}, {} had to live until {:.3} s, and no client had revoked it.",
                     renewed.line,
                     self.history.keys[*lease],
                     until.as_secs_f64()
-                )
+                );
+                (*lease, promise)
             })
         })
+    }
+
+    /// Returns `part` from the grant of `lease` on, without the steps of other leases. Shrinking
+    /// keeps many earlier leases of a key, which bury the one that ended early.
+    fn during(&self, lease: usize, part: &[ExplainedOperation]) -> Vec<ExplainedOperation> {
+        let all = part.iter().filter_map(|it| Some((*it, self.history.operations.get(it.place)?)));
+        let is_of_lease =
+            |call: &Call| matches!(call, Call::Grant(_) | Call::KeepAlive | Call::Revoke);
+        let later = all.skip_while(|(_, it)| it.key != lease);
+        later.filter(|(_, it)| it.key == lease || !is_of_lease(&it.call)).map(|it| it.0).collect()
     }
 
     fn violated(
@@ -399,8 +410,17 @@ impl SubjectChecker<'_> {
     ) -> SubjectVerdict {
         let names = self.keys.len() > 1;
         let part = &self.with_lease_lifetimes(property, part);
-        let why = why + &self.lease_promise(part).unwrap_or_default();
-        let story = explanation::explain(self.history, self.expiries, part, names, why);
+        let (lease, promise) = self.lease_promise(part).unzip();
+        let why = why + &promise.unwrap_or_default();
+        let is_long = matches!(property, Property::Leases | Property::Locks) && part.len() > 10;
+        let shown = lease.filter(|_| is_long).map_or(part.clone(), |it| self.during(it, part));
+        let mut story = explanation::explain(self.history, self.expiries, &shown, names, why);
+        if let more @ 1.. = part.len() - shown.len() {
+            story.lines.insert(
+                0,
+                format!("({more} steps before this lease, or of others, are not shown)"),
+            );
+        }
         let count = self.history.operations.len();
         let mut part: Vec<usize> = part.iter().map(|explained| explained.place).collect();
         part.retain(|index| *index < count);
