@@ -27,3 +27,4 @@ for _ in $(seq "${ROUNDS:-1}"); do
     PATH=$place/venv/bin:$PATH kvctl cluster run -- timeout 120 node recipes.js
 done
 PATH=$place/venv/bin:$PATH pytest
+venv/bin/python "$root/tests/released/5bed07a/python_api.py"

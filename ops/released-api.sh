@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Generates tests/released/COMMIT/api.rs, which uses the whole library interface of a release.
+# Generates tests/released/COMMIT/api.rs, which uses all that a release added to the library.
 # Usage: bash ops/released-api.sh COMMIT
 # shellcheck source=ops/common.sh
 . "$(dirname "$0")/common.sh"
@@ -17,4 +17,8 @@ export RUSTDOCFLAGS="-Zunstable-options --output-format json --cap-lints allow \
     --document-hidden-items --document-private-items"
 (cd "$source" && cargo doc --locked --workspace --lib --no-deps --features otel)
 python3 -B ops/released_api/generate.py "$source/target/doc" >"$source/api.rs"
-install -D -m 644 "$source/api.rs" "tests/released/$release/api.rs"
+mkdir -p "tests/released/$release"
+rm -f "tests/released/$release/api.rs"
+# Each line is a check of its own. Repeating those of other releases would only cost build time.
+grep -hv '^//' tests/released/*/api.rs >"$source/known.rs"
+grep -vxFf "$source/known.rs" "$source/api.rs" >"tests/released/$release/api.rs"

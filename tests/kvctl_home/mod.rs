@@ -158,6 +158,16 @@ impl Drop for Home {
     }
 }
 
+/// Returns a command that runs a shell script in a network of its own, with kvctl as `$1`. All its
+/// processes end with it.
+pub fn in_namespace(home: &Home, script: &str, arguments: &[&str]) -> Command {
+    let mut command = Command::new("unshare");
+    command.args(["--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command.args(["sh", "-ec", &format!("ip link set lo up\n{script}"), "sh"]);
+    command.arg(env!("CARGO_BIN_EXE_kvctl")).args(arguments).env("KVRAFT_HOME", home.path());
+    command
+}
+
 pub fn decode_output(output: Output) -> CommandOutput {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     CommandOutput {

@@ -8,6 +8,7 @@ mod json_fields;
 mod restored_items;
 mod schemas;
 mod stored_data;
+mod user_files;
 
 /// Programs written against the library of 030d7f8. Only their `main` functions became tests: what
 /// they import and call must stay as it is.
@@ -20,7 +21,7 @@ mod library {
     mod tiny_history;
 }
 
-const RELEASES: [&str; 2] = ["030d7f8", "808c060"];
+const RELEASES: [&str; 3] = ["030d7f8", "808c060", "5bed07a"];
 
 /// Reads a fixture of a release.
 fn fixture(release: &str, name: &str) -> String {

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::kvctl_home::{Home, wait_until};
+use crate::kvctl_home::{Home, decode_output, in_namespace, wait_until};
 use crate::released::{RELEASES, fixture, fixture_path};
 
 /// Removes the responding node from a fixture's response.
@@ -30,12 +30,17 @@ fn assert_writable(home: &Home, options: &[&str], key: &str) {
 
 /// Compares the keys, history and leases of the cluster `name` with the fixtures.
 fn assert_released_data(home: &Home, release: &str, name: &str) {
-    assert_export(home, &["--name", name], &fixture(release, "expected.jsonl"));
-    for (arguments, file) in [
+    let answers = [
         (&["get", "greeting"][..], "greeting.json"),
         (&["get", "greeting", "--rev", "403"], "greeting-at-403.json"),
         (&["lease", "list"], "leases.json"),
-    ] {
+    ];
+    let (export, answers) = match release {
+        "5bed07a" => ("cluster.jsonl", &answers[..1]),
+        _ => ("expected.jsonl", &answers[..]),
+    };
+    assert_export(home, &["--name", name], &fixture(release, export));
+    for &(arguments, file) in answers {
         let got = home.json(&[&["--name", name], arguments].concat());
         let expected = answer(serde_json::from_str(&fixture(release, file)).unwrap());
         for (field, expected) in expected.as_object().unwrap() {
@@ -63,7 +68,7 @@ fn a_released_cluster_starts_with_all_its_data() {
         home.ok(&["--name", "released", "cluster", "up"]);
         assert_released_data(&home, release, "released");
         let members = home.ok(&["--name", "released", "member", "list", "-o", "name"]);
-        assert_eq!(members, "2\n3\n4\n");
+        assert_eq!(members, if release == "5bed07a" { "1\n2\n3\n" } else { "2\n3\n4\n" });
         // The current programs must also read the files after they have written to them.
         home.ok(&["--name", "released", "cluster", "restart"]);
         assert!(home.ok(&["--name", "released", "get", "greeting"]).starts_with("written by"));
@@ -131,19 +136,53 @@ fn a_released_byzantine_cluster_starts_with_all_its_data() {
 
 #[test]
 #[ignore = "needs xz"]
+fn a_released_named_client_keeps_its_ports() {
+    let home = unpack("5bed07a", "cluster.tar.xz");
+    home.ok(&["--name=released", "cluster", "up"]);
+    let endpoints = home.ok(&["--name=released", "env", "--client=worker-a", "-o", "name"]);
+    let events = home.ok(&["--name=released", "cluster", "events"]);
+    for released in fixture("5bed07a", "worker-a.txt").lines() {
+        // The system may have given the port to another test.
+        let is_taken = events.contains(&format!("{released} is taken"));
+        assert!(endpoints.lines().any(|it| it == released) || is_taken, "{endpoints}");
+    }
+    assert_writable(&home, &["--endpoints", endpoints.lines().next().unwrap()], "greeting");
+}
+
+#[test]
+#[ignore = "needs xz, namespaces and etcd 3.5"]
+fn a_released_etcd_cluster_starts_with_all_its_data() {
+    let home = unpack("5bed07a", "etcd.tar.xz");
+    // The data is that of etcd 3.5, which older versions refuse.
+    let etcd = std::env::var("NEWEST_ETCD").unwrap_or("etcd".into());
+    let file = home.path().join("etcd/etcd.toml");
+    let settings = std::fs::read_to_string(&file).unwrap().replace("/usr/bin/etcd", &etcd);
+    std::fs::write(file, settings).unwrap();
+    // The data names its ports, which another test may hold outside a namespace.
+    let script = r#""$1" cluster up --timeout=2m >&2; "$1" export; "$1" put greeting later >&2"#;
+    let exported = in_namespace(&home, script, &[]).env("KVRAFT_NAME", "etcd").output().unwrap();
+    let exported = decode_output(exported);
+    assert_eq!(exported.code, 0, "{}", exported.err);
+    assert_eq!(exported.out, fixture("5bed07a", "etcd.jsonl"));
+}
+
+#[test]
+#[ignore = "needs xz"]
 fn a_released_standalone_node_starts_with_all_its_data() {
-    let home = unpack("808c060", "standalone.tar.xz");
-    // The data names this address.
-    let mut node = Command::new(env!("CARGO_BIN_EXE_kvnode"))
-        .args(["run", "--peers", "127.0.0.1:23980", "--insecure", "--data"])
-        .arg(home.path().join("standalone/data"))
-        .stderr(Stdio::null())
-        .spawn()
-        .unwrap();
-    let endpoint = "--endpoints=127.0.0.1:23979";
-    wait_until("the node does not serve", || home.run(&[endpoint, "export"]).code == 0);
-    assert_export(&home, &[endpoint], &fixture("808c060", "standalone.jsonl"));
-    assert_writable(&home, &[endpoint], "greeting");
-    node.kill().unwrap();
-    node.wait().unwrap();
+    // The data of both names the same address, so they run one after the other.
+    for (release, name) in [("808c060", "standalone"), ("5bed07a", "restored")] {
+        let home = unpack(release, &format!("{name}.tar.xz"));
+        let mut node = Command::new(env!("CARGO_BIN_EXE_kvnode"))
+            .args(["run", "--peers", "127.0.0.1:23980", "--insecure", "--data"])
+            .arg(home.path().join(name).join("data"))
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        let endpoint = "--endpoints=127.0.0.1:23979";
+        wait_until("the node does not serve", || home.run(&[endpoint, "export"]).code == 0);
+        assert_export(&home, &[endpoint], &fixture(release, &format!("{name}.jsonl")));
+        assert_writable(&home, &[endpoint], "greeting");
+        node.kill().unwrap();
+        node.wait().unwrap();
+    }
 }
