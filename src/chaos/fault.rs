@@ -1,6 +1,7 @@
 //! Requested faults and active faults.
 
 mod display;
+mod resolved;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -59,7 +59,7 @@ fn a_failed_expectation_exits_with_4() {
     assert_eq!(code, 4, "{out} {err}");
     let line = out.lines().find(|line| line.contains("no election")).unwrap_or_default();
     assert!(line.contains("NO") && line.contains("1 election"), "{out}");
-    assert!(out.contains(" s  isolate leader"), "steps are printed as they happen: {out}");
+    assert!(out.contains(" s  isolate "), "steps are printed as they happen: {out}");
 }
 
 #[test]

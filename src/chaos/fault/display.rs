@@ -54,10 +54,10 @@ impl fmt::Display for Healed {
     }
 }
 
-/// Formats a fault as in `partition 1,2 | 3,4,5`.
+/// Formats a fault as in `partition 1,2 | 3,4,5`, with the nodes that the roles stood for.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.wish)?;
+        write!(f, "{}", self.resolved_spec())?;
         match self.flap {
             Some(Flap { on_millis, off_millis }) => {
                 write!(f, ", {on_millis} ms on and {off_millis} ms off")
