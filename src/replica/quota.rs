@@ -96,14 +96,14 @@ impl QuotaGuard {
     pub(super) fn maintain_alarm(&mut self, cx: &mut Context<impl Consensus>) {
         let is_reached = std::mem::take(&mut self.is_reached);
         let Some(quota) = self.bytes.filter(|_| is_enforced(cx)) else { return };
+        // An operator may clear the alarm at once, and the next refusal must raise it again.
+        self.proposed.take_if(|_| cx.state.cluster_info().is_raised(AlarmKind::NoSpace));
         let is_exceeded = cx.state.usage().size > quota && !will_free_room(cx);
         if !is_reached && !is_exceeded {
             return;
         }
         let is_proposed = self.proposed.is_some_and(|when| cx.now.since(when) < PROPOSAL_TIMEOUT);
-        if cx.state.cluster_info().is_raised(AlarmKind::NoSpace) {
-            self.proposed = None;
-        } else if !is_proposed {
+        if !is_proposed && !cx.state.cluster_info().is_raised(AlarmKind::NoSpace) {
             let alarm = Alarm { member: cx.id, kind: AlarmKind::NoSpace };
             let request = AlarmUpdate { alarm, is_on: true };
             if cx.propose(Operation::Alarm(request)).is_some() {
