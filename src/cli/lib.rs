@@ -267,7 +267,7 @@ pub fn main() -> ExitCode {
 }
 
 /// Returns all commands. [`Command`] is released, so it gains no variant for a new one.
-fn command_line() -> clap::Command {
+pub fn command_line() -> clap::Command {
     Arguments::command().subcommand(learn::Learn::command())
 }
 

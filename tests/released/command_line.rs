@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::{CommandFactory, Parser};
-use kvraft::cli::Arguments;
+use kvraft_cli::command_line;
 use serde::Deserialize;
 
 use crate::released::{RELEASES, fixture};
@@ -32,7 +31,7 @@ fn every_released_command_still_takes_its_flags_and_arguments() {
     };
     let released: Vec<_> = RELEASES.into_iter().flat_map(commands).collect();
     assert!(released.len() > 200, "{}", released.len());
-    let mut root = Arguments::command();
+    let mut root = command_line();
     root.build();
     for (words, Released { flags, usage }) in &released {
         let mut command = &root;
@@ -124,10 +123,11 @@ fn tokens(text: &str) -> Vec<String> {
 fn every_released_example_is_accepted() {
     let examples = RELEASES.map(|release| fixture(release, "examples.txt")).concat();
     assert!(examples.lines().count() > 200);
-    let refused: Vec<_> = examples
-        .lines()
+    let mut kvctl = command_line();
+    let refused: Vec<_> = BTreeSet::from_iter(examples.lines())
+        .into_iter()
         .filter_map(|line| {
-            let error = Arguments::try_parse_from(line.split_whitespace()).err()?;
+            let error = kvctl.try_get_matches_from_mut(line.split_whitespace()).err()?;
             Some(format!("{line}\n{error}"))
         })
         .collect();
