@@ -77,7 +77,7 @@ pub fn printable(bytes: &[u8]) -> String {
                 '\n' => text.push_str("\\n"),
                 '\t' => text.push_str("\\t"),
                 '\r' => text.push_str("\\r"),
-                c if c.is_control() => {
+                c if kvraft_text::is_terminal_control(c) => {
                     for byte in c.to_string().bytes() {
                         text.push_str(&format!("\\x{byte:02x}"));
                     }

@@ -6,7 +6,7 @@
 //! help; fields are added but not removed. `-o name` prints bare names, one per line, for shells.
 //! Colours appear only on a terminal and follow `NO_COLOR` and `CLICOLOR_FORCE`.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use comfy_table::presets::NOTHING;
@@ -65,11 +65,15 @@ pub fn json_text<T: Serialize>(content: &T) -> Result<String, Failure> {
         .map_err(|error| Failure::failed(format!("cannot write JSON: {error}")))
 }
 
+fn needs_escape(c: char) -> bool {
+    kvraft_text::is_terminal_control(c) && !matches!(c, '\n' | '\t')
+}
+
 /// Escapes the control characters with which text from a file or a node could steer a terminal.
 pub fn escaped(text: impl AsRef<str>) -> String {
     let mut shown = String::new();
     for c in text.as_ref().chars() {
-        match c.is_control() && !matches!(c, '\n' | '\t') {
+        match needs_escape(c) {
             true => shown.extend(c.escape_debug()),
             false => shown.push(c),
         }
@@ -88,10 +92,29 @@ pub fn styled_line(text: impl AsRef<str>) -> Result<(), Failure> {
     writeln!(out, "{}", text.as_ref()).and_then(|()| out.flush()).map_err(|e| Failure::output(&e))
 }
 
-/// Prints bytes unchanged.
+/// Prints bytes: unchanged for a file or a pipe, and without control characters for a terminal.
 pub fn write(bytes: &[u8]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(|e| Failure::output(&e))
+    let written = match out.is_terminal() {
+        true => out.write_all(for_terminal(bytes).as_bytes()),
+        false => out.write_all(bytes),
+    };
+    written.and_then(|()| out.flush()).map_err(|e| Failure::output(&e))
+}
+
+/// Escapes control characters as JSON does, so that a JSON document keeps its meaning.
+fn for_terminal(bytes: &[u8]) -> String {
+    let mut shown = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match needs_escape(c) {
+                true => shown.push_str(&format!("\\u{:04x}", u32::from(c))),
+                false => shown.push(c),
+            }
+        }
+        shown.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
+    }
+    shown
 }
 
 /// Prints a message that is not an error to standard error.
@@ -152,7 +175,7 @@ impl Progress {
     /// Creates a progress line for work of unknown length.
     pub fn spinner(what: impl Into<String>) -> Progress {
         let progress = Progress::new(None, "{spinner} {msg} ({elapsed})");
-        progress.bar.set_message(what.into());
+        progress.message(what);
         progress
     }
 
@@ -163,7 +186,7 @@ impl Progress {
             None => "{spinner} {prefix} {bytes} {msg} ({elapsed})",
         };
         let progress = Progress::new(total, template);
-        progress.bar.set_prefix(what.into());
+        progress.bar.set_prefix(escaped(what.into()));
         progress
     }
 
@@ -171,7 +194,7 @@ impl Progress {
     pub fn count(what: impl Into<String>, total: u64) -> Progress {
         let template = "{prefix} {bar:30} {pos}/{len} {msg} (eta {eta})";
         let progress = Progress::new(Some(total), template);
-        progress.bar.set_prefix(what.into());
+        progress.bar.set_prefix(escaped(what.into()));
         progress
     }
 
@@ -193,7 +216,7 @@ impl Progress {
     }
 
     pub fn message(&self, text: impl Into<String>) {
-        self.bar.set_message(text.into());
+        self.bar.set_message(escaped(text.into()));
     }
 
     pub fn position(&self, position: u64) {

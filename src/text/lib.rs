@@ -9,8 +9,11 @@
 //! such. Legacy code pages cannot be distinguished from each other, so they are never guessed:
 //! [`why_not_text`] reports the first invalid byte.
 
+mod terminal;
 pub mod units;
 mod words;
+
+pub use terminal::is_terminal_control;
 
 use std::io::{self, Read};
 use std::pin::Pin;

@@ -114,7 +114,8 @@ pub(super) fn user_name(der: &[u8]) -> Option<String> {
 fn common_name(name: &X509Name) -> String {
     let common = name.iter_common_name().find_map(|it| it.as_str().ok());
     let text = common.map_or_else(|| name.to_string(), str::to_owned);
-    let printable = |c: char| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c };
+    let printable =
+        |c: char| if kvraft_text::is_terminal_control(c) { char::REPLACEMENT_CHARACTER } else { c };
     text.chars().take(MAX_NAME_CHARS).map(printable).collect()
 }
 

@@ -15,7 +15,7 @@ pub fn format_fields(fields: &Map<String, Value>) -> String {
 
 /// Escapes control characters: text from outside must not move the cursor or look like extra lines.
 fn printable(text: &str) -> String {
-    let shown = |c: char| match c.is_control() {
+    let shown = |c: char| match kvraft_text::is_terminal_control(c) {
         true => c.escape_default().to_string(),
         false => c.to_string(),
     };
