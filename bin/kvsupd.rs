@@ -11,7 +11,7 @@ use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
 use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
 use kvraft_observe::build_info;
-use kvraft_process::reaper;
+use kvraft_process::{command_guard, reaper};
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -60,6 +60,9 @@ struct Arguments {
     #[arg(long, hide = true, value_name = "SOCKET")]
     relay: Option<PathBuf>,
 
+    /// Run as the guard of a command: end it if its kvctl is killed
+    #[arg(long, hide = true, value_name = "PROCESSES")]
+    guard_command: Option<String>,
     /// Run this command, and end all its descendants with it
     #[arg(long, hide = true, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
     reap: Vec<OsString>,
@@ -88,6 +91,9 @@ fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let local = tokio::task::LocalSet::new();
+    if let Some(guarded) = &arguments.guard_command {
+        return Ok(runtime.block_on(command_guard::run(guarded))?);
+    }
     if let Some((program, rest)) = arguments.reap.split_first() {
         std::process::exit(runtime.block_on(reaper::run(program, rest))?.into());
     }

@@ -6,7 +6,9 @@
 # lack the typed field. Writers fill both. Readers use the typed field unless it is null.
 
 interface Node {
-  status   @0 () -> (status :NodeStatus);
+  status   @0 () -> (status :NodeStatus, condition :Text);
+                                  # condition: alarms and stalls, as JSON that is internal to
+                                  # kvraft; empty from an older version
   shutdown @1 () -> ();           # stops gracefully; returns once the node refuses new requests
 
   # Admin requests. Nodes do not forward them, so those that need the leader must be sent to it. A
@@ -155,7 +157,9 @@ struct PeerStatus {
 interface Supervisor {
   # If a request cannot be carried out, `refused` holds a human-readable message that says what is
   # wrong and what to do next. It is empty on success.
-  status     @0 () -> (status :ClusterStatus);
+  status     @0 () -> (status :ClusterStatus, health :Text);
+                                  # health: as JSON that is internal to kvraft; other programs use
+                                  # `kvctl cluster status -o json`
   act        @1 (node :UInt64, action :Action, yes :Bool)
              -> (node :UInt64, refused :Text, guarded :Bool);
                                   # Returns the affected node once the action is complete. node 0:
@@ -235,7 +239,7 @@ struct ClusterStatus {
   durability    @8 :Text;         # as configured in cluster.toml
   leader        @9 :UInt64;       # the node that claims leadership in the highest term; 0: none
   term          @10 :UInt64;
-  ready         @11 :Bool;        # there is a leader, and every node that should run is ready
+  ready         @11 :Bool;        # writes are accepted, and every node that should run is ready
   foreground    @12 :Bool;        # the supervisor stops the nodes when it exits
   sinceMillis   @13 :UInt64;      # Unix time at which the supervisor started
   retired       @14 :List(Retired);  # former members

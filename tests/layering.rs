@@ -24,6 +24,7 @@ const DETERMINISTIC: &[&str] = &[
     "src/checker/",
     "src/consensus/",
     "src/chaos/",
+    "src/health/",
     "src/hosts/",
     "src/kv/",
     "src/protocol/",

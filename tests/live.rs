@@ -21,6 +21,7 @@ mod etcd;
 mod etcd_api;
 mod etcd_gateway;
 mod etcd_members;
+mod health;
 mod kvctl_etcd;
 mod named_clients;
 mod node;

@@ -417,7 +417,8 @@ fn node_unavailable(
     target: &kvraft_control::NodeState,
     status: &ClusterStatus,
 ) -> Failure {
-    let quorum = if status.serves() { "has a quorum" } else { "has no quorum" };
+    let has_quorum = kvraft_control::health::judge(status, &Default::default()).has_quorum();
+    let quorum = if has_quorum { "has a quorum" } else { "has no quorum" };
     let (node, state) = (target.node, target.state);
     let what = format!("node {node} is {state} and did not answer; the cluster {quorum}");
     let failure = Failure::new(Exit::NoQuorum, what);

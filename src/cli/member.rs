@@ -347,7 +347,7 @@ fn rows(status: &ClusterStatus, view: Option<&NodeStatus>) -> Vec<MemberRow> {
         let matched = leads.and_then(|view| match view.node == id {
             _ if !has_leader => node.report.as_ref().map(|report| report.durable_index),
             true => Some(view.last_index),
-            false => view.peers.iter().find(|peer| peer.node == id).map(|peer| peer.match_index),
+            false => kvraft_control::health::known_match(view, node),
         });
         rows.push(MemberRow {
             node: id,

@@ -7,6 +7,8 @@
 //! - *SIGTERM* reaches only kvctl, which forwards it.
 //! - *Forced termination.* The child receives SIGTERM and, after a grace period, SIGKILL. kvctl
 //!   does not terminate the child's own children.
+//! - *kvctl is killed.* A [guard](kvraft_process::command_guard) ends the child and its
+//!   descendants.
 
 use std::ffi::OsString;
 use std::io;
@@ -21,6 +23,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::failure::{Exit, Failure};
+use super::output;
+use kvraft_process::command_guard;
 
 /// Creates the command with its arguments, ready for further settings.
 pub fn command(words: &[OsString]) -> Result<Command, Failure> {
@@ -33,10 +37,14 @@ pub fn command(words: &[OsString]) -> Result<Command, Failure> {
 
 /// Starts the command.
 pub fn spawn(mut command: Command) -> Result<Child, Failure> {
-    command.spawn().map_err(|error| {
+    let child = command.spawn().map_err(|error| {
         let program = command.as_std().get_program().display();
         Failure::new(Exit::Usage, format!("cannot run `{program}`: {error}"))
-    })
+    })?;
+    if let Some(Err(error)) = child.id().map(command_guard::start) {
+        output::warn(format!("the command will continue if kvctl is killed: {error}"));
+    }
+    Ok(child)
 }
 
 /// Waits for the child and returns its exit code.

@@ -143,7 +143,7 @@ pub async fn heal(supervisor: Rc<dyn Backend>, request: Request<Incoming>) -> Re
     };
     let healed = run_detached(async move {
         let HealResult { healed, unheard, mut resumed } = supervisor.heal(faults.clone()).await?;
-        for node in supervisor.status().nodes {
+        for node in supervisor.report().status.nodes {
             if faults.is_empty() && node.state == State::Paused {
                 resumed.push(supervisor.act(node.node, Action::Resume, true).await?);
             }

@@ -7,15 +7,14 @@ use kvraft_chaos::client::ClientFault;
 use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::ClusterConfig;
 use kvraft_consensus::types::NodeId;
-use kvraft_control::{
-    Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput,
-};
+use kvraft_control::health::ClusterReport;
+use kvraft_control::{Action, EndedFault, Event, HealResult, InjectionResult, Refused, Throughput};
 
 pub type Reply<'a, T> = LocalBoxFuture<'a, Result<T, Refused>>;
 
 pub trait Backend {
     fn config(&self) -> &ClusterConfig;
-    fn status(&self) -> ClusterStatus;
+    fn report(&self) -> ClusterReport;
     /// Returns the active faults, and those that ended recently.
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>);
     /// Returns the active faults of named clients.

@@ -27,6 +27,7 @@ use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::Algorithm;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, EndedFault, Event};
 use kvraft_observe::RouteBody;
 use kvraft_text::unix_millis;
@@ -53,6 +54,10 @@ struct StateUpdate {
     /// Unix time in milliseconds.
     now: u64,
     cluster: ClusterStatus,
+    /// Health in the words of `kvctl cluster status`.
+    health: String,
+    /// Problems that the picture of the nodes does not show.
+    problems: Vec<String>,
     consensus: Algorithm,
     /// Nodes that have provably lied.
     convicted: Vec<NodeId>,
@@ -153,7 +158,10 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let (faults, ended) = supervisor.faults();
     let faults = faults.into_iter().map(WithText::from).collect();
     let ended = ended.into_iter().map(WithText::from).collect();
-    let (cluster, model) = (supervisor.status(), supervisor.config().fault_model());
+    let ClusterReport { status: cluster, health } = supervisor.report();
+    let causes = health.problems.iter().filter(|problem| problem.kind.label().is_some());
+    let problems = causes.map(|problem| problem.detail.clone()).collect();
+    let model = supervisor.config().fault_model();
     // A client of the etcd API can add voters that the supervisor does not run.
     let voters = cluster.nodes.iter().filter_map(|node| Some(node.report.as_ref()?.voters.len()));
     let most = voters.fold(cluster.nodes.len(), usize::max);
@@ -161,7 +169,18 @@ fn state(supervisor: &dyn Backend) -> StateUpdate {
     let quorums = (0..=most).map(|voters| model.quorum(voters)).collect();
     let client_faults = supervisor.client_faults().into_iter().map(WithText::from).collect();
     let now = unix_millis();
-    StateUpdate { now, cluster, consensus, convicted, quorums, faults, client_faults, ended }
+    StateUpdate {
+        now,
+        cluster,
+        health: health.to_string(),
+        problems,
+        consensus,
+        convicted,
+        quorums,
+        faults,
+        client_faults,
+        ended,
+    }
 }
 
 fn frame(name: &str, data: &impl Serialize) -> Bytes {

@@ -23,6 +23,7 @@ mod convert;
 pub mod engine;
 mod error;
 mod faults;
+pub mod health;
 mod hold;
 mod monitoring;
 pub mod named_clients;
@@ -43,6 +44,7 @@ pub use error::NOT_ALLOWED;
 pub use error::{ControlError, ControlRefusal};
 pub use faults::{EndedFault, HealResult, InjectionResult};
 pub use hold::{HeldNode, IN_FLIGHT_FILE, saved_messages_file};
+pub use kvraft_health::Health;
 pub use monitoring::Throughput;
 pub use monitoring::VerdictReport;
 pub use monitoring::{
@@ -52,7 +54,7 @@ pub use refusal::Refused;
 pub use remote::MemberAddress;
 pub use traffic::{LinkTraffic, ServedRequests};
 pub use types::{
-    Action, ClusterStatus, Event, Health, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
+    Action, ClusterStatus, Event, LeaderTransfer, MembershipIntent, NodeState, NodeStatus,
     PeerStatus, Retired, Role, SnapshotResult, State, Stopped,
 };
 

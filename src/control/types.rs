@@ -1,7 +1,6 @@
 //! Counterparts of the schema's structs. Their field names are the documented names of `-o json`.
 
-use std::collections::BTreeSet;
-use std::fmt;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -14,6 +13,7 @@ use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
 use kvraft_evidence::keys::public_keys_file;
+use kvraft_health::Health;
 
 /// Declares an enum whose variants each have one stable word, which is the same in the schema, in
 /// JSON, in events and on the command line.
@@ -228,7 +228,7 @@ pub struct ClusterStatus {
     /// cluster: the running node that proposes next.
     pub leader: Option<NodeId>,
     pub term: Term,
-    /// True if there is a leader and every node that should run is ready.
+    /// True if the cluster accepts writes, and every node that should run is ready.
     pub ready: bool,
     /// True if the supervisor stops the nodes when it ends.
     pub foreground: bool,
@@ -310,58 +310,20 @@ impl ClusterStatus {
         nodes.filter(|node| evidence_file(&self.directory, *node).exists()).collect()
     }
 
-    /// True if a quorum follows a leader, so that reads and writes are served.
+    /// True if reads and writes are served.
     pub fn serves(&self) -> bool {
         self.health() != Health::NotReady
     }
 
     /// Returns the health of the cluster. Unlike [`ClusterStatus::ready`], it distinguishes a
     /// cluster that lost some nodes from one that lost its quorum.
+    ///
+    /// The status does not contain alarms or stalls. This method infers them from `ready`, which
+    /// fails while a node is down too. [`SupervisorClient::health`](crate::SupervisorClient::health)
+    /// always knows them.
     pub fn health(&self) -> Health {
-        let is_ready = |id: &NodeId| self.node(*id).is_some_and(NodeState::is_ready);
-        let voters = self.view().voters;
-        let ready_voters = voters.iter().filter(|id| is_ready(id)).count();
-        let has_quorum = self.fault_model().is_quorum(ready_voters, voters.len());
-        let joined = self.nodes.iter().filter(|node| node.standing != MembershipIntent::Joining);
-        let nodes = joined.clone().count();
-        let ready = joined.filter(|node| node.is_ready()).count();
-        match self.leader.is_some_and(|leader| is_ready(&leader)) && has_quorum {
-            true if ready == nodes => Health::Ready,
-            true => Health::Degraded { ready, nodes },
-            false => Health::NotReady,
-        }
-    }
-}
-
-/// Health of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Health {
-    /// All nodes are ready.
-    Ready,
-    /// Reads and writes are served, but some nodes are not ready.
-    Degraded { ready: usize, nodes: usize },
-    /// There is no leader, or less than a majority follows it. No write is acknowledged.
-    NotReady,
-}
-
-impl Health {
-    /// Returns the word used in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Health::Ready => "ready",
-            Health::Degraded { .. } => "degraded",
-            Health::NotReady => "not-ready",
-        }
-    }
-}
-
-impl fmt::Display for Health {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Health::Ready => write!(f, "ready"),
-            Health::Degraded { ready, nodes } => write!(f, "degraded: {ready} of {nodes}"),
-            Health::NotReady => write!(f, "not ready"),
-        }
+        let report = crate::health::judge(self, &BTreeMap::new());
+        if report.is_ready && !self.ready { Health::NotReady } else { report.health }
     }
 }
 

@@ -29,9 +29,11 @@
 mod auth;
 mod call;
 mod cluster;
+pub mod condition;
 mod election;
 mod endpoint_probe;
 mod error;
+pub mod health;
 mod identify;
 mod keep_alive;
 mod kv;

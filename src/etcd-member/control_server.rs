@@ -20,7 +20,7 @@ impl schema::Server for ControlServer {
         _: schema::StatusParams,
         mut results: schema::StatusResults,
     ) -> capnp::Result<()> {
-        self.0.status(&*self.0.observe().await.map_err(failed)?).write(results.get().init_status());
+        self.0.report(&*self.0.observe().await.map_err(failed)?).write(results.get());
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The node's HTTP port. Its metrics are etcd's own, and their equivalents for kvraft's alerts and
 //! dashboards.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -13,7 +14,9 @@ use hyper::{Request, Response, StatusCode};
 
 use crate::metrics::{Metrics, WRITE, kind, label};
 use crate::status::Member;
+use kvraft_control::health::NodeReport;
 use kvraft_control::{NodeStatus, Role};
+use kvraft_health::{Alarm, Condition, assumed_match};
 use kvraft_observe::{ExtraRoutes, HttpLimits, HttpServer, ProbeSource, Registry, RouteBody};
 
 pub fn start(address: SocketAddr, member: Rc<Member>) -> Result<HttpServer> {
@@ -55,16 +58,20 @@ impl ExtraRoutes for Exporter {
 
 async fn page(member: &Member, path: &str) -> Result<String> {
     let seen = member.observe().await?;
-    let status = member.status(&seen);
-    Ok(match path {
-        "/health" => "live\n".to_owned(),
-        "/ready" if status.ready => "ready\n".to_owned(),
-        "/ready" => anyhow::bail!("not ready: no leader is known"),
-        _ => format!("{}{}\n", seen.metrics.text, equivalents(&status, &seen.metrics).join("\n")),
+    let NodeReport { status, condition } = member.report(&seen);
+    let Condition { not_ready, alarms, .. } = condition.unwrap_or_default();
+    Ok(match (path, not_ready) {
+        ("/health", _) => "live\n".to_owned(),
+        ("/ready", None) => "ready\n".to_owned(),
+        ("/ready", Some(why)) => anyhow::bail!("not ready: {why}"),
+        _ => {
+            let lines = equivalents(&status, &alarms, &seen.metrics);
+            format!("{}{}\n", seen.metrics.text, lines.join("\n"))
+        }
     })
 }
 
-fn equivalents(status: &NodeStatus, metrics: &Metrics) -> Vec<String> {
+fn equivalents(status: &NodeStatus, alarms: &BTreeSet<Alarm>, metrics: &Metrics) -> Vec<String> {
     let mut lines = vec![
         format!("kvraft_build_info{{program=\"etcd\",version=\"{}\"}} 1", metrics.version),
         format!("kvraft_term {}", status.term.0),
@@ -80,8 +87,13 @@ fn equivalents(status: &NodeStatus, metrics: &Metrics) -> Vec<String> {
     for role in Role::ALL {
         lines.push(format!("kvraft_role{{role=\"{role}\"}} {}", u8::from(*role == status.role)));
     }
+    for alarm in Alarm::ALL {
+        let (name, is_raised) = (alarm.as_str(), u8::from(alarms.contains(&alarm)));
+        lines.push(format!("kvraft_alarm_raised{{alarm=\"{name}\"}} {is_raised}"));
+    }
     for peer in &status.peers {
-        let lag = status.last_index.0 - peer.match_index.0;
+        let matched = assumed_match(peer.match_index, peer.next_index, &peer.state);
+        let lag = matched.distance_to(status.last_index);
         lines.push(format!("kvraft_peer_lag_entries{{peer=\"{}\"}} {lag}", peer.node));
     }
     for line in metrics.text.lines() {

@@ -14,6 +14,7 @@
 
 mod admin;
 mod command;
+mod condition;
 mod control_server;
 mod exporter;
 mod faults;

@@ -3,6 +3,7 @@
 //! It comes from `/debug/vars`, `/members` and `/metrics`. Unlike etcd's gRPC calls, these pages
 //! need no login, and show the votes and the progress of the followers.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -12,6 +13,7 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use tokio::sync::{Mutex, MutexGuard};
 
+use crate::condition::{self, SharedCondition};
 use crate::faults::Faults;
 use crate::http::fetch;
 use crate::metrics::{Metrics, interpolate};
@@ -19,7 +21,9 @@ use crate::peers::{NAME_PREFIX, Peers, tcp};
 use crate::proxy::Proxy;
 use kvraft_config::{Durability, NodeConfig};
 use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
+use kvraft_control::health::{NodeReport, log_progress};
 use kvraft_control::{NodeStatus, PeerStatus, Role, ServedRequests};
+use kvraft_health::StallDetector;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,6 +45,8 @@ pub struct Member {
     peers: Rc<Peers>,
     proxy: Rc<Proxy>,
     seen: Mutex<Observation>,
+    condition: SharedCondition,
+    stalls: RefCell<StallDetector>,
 }
 
 /// Latest answers of etcd.
@@ -103,7 +109,21 @@ impl Member {
         let client = config.grpc.context("the node has no port for clients")?;
         let (node, cluster, peer) = (config.node, config.cluster, tcp(&config.peer)?);
         let (started, seen) = (Instant::now(), Mutex::default());
-        Ok(Member { client, faults, node, cluster, peer, pid, started, peers, proxy, seen })
+        let election_timeout = Duration::from_millis(config.election_timeout_min_millis);
+        Ok(Member {
+            client,
+            faults,
+            node,
+            cluster,
+            peer,
+            pid,
+            started,
+            peers,
+            proxy,
+            seen,
+            condition: condition::start(client)?,
+            stalls: RefCell::new(StallDetector::new(election_timeout)),
+        })
     }
 
     /// Asks etcd, unless it has just answered.
@@ -139,6 +159,20 @@ impl Member {
             // A member has no name before its first start.
             None => self.peers.at(member.peer_urls.first()?.rsplit(':').next()?.parse().ok()?),
         }
+    }
+
+    /// Returns the status with the condition.
+    pub fn report(&self, seen: &Observation) -> NodeReport {
+        let status = self.status(seen);
+        let mut condition = self.condition.borrow().clone().unwrap_or_default();
+        condition.stalled =
+            self.stalls.borrow_mut().observe(self.started.elapsed(), &log_progress(&status));
+        condition.not_ready = match status.leader {
+            _ if status.ready => None,
+            Some(_) => Some("etcd does not serve its clients yet".to_owned()),
+            None => Some("no leader is known".to_owned()),
+        };
+        NodeReport { status, condition: Some(condition) }
     }
 
     /// Returns the status. Its `links` are the incoming ones, which the supervisor turns around.
@@ -191,7 +225,7 @@ impl Member {
             log_bytes: 0,
             segments: 0,
             disk_full: false,
-            ready: leader.is_some(),
+            ready: leader.is_some() && self.condition.borrow().is_some(),
             peers,
             voters,
             learners,

@@ -10,12 +10,16 @@ use super::hold::{Hold, SaveMessages};
 use super::inbox::Gate;
 use super::saved_faults::SavedFaults;
 use kvraft_access::ConnectionAccess;
-use kvraft_control::{MemberAddress, read_changes};
+use kvraft_control::health::NodeReport;
+use kvraft_control::{MemberAddress, NodeStatus, read_changes};
+use kvraft_health::Condition;
 use kvraft_schema::control_capnp::node as schema;
 
 /// Parts of the node that all connections of operators share.
 pub struct ControlServices {
     pub server: Rc<ControlServer>,
+    /// Returns the condition that belongs to the current status.
+    pub condition: Box<dyn Fn(&NodeStatus) -> Condition>,
     pub members: Box<dyn Fn() -> Vec<MemberAddress>>,
     /// `None` if a supervisor keeps the faults.
     pub saved_faults: Option<SavedFaults>,
@@ -24,6 +28,12 @@ pub struct ControlServices {
 }
 
 impl ControlServices {
+    pub fn write_status(&self, mut results: schema::StatusResults) {
+        let status = (self.server.status)();
+        let condition = Some((self.condition)(&status));
+        NodeReport { status, condition }.write(results.get());
+    }
+
     pub fn write_members(&self, mut results: schema::MembersResults) {
         let members = (self.members)();
         let mut list = results.get().init_members(members.len() as u32);
@@ -58,10 +68,11 @@ impl AuditedControl {
 impl schema::Server for AuditedControl {
     async fn status(
         self: Rc<Self>,
-        params: schema::StatusParams,
+        _: schema::StatusParams,
         results: schema::StatusResults,
     ) -> Result<(), capnp::Error> {
-        Rc::clone(&self.services.server).status(params, results).await
+        self.services.write_status(results);
+        Ok(())
     }
 
     async fn shutdown(

@@ -42,6 +42,7 @@ mod auth_metrics;
 pub mod client_metrics;
 pub mod client_server;
 pub mod clock;
+mod condition;
 pub mod control_server;
 mod core_choice;
 #[doc(hidden)]

@@ -5,6 +5,7 @@
 use prometheus::{GaugeVec, HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
 use crate::metric_set::{MetricSources, metrics, set_total};
+use kvraft_health::assumed_match;
 use kvraft_observe::{LATENCY_BUCKETS, MetricError, Registry};
 use kvraft_peer::WireFormat;
 
@@ -95,7 +96,8 @@ impl LinkMetrics {
             let label: &[&str] = &[&id.to_string()];
             let progress = core.peers.get(&id);
             let matched = progress.map_or(0, |progress| progress.match_index.0);
-            let lag = progress.map_or(0, |_| core.last_index.0.saturating_sub(matched));
+            let assumed = progress.map(|it| assumed_match(it.match_index, it.next_index, it.state));
+            let lag = assumed.map_or(0, |index| index.distance_to(core.last_index));
             self.match_index.with_label_values(label).set(matched as i64);
             self.lag.with_label_values(label).set(lag as i64);
             let since = progress.and_then(|progress| progress.behind_since);

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::auth_metrics::AuthMetrics;
+use super::condition::ConditionMonitor;
 use super::host_metrics::HostMetrics;
 use super::hosting::ReadinessCheck;
 use super::metric_set::MetricSources;
@@ -23,6 +24,7 @@ use kvraft_storage::Disk;
 pub(crate) struct NodeProbe<C: WireFormat, D: Disk> {
     pub view: Rc<NodeView<C, D>>,
     pub readiness: ReadinessCheck,
+    pub condition: Rc<ConditionMonitor<C, D>>,
     pub metrics: Rc<NodeMetrics>,
     pub peers: Rc<RefCell<Peers<C>>>,
     pub peer_server: Rc<PeerServer<C>>,
@@ -51,6 +53,7 @@ impl<C: WireFormat, D: Disk> ProbeSource for NodeProbe<C, D> {
             sockets: &self.sockets,
         });
         self.watch_metrics.refresh(&self.hub.figures());
+        self.condition.refresh_metrics();
         self.host_metrics.refresh();
         self.tls_metrics.refresh();
         let is_enabled = self.view.replica.borrow().with_state(|it| it.auth().is_enabled());

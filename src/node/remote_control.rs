@@ -44,11 +44,12 @@ impl RemoteControl {
 impl schema::Server for RemoteControl {
     async fn status(
         self: Rc<Self>,
-        params: schema::StatusParams,
+        _: schema::StatusParams,
         results: schema::StatusResults,
     ) -> Result<(), capnp::Error> {
         self.require_login().await?;
-        Rc::clone(&self.services.server).status(params, results).await
+        self.services.write_status(results);
+        Ok(())
     }
 
     async fn members(

@@ -16,12 +16,13 @@ use super::audited_control::{AuditedControl, ControlServices};
 use super::auth_metrics::AuthMetrics;
 use super::client_metrics::ClientMetrics;
 use super::client_server::{ClientServer, ClientServices, StateReader};
+use super::condition::ConditionMonitor;
 use super::control_server::ControlServer;
 use super::event_loop::log_throttle;
 use super::faults::Faults;
 use super::grpc_backend::{GrpcBackend, ServedState};
 use super::host_metrics::HostMetrics;
-use super::hosting::{HostServices, NodeHandle};
+use super::hosting::{HostServices, NodeHandle, ReadinessCheck};
 use super::in_flight::InFlightRequests;
 use super::inbox::Inbox;
 use super::metrics::NodeMetrics;
@@ -123,7 +124,15 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     })));
 
     let metrics = Rc::new(ClientMetrics::new(&node.registry)?);
-    let control = Rc::new(control_services(node, host, metrics.clone())?);
+    let view = node.view.clone();
+    let readiness: ReadinessCheck = match host {
+        Some(host) => host.readiness.clone(),
+        None => Rc::new(move || view.readiness(&view.status())),
+    };
+    let condition =
+        Rc::new(ConditionMonitor::new(node.view.clone(), readiness.clone(), &node.registry)?);
+    servers.push(spawn(condition.clone().run()));
+    let control = Rc::new(control_services(node, host, metrics.clone(), condition.clone())?);
     let reads = Rc::new(ReadBatcher::new(node.in_flight.clone()));
     servers.push(spawn(reads.clone().run()));
     let view = node.view.clone();
@@ -149,12 +158,9 @@ pub async fn serve<C: WireFormat, D: Disk + 'static>(
     let for_connection = move |remote| ClientServer::for_connection(shared.clone(), remote);
     servers.push(spawn(client.run_with_remotes(for_connection)));
 
-    let view = node.view.clone();
     let probe = NodeProbe {
-        readiness: match host {
-            Some(host) => host.readiness.clone(),
-            None => Rc::new(move || view.readiness(&view.status())),
-        },
+        readiness,
+        condition,
         view: node.view.clone(),
         metrics: node.metrics.clone(),
         peers: node.peers.clone(),
@@ -192,6 +198,7 @@ fn control_services<C: WireFormat, D: Disk + 'static>(
     node: &NodeParts<C, D>,
     host: Option<&HostServices>,
     clients: Rc<ClientMetrics>,
+    condition: Rc<ConditionMonitor<C, D>>,
 ) -> Result<ControlServices, NodeError> {
     let (view, peers, node_metrics) = (node.view.clone(), node.peers.clone(), node.metrics.clone());
     let (directory, readiness) = (&node.config.directory, host.map(|it| it.readiness.clone()));
@@ -215,6 +222,7 @@ fn control_services<C: WireFormat, D: Disk + 'static>(
         gate: inbox.gate.clone(),
         save_messages: Rc::new(move || hold::save_messages(&config, &inbox, &peers.borrow())),
         server: Rc::new(server),
+        condition: Box::new(move |status| condition.condition(status)),
         members: Box::new(move || view.members()),
         saved_faults: host
             .map(|_| SavedFaults { directory: directory.clone(), faults: node.faults.clone() }),

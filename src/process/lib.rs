@@ -21,10 +21,13 @@
 //! Only a parent learns the exit status of a process. For an adopted process, the supervisor only
 //! learns that it exited: [`Exit::Unknown`].
 
+pub mod command_guard;
+mod descendants;
 pub mod guard;
 pub mod lifecycle;
 mod notifier;
 pub mod port_holder;
+pub mod port_reservation;
 pub mod reaper;
 pub mod spawn;
 

@@ -3,7 +3,6 @@
 //! A process group is not enough, because a daemon such as PostgreSQL leaves it. The reaper adopts
 //! all orphans instead. It ends them when the command exits, on SIGTERM, or when its parent dies.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -67,19 +66,9 @@ fn reap(child: Pid, code: &mut Option<u8>) -> bool {
 }
 
 fn signal_descendants(signal: Signal) -> io::Result<()> {
-    let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
-    for entry in std::fs::read_dir("/proc")?.flatten() {
-        if let Ok(Ok(Some(stat))) = entry.file_name().to_string_lossy().parse().map(crate::stat) {
-            children.entry(stat.ppid).or_default().push(stat.pid);
-        }
-    }
-    let mut parents = vec![Pid::this().as_raw()];
-    while let Some(parent) = parents.pop() {
-        for pid in children.remove(&parent).unwrap_or_default() {
-            // The process may have just exited.
-            let _ = kill(Pid::from_raw(pid), signal);
-            parents.push(pid);
-        }
+    for pid in crate::descendants::of(Pid::this().as_raw())? {
+        // The process may have just exited.
+        let _ = kill(Pid::from_raw(pid), signal);
     }
     Ok(())
 }

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use futures::future::LocalBoxFuture;
 use tokio::sync::watch;
 
-use crate::events::{EventLog, FAULT_FIRED, KINDS, LIAR_CONVICTED};
+use crate::events::{EventLog, FURTHER_KINDS, KINDS};
 use crate::metrics::Metrics;
 use crate::remote::cluster::RemoteCluster;
-use crate::state::{NodeRecord, StateFile};
+use crate::state::{NodeRecord, StateFile, addresses_in};
 use kvraft_chaos::Fault;
 use kvraft_config::{Address, ClusterConfig, ClusterDirectory};
 use kvraft_consensus::types::NodeId;
@@ -20,6 +20,7 @@ use kvraft_control::{Stopped, VerdictReport};
 use kvraft_monitoring::files::{Labels, Target, Targets};
 use kvraft_monitoring::{MonitoredCluster, MonitoringSettings};
 use kvraft_process::Notifier;
+use kvraft_process::port_reservation::PortClaims;
 use kvraft_text::unix_millis;
 
 const LOG_TARGET: &str = "kvraft::supervisor::daemon";
@@ -44,6 +45,7 @@ pub struct Cluster {
     pub remote: Option<Rc<RemoteCluster>>,
     pub events: RefCell<EventLog>,
     pub phase: RefCell<Phase>,
+    pub ports: RefCell<PortClaims>,
     /// Signals any visible change.
     pub updates: Notifier,
     state: RefCell<StateFile>,
@@ -61,7 +63,7 @@ impl Cluster {
         metrics: Metrics,
     ) -> Cluster {
         let (state, events, phase) = (state.into(), events.into(), Phase::Up.into());
-        let (remote, updates, saved, version) = Default::default();
+        let (remote, ports, updates, saved, version) = Default::default();
         Cluster {
             is_etcd: kvraft_config::etcd::is_etcd(directory.path()),
             directory,
@@ -70,6 +72,7 @@ impl Cluster {
             remote,
             events,
             phase,
+            ports,
             updates,
             state,
             saved,
@@ -88,6 +91,11 @@ impl Cluster {
     /// Changes the record of a node, if it has one.
     pub fn update_record(&self, id: NodeId, update: impl FnOnce(&mut NodeRecord)) {
         self.state_mut().nodes.get_mut(&id).map(update);
+    }
+
+    /// Reserves the ports of the current nodes and clients, and releases all others.
+    pub fn claim_ports(&self) {
+        self.ports.borrow_mut().set(&addresses_in(&self.state()));
     }
 
     pub fn check_up(&self) -> Result<(), String> {
@@ -117,7 +125,7 @@ impl Cluster {
 
     fn append_event(&self, node: Option<NodeId>, kind: &str, detail: &str, fault: Option<&Fault>) {
         debug_assert!(
-            KINDS.contains(&kind) || [LIAR_CONVICTED, FAULT_FIRED].contains(&kind),
+            KINDS.contains(&kind) || FURTHER_KINDS.contains(&kind),
             "unknown event kind {kind}"
         );
         tracing::info!(target: LOG_TARGET, node = node.map(|node| node.0), kind, "{detail}");

@@ -36,7 +36,13 @@ pub const LIAR_CONVICTED: &str = "liar-convicted";
 /// Kind of the event for the first effect of a named client's fault.
 pub(crate) const FAULT_FIRED: &str = "fault-fired";
 
-/// All kinds of events that a cluster with Raft and without named clients can have.
+/// Kind of the event for a lasting change of the cluster's health.
+pub(crate) const HEALTH_CHANGED: &str = "health-changed";
+
+/// Kinds of events besides [`KINDS`], whose length is released.
+pub(crate) const FURTHER_KINDS: [&str; 3] = [LIAR_CONVICTED, FAULT_FIRED, HEALTH_CHANGED];
+
+/// Kinds of events about the nodes, faults and trials of a cluster with Raft.
 pub const KINDS: [&str; 37] = [
     "alert-fires",
     "alert-over",

@@ -15,15 +15,15 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::etcd::node_processes;
 use super::leak_check;
 use super::state::{Mode, StateError, StateFile};
 use kvraft_config::{Address, ClusterDirectory, ConfigError, LayoutError};
-use kvraft_control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_control::{ControlError, SupervisorClient};
 use kvraft_process::spawn::{
-    ProgramNotFound, detached, last_lines, last_lines_from, open_stderr_file, program,
+    ProgramNotFound, detached, last_lines_from, open_stderr_file, program,
 };
 use kvraft_process::{self as process, Process};
 
@@ -34,12 +34,15 @@ mod relocation;
 pub(super) mod removal;
 mod take_down;
 mod version_check;
+mod wait;
 
 pub use create::{DEFAULT_NODES, RequestedSettings, create, with_requested};
+pub(crate) use ports::chosen_addresses;
 pub use ports::{PortList, Ports, check_ports};
 pub use take_down::{
     ShutdownReport, down, kill_paused_supervisor, purge, remove, wait_until_clean,
 };
+pub use wait::{Until, describe_not_ready, has_started, is_reached, wait, wait_for, with_leader};
 
 /// Polling interval for conditions without a notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -284,94 +287,4 @@ pub async fn start(
             }
         }
     }
-}
-
-/// Condition that [`wait`] waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Until {
-    /// The cluster has a leader.
-    Leader,
-    /// The cluster has a leader, and every node that should run is ready.
-    Ready,
-}
-
-/// Waits until the condition holds. Passes each status to `progress`.
-pub async fn wait(
-    client: &SupervisorClient,
-    until: Until,
-    timeout: Duration,
-    mut progress: impl FnMut(&ClusterStatus),
-) -> Result<ClusterStatus, LaunchError> {
-    let end = Instant::now() + timeout;
-    loop {
-        let status = client.status().await?;
-        progress(&status);
-        let done = match until {
-            Until::Leader => status.leader.is_some(),
-            Until::Ready => status.ready,
-        };
-        if done {
-            return Ok(status);
-        }
-        let name = status.name.clone();
-        let lost = status.nodes.iter().find(|node| node.state == State::CrashLooping);
-        if let (Until::Ready, Some(lost)) = (until, lost) {
-            let output = last_lines(&lost.log, 5);
-            let problem = lost.problem.as_deref().unwrap_or("it is not running");
-            let log = lost.log.display();
-            let why =
-                format!("node {} failed: {problem}\nlast lines of {log}:\n{output}", lost.node);
-            return Err(LaunchError::NodeFailed { name, why });
-        }
-        if Instant::now() >= end {
-            return Err(LaunchError::NotReady {
-                name,
-                patience: timeout,
-                why: describe_not_ready(&status),
-            });
-        }
-        sleep(POLL_INTERVAL * 2).await;
-    }
-}
-
-/// Repeats a refused request once there is a leader, because it may have named the leader during
-/// an election. Any other refusal repeats itself.
-pub async fn with_leader<T, F: Future<Output = Result<T, ControlError>>>(
-    client: &SupervisorClient,
-    request: impl Fn() -> F,
-) -> Result<T, ControlError> {
-    const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-    match request().await {
-        Err(ControlError::Refused(_)) => {
-            let _ = wait(client, Until::Leader, ELECTION_TIMEOUT, |_| {}).await;
-            request().await
-        }
-        other => other,
-    }
-}
-
-/// Describes which nodes keep a cluster from being ready, and why.
-pub fn describe_not_ready(status: &ClusterStatus) -> String {
-    let mut missing = Vec::new();
-    if status.leader.is_none() {
-        missing.push("there is no leader".to_owned());
-    }
-    for node in &status.nodes {
-        let ready = node.report.as_ref().is_some_and(|report| report.ready);
-        if node.state == State::Running && ready {
-            continue;
-        }
-        let state = match node.state {
-            State::Running => "not caught up",
-            state => state.as_str(),
-        };
-        let is_full = node.report.as_ref().is_some_and(|report| report.disk_full);
-        let problem = match &node.problem {
-            Some(why) => format!(" ({why})"),
-            None if is_full => " (its disk is full)".to_owned(),
-            None => String::new(),
-        };
-        missing.push(format!("node {} is {state}{problem}", node.node));
-    }
-    missing.join("; ")
 }

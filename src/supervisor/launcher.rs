@@ -73,6 +73,7 @@ impl Launcher {
         if !self.nodes.is_current_start(id, start) {
             return;
         }
+        self.cluster.claim_ports();
         // The addresses of the other nodes may have changed since the last run.
         let config = self.tls.current_config();
         let written = self.cluster.state().write_node_config(&config, &self.cluster.directory, id);
@@ -234,6 +235,8 @@ impl Launcher {
             node.process = None;
             node.report = None;
         }
+        // The ports of an adopted node could not be reserved while it listened.
+        self.cluster.claim_ports();
         self.cluster.state_mut().chaos.consume_one_shot_faults(id);
         let node_directory = self.cluster.directory.node(id);
         let mut stderr_tail = last_lines_from(&node_directory.stderr(), stderr_offset, 3);

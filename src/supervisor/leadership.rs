@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::nodes::Nodes;
 use kvraft_chaos::{ClusterProgress, ClusterView};
 use kvraft_consensus::types::{NodeId, Term};
-use kvraft_control::{MembershipIntent, NodeStatus, Role, State};
+use kvraft_control::{NodeStatus, Role, State};
 use kvraft_text::unix_millis;
 
 /// Maximum wait for a leader if an action names "the leader". An election may be under way.
@@ -75,28 +75,6 @@ impl Leadership {
     pub fn record_leader_status(&self, status: &NodeStatus) {
         self.nodes.update(status.node, |node| node.report = Some((status.clone(), unix_millis())));
         self.update_leader();
-    }
-
-    /// Returns the reason why the cluster is not ready, if it is not.
-    pub fn why_not_ready(&self) -> Option<String> {
-        let state = self.cluster.state();
-        let table = self.nodes.table.borrow();
-        if self.leader.get().is_none() {
-            return Some("no leader is known".into());
-        }
-        let joins = |id| {
-            let record = state.nodes.get(id);
-            record.is_some_and(|record| record.standing == MembershipIntent::Joining)
-        };
-        let lacking = table.iter().filter(|(id, _)| !joins(id)).find(|(_, node)| {
-            let ready = node.report.as_ref().is_some_and(|(report, _)| report.ready);
-            let runs = node.lifecycle.state() == State::Running;
-            !(node.lifecycle.stays_down() || (runs && ready))
-        });
-        lacking.map(|(id, node)| match node.lifecycle.state() {
-            State::Running => format!("node {id} is not caught up"),
-            state => format!("node {id} is {state}"),
-        })
     }
 
     /// Returns the nodes, the voters and the leader.

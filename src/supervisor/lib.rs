@@ -38,6 +38,7 @@ mod fault_distribution;
 mod fault_ledger;
 pub mod fork;
 pub mod hard_state_format;
+mod health_events;
 pub mod launch;
 mod launcher;
 mod leadership;

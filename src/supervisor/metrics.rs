@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-use super::events::{FAULT_FIRED, KINDS, LIAR_CONVICTED};
+use super::events::{FURTHER_KINDS, KINDS};
 use kvraft_chaos::client::{CLIENT_KINDS, ClientFault};
 use kvraft_chaos::{Fault, HIDDEN, LIAR, LINK_KINDS, NODE_KINDS};
 use kvraft_checker::judge::Property;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{ClusterStatus, State, VerdictReport};
+use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_observe::{MetricError, Registry};
 use kvraft_process::lifecycle::StartReason;
 
@@ -31,6 +32,8 @@ pub struct Metrics {
     convicted: IntGaugeVec,
     nodes: IntGauge,
     ready: IntGauge,
+    health: IntGaugeVec,
+    problems: IntGaugeVec,
     injections: IntCounterVec,
     faults: IntGaugeVec,
     fault_active: IntGaugeVec,
@@ -70,7 +73,17 @@ impl Metrics {
             nodes: registry.gauge("kvraft_supervisor_nodes", "Nodes of the cluster.")?,
             ready: registry.gauge(
                 "kvraft_supervisor_cluster_ready",
-                "1 if there is a leader and every node that should run is ready.",
+                "1 if the cluster accepts writes, and every node that should run is ready.",
+            )?,
+            health: registry.gauges(
+                "kvraft_supervisor_cluster_health",
+                "1 for the health that `kvctl cluster status` shows, 0 for the others.",
+                &["health"],
+            )?,
+            problems: registry.gauges(
+                "kvraft_supervisor_cluster_problems",
+                "Problems that keep the cluster from being ready, by kind.",
+                &["kind"],
             )?,
             injections: registry.counters(
                 "kvraft_chaos_injections_total",
@@ -108,7 +121,7 @@ impl Metrics {
     }
 
     fn initialise_series(&self) {
-        for kind in KINDS.iter().chain(&[LIAR_CONVICTED, FAULT_FIRED]) {
+        for kind in KINDS.iter().chain(&FURTHER_KINDS) {
             self.events.with_label_values(&[kind]);
         }
         for kind in CLIENT_KINDS.map(client_label) {
@@ -174,6 +187,16 @@ impl Metrics {
             let known = Property::ALL.iter().map(|property| property.name());
             let name = known.into_iter().find(|it| it == name).unwrap_or(EXPECTATION);
             self.violations.with_label_values(&[name]).inc_by(*count);
+        }
+    }
+
+    pub(crate) fn refresh_health(&self, report: &HealthReport) {
+        for word in ["ready", "degraded", "not-ready"] {
+            self.health.with_label_values(&[word]).set((word == report.health.as_str()).into());
+        }
+        for kind in ProblemKind::ALL {
+            let count = report.problems.iter().filter(|problem| problem.kind == *kind).count();
+            self.problems.with_label_values(&[kind.as_str()]).set(count as i64);
         }
     }
 

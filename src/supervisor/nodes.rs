@@ -16,6 +16,7 @@ use crate::state::NodeRecord;
 use kvraft_config::ClusterConfig;
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_control::{NodeStatus, State};
+use kvraft_health::Condition;
 use kvraft_process::lifecycle::{Lifecycle, LifecycleAction, StartReason};
 use kvraft_process::{Notifier, Process};
 use kvraft_text::unix_millis;
@@ -28,6 +29,8 @@ pub(super) struct SupervisedNode {
     pub process: Option<Rc<Process>>,
     /// Last status that the node reported since its start, and its Unix time.
     pub report: Option<(NodeStatus, u64)>,
+    /// Condition that came with the last report.
+    pub condition: Option<Condition>,
     /// Time of the last response, or of the start.
     pub last_response: Instant,
     /// Unix time of the last change of state.
@@ -49,6 +52,7 @@ impl SupervisedNode {
             lifecycle: Lifecycle::new(config.supervisor.clone(), restarts, last_exit),
             process: None,
             report: None,
+            condition: None,
             last_response: Instant::default(),
             since_millis: unix_millis(),
             adopted: false,

@@ -41,11 +41,14 @@ use super::status::SupervisorProbe;
 use super::status_poll::Poller;
 use super::throughput::sample_throughput;
 use super::{byzantine, certificate_set, etcd};
+use super::{health_events, launch};
 use kvraft_config::etcd::{check_config, is_etcd};
 use kvraft_config::{ClusterConfig, ClusterDirectory, ConfigError, TlsMode, create_file};
 use kvraft_console::{Console, Token};
 use kvraft_observe::origin_policy::OriginPolicy;
 use kvraft_observe::{HttpAccess, HttpLimits, HttpServer, MetricsToken, Registry, TlsMetrics};
+use kvraft_process::port_holder::is_taken;
+use kvraft_process::port_reservation::PortClaims;
 use kvraft_process::spawn::program;
 use kvraft_process::{self as process, Identity, Process};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
@@ -103,10 +106,13 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     let events = EventLog::open(directory).map_err(failed("open the history"))?;
     let mut state = StateFile::read_or_new(&config, directory)?;
     let found = find_nodes(directory, &state)?;
-    let startup_events = prepare(directory, &config, &mut state, &found)?;
+    let mut ports = PortClaims::default();
+    let startup_events = prepare(directory, &config, &mut state, &found, &mut ports)?;
     let http = state.http;
     let (starts, requested_starts) = tokio::sync::mpsc::unbounded_channel();
     let cluster = Cluster::new(directory.clone(), config, state, events, metrics);
+    cluster.ports.replace(ports);
+    cluster.claim_ports();
     let supervisor = Supervisor::new(cluster, starts, options.foreground);
     let Supervisor { cluster, nodes, tls, leadership, faults, membership, .. } = &*supervisor;
     for (kind, detail) in startup_events {
@@ -162,6 +168,7 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     tasks.spawn_local(byzantine::collect_evidence(cluster.clone()));
     tasks.spawn_local(supervisor.monitoring.clone().run());
     tasks.spawn_local(sample_throughput(nodes.clone(), supervisor.throughput.clone()));
+    tasks.spawn_local(health_events::record_changes(supervisor.clone()));
     nodes.wait_for_adopted_nodes().await;
     let limits = Limits::default();
     let options = ServerOptions { whom: "operators", max_connections: 64, limits };
@@ -201,6 +208,8 @@ pub async fn run(options: Options) -> Result<SupervisorExit, SupervisorError> {
     }
     tasks.shutdown().await;
     http.stop().await;
+    // The next supervisor may start as soon as the lock is released.
+    cluster.ports.take();
     Ok(ended)
 }
 
@@ -255,6 +264,7 @@ fn prepare(
     config: &ClusterConfig,
     state: &mut StateFile,
     found: &RunningNodes,
+    ports: &mut PortClaims,
 ) -> Result<Vec<(&'static str, String)>, SupervisorError> {
     let mut startup_events = Vec::new();
     let boot = process::boot().map_err(failed("read the boot id"))?;
@@ -270,7 +280,10 @@ fn prepare(
             startup_events.push(("supervisor-replaced", format!("found {nodes} nodes running")));
         }
     }
-    for port in state.replace_taken_ports(|id| !runs(id))? {
+    let chosen = launch::chosen_addresses(directory, state);
+    // The user may choose a port that another cluster has claimed for a stopped node.
+    let is_lost = |at| !ports.claim(at) && (!chosen.contains(&at) || is_taken(at));
+    for port in state.replace_ports(|id| !runs(id), is_lost)? {
         startup_events.push(("port-changed", port));
     }
     for (id, record) in &mut state.nodes {

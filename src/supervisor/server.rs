@@ -43,7 +43,7 @@ impl supervisor::Server for SupervisorService {
         _: supervisor::StatusParams,
         mut results: supervisor::StatusResults,
     ) -> Result<(), capnp::Error> {
-        self.0.status().write(results.get().init_status());
+        self.0.report().write(results.get());
         Ok(())
     }
 

@@ -26,7 +26,7 @@ use kvraft_process::port_holder::is_taken;
 
 mod port_allocator;
 
-pub(super) use port_allocator::PortAllocator;
+pub(super) use port_allocator::{PortAllocator, addresses_in};
 
 /// Version of the file format.
 pub(super) const VERSION: u32 = 1;
@@ -295,6 +295,15 @@ impl StateFile {
     pub fn replace_taken_ports(
         &mut self,
         is_down: impl Fn(NodeId) -> bool,
+    ) -> Result<Vec<String>, StateError> {
+        self.replace_ports(is_down, is_taken)
+    }
+
+    /// Same as [`StateFile::replace_taken_ports`], with another test for a taken port.
+    pub(crate) fn replace_ports(
+        &mut self,
+        is_down: impl Fn(NodeId) -> bool,
+        mut is_taken: impl FnMut(SocketAddr) -> bool,
     ) -> Result<Vec<String>, StateError> {
         let mut ports = PortAllocator::beside(self);
         let mut messages = Vec::new();

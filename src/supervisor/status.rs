@@ -11,6 +11,7 @@ use kvraft_chaos::{Fault, FaultId, Injection};
 use kvraft_config::{Address, ClusterConfig};
 use kvraft_consensus::types::NodeId;
 use kvraft_console::Reply;
+use kvraft_control::health::{ClusterReport, judge};
 use kvraft_control::{
     Action, ClusterStatus, EndedFault, Event, HealResult, InjectionResult, NodeState, Retired,
     State, Throughput,
@@ -18,9 +19,17 @@ use kvraft_control::{
 use kvraft_observe::{ProbeSource, TlsMetrics, VERSION};
 
 impl Supervisor {
-    /// Returns the status of the cluster.
-    pub fn status(&self) -> ClusterStatus {
-        let ready = self.leadership.why_not_ready().is_none();
+    /// Returns the status and the health of the cluster.
+    pub fn report(&self) -> ClusterReport {
+        let status = self.status_before_judgement();
+        let table = self.nodes.table.borrow();
+        let reporting = table.iter().filter(|(_, node)| node.report.is_some());
+        let conditions = reporting.filter_map(|(id, node)| Some((*id, node.condition.clone()?)));
+        let health = judge(&status, &conditions.collect());
+        ClusterReport { status: ClusterStatus { ready: health.is_ready, ..status }, health }
+    }
+
+    fn status_before_judgement(&self) -> ClusterStatus {
         let state = self.cluster.state();
         // Operators must notice a drill by its effects.
         let visible = state.chaos.active().filter(|fault| !fault.blind).map(|fault| fault.id);
@@ -37,7 +46,7 @@ impl Supervisor {
             http_address: state.http,
             leader: self.leadership.leader.get(),
             term: self.leadership.term.get(),
-            ready,
+            ready: false,
             foreground: self.foreground,
             since_millis: self.since_millis,
             nodes: table.iter().filter_map(|(id, node)| self.node_state(*id, node)).collect(),
@@ -102,13 +111,16 @@ pub(super) struct SupervisorProbe(pub Rc<Supervisor>, pub TlsMetrics);
 
 impl ProbeSource for SupervisorProbe {
     fn refresh(&self) {
-        self.0.cluster.metrics.refresh(&self.0.status(), &self.0.cluster.state().chaos.shown());
+        let ClusterReport { status, health } = self.0.report();
+        self.0.cluster.metrics.refresh(&status, &self.0.cluster.state().chaos.shown());
+        self.0.cluster.metrics.refresh_health(&health);
         self.0.cluster.metrics.refresh_clients(self.0.cluster.state().clients.active());
         self.1.refresh();
     }
 
     fn ready(&self) -> Result<(), String> {
-        self.0.leadership.why_not_ready().map_or(Ok(()), Err)
+        let health = self.0.report().health;
+        if health.is_ready { Ok(()) } else { Err(health.describe_problems()) }
     }
 }
 
@@ -117,8 +129,8 @@ impl kvraft_console::Backend for Supervisor {
         &self.cluster.config
     }
 
-    fn status(&self) -> ClusterStatus {
-        Supervisor::status(self)
+    fn report(&self) -> ClusterReport {
+        Supervisor::report(self)
     }
 
     fn faults(&self) -> (Vec<Fault>, Vec<EndedFault>) {

@@ -25,9 +25,10 @@ use crate::cluster::Cluster;
 use crate::fault_distribution::FaultDistributor;
 use crate::leadership::Leadership;
 use crate::membership::Membership;
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, SupervisedNode};
 use kvraft_consensus::types::NodeId;
-use kvraft_control::{NodeClient, NodeStatus, Role, State};
+use kvraft_control::health::{NodeReport, node_report};
+use kvraft_control::{NodeClient, Role, State};
 use kvraft_process::Identity;
 use kvraft_text::unix_millis;
 
@@ -92,9 +93,9 @@ impl Poller {
                 connection = connection
                     .filter(|(of, client)| *of == process.identity && !client.is_closed());
                 match self.request_status(id, connection.take().map(|(_, client)| client)).await {
-                    Ok((client, status)) => {
+                    Ok((client, report)) => {
                         connection = Some((process.identity.clone(), client));
-                        self.handle_status(id, &process.identity, status, state);
+                        self.handle_status(id, &process.identity, report, state);
                     }
                     Err(error) => {
                         tracing::debug!(target: LOG_TARGET, node = %id, %error, "no status");
@@ -126,20 +127,20 @@ impl Poller {
         &self,
         id: NodeId,
         client: Option<NodeClient>,
-    ) -> Result<(NodeClient, NodeStatus), kvraft_control::ControlError> {
+    ) -> Result<(NodeClient, NodeReport), kvraft_control::ControlError> {
         let client = match client {
             Some(client) => client,
             None => NodeClient::connect(id, &self.cluster.control_address(id)).await?,
         };
-        let status = client.status(STATUS_TIMEOUT).await?;
-        Ok((client, status))
+        let report = node_report(&client, STATUS_TIMEOUT).await?;
+        Ok((client, report))
     }
 
     fn handle_status(
         self: &Rc<Self>,
         id: NodeId,
         of: &Identity,
-        status: NodeStatus,
+        NodeReport { status, condition }: NodeReport,
         asked_in: State,
     ) {
         let now = self.nodes.now();
@@ -153,6 +154,7 @@ impl Poller {
             if is_current {
                 node.last_response = now;
                 node.report = Some((status, unix_millis()));
+                node.condition = condition;
             }
             is_current
         };
@@ -181,7 +183,13 @@ impl Poller {
 
     /// True if a client may be waiting for a change.
     fn is_unsettled(&self) -> bool {
-        self.nodes.now().since(self.nodes.last_change.get()) < FAST_POLL_DURATION
-            && self.leadership.why_not_ready().is_some()
+        let is_settled = |node: &SupervisedNode| {
+            let is_ready = node.report.as_ref().is_some_and(|(report, _)| report.ready);
+            node.lifecycle.stays_down() || (node.lifecycle.state() == State::Running && is_ready)
+        };
+        let is_missing_something = self.leadership.leader.get().is_none()
+            || !self.nodes.table.borrow().values().all(is_settled);
+        is_missing_something
+            && self.nodes.now().since(self.nodes.last_change.get()) < FAST_POLL_DURATION
     }
 }

@@ -17,6 +17,7 @@ use super::load_generator::{LoadGenerator, StoppedLoad};
 use super::node_endpoints::NodeEndpoints;
 use super::partial_recovery::check_partial_recovery;
 use super::planned_operation::PlannedOperation;
+use super::recovery::check_recovery;
 use super::watchers::WatchObservations;
 use super::workload::{WorkloadKind, WorkloadReads};
 use kvraft_checker::history::{Call, Outcome};
@@ -26,7 +27,6 @@ use kvraft_consensus::types::{LogIndex, NodeId, Revision};
 use kvraft_control::{ClusterStatus, NodeStatus, SupervisorClient};
 use kvraft_etcd_client::{Client, Options, pb};
 use kvraft_scenario::ExpectationResult;
-use kvraft_supervisor::launch::{self, Until};
 
 /// Time limit for a cluster without faults to become ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,7 +61,7 @@ pub struct FinalChecks {
 /// Performs the final checks, after the last fault has ended:
 ///
 /// 1. The cluster recovers.
-/// 2. The clients stop.
+/// 2. The clients stop. At least one of their writes was acknowledged.
 /// 3. Leases end by themselves.
 /// 4. The watch clients reach the last revision.
 /// 5. Every key is read through every running node, or through those in `known` if the supervisor
@@ -79,7 +79,7 @@ pub async fn run_final_checks(
     let (recovery, cut_off) =
         match check_partial_recovery(supervisor, began, RECOVERY_TIMEOUT).await {
             Some(partial) => partial,
-            None => (check_recovery(supervisor).await, Vec::new()),
+            None => (check_recovery(supervisor, began, RECOVERY_TIMEOUT).await, Vec::new()),
         };
     let can_see = recovery.held != ExpectationResult::Unknown && cut_off.is_empty();
     let may_lie = !load.connector.credentials.witnesses.is_empty();
@@ -116,7 +116,8 @@ pub(super) async fn stop_and_read(
     let (connector, prefixes) = (&load.connector.clone(), load.prefixes.clone());
     let objects = load.objects.clone();
     let StoppedLoad { prefix, has_leases, lane, onlookers: watchers } = load.stop().await;
-    let (nodes, mut expectations) = (nodes.await, Vec::new());
+    let nodes = nodes.await;
+    let mut expectations = vec![history_handle.check_writes()];
     if has_leases {
         expectations.push(TrialCheck::new(
             "leases",
@@ -220,20 +221,6 @@ async fn check_leases_expire(
         }
         sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Checks that the cluster becomes ready in time.
-async fn check_recovery(supervisor: &Address) -> TrialCheck {
-    let began = Instant::now();
-    let ready = async {
-        let supervisor = SupervisorClient::connect(supervisor).await?;
-        launch::wait(&supervisor, Until::Ready, RECOVERY_TIMEOUT, |_| {}).await
-    };
-    let ready = ready.await.map(|_| {
-        let millis = began.elapsed().as_millis();
-        format!("every node was ready {millis} ms after the last fault had ended")
-    });
-    TrialCheck::new("recovery", ready.map_err(Unmet::from))
 }
 
 /// Reads each key once through each node, with all nodes in parallel. The readers use the lanes of

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use tokio::time::Instant;
 
+use super::check::TrialCheck;
 use super::history_writer::{
     HistoryWriter, Invocation, OperationEnd, RecordedHistory, TrialProgress,
 };
@@ -132,6 +133,12 @@ impl HistoryHandle {
             line["time"] = self.now().into();
             writer.write_line(&format!("{line}\n"));
         }
+    }
+
+    /// Checks that at least one write was acknowledged so far.
+    pub(crate) fn check_writes(&self) -> TrialCheck {
+        let writer = self.inner.writer.borrow();
+        writer.as_ref().map(|writer| writer.writes.clone()).unwrap_or_default().check()
     }
 
     /// Returns every key in a request so far.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::Xxh3;
 
+use super::evidence::WriteCounts;
 use super::planned_operation::PlannedOperation;
 use super::workload::WorkloadKind;
 use kvraft_checker::history::{
@@ -57,6 +58,7 @@ pub struct HistoryWriter {
     /// Reason why the history is incomplete, if it is.
     error: Option<String>,
     progress: TrialProgress,
+    pub(crate) writes: WriteCounts,
     keys: BTreeSet<String>,
 }
 
@@ -81,6 +83,7 @@ impl HistoryWriter {
             out,
             error: None,
             progress: TrialProgress::default(),
+            writes: WriteCounts::default(),
             keys: BTreeSet::new(),
         }
     }
@@ -108,6 +111,7 @@ impl HistoryWriter {
             Outcome::Unknown => (Type::Info, &mut self.progress.unknown),
         };
         *counter += 1;
+        self.writes.record(&invocation.wish.call, &ended.outcome, ended.error.as_deref());
         let mut event = event(now, kind, invocation);
         event.error.clone_from(&ended.error);
         match &ended.outcome {

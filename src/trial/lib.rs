@@ -30,7 +30,7 @@
 //!   therefore carries its own end ([`nemesis`]).
 //! - *A cluster that answers no request is never wrong.* After the last fault, it must therefore be
 //!   ready in time, every key must be readable through every node, and the replicas must be equal
-//!   ([`final_checks`]).
+//!   ([`final_checks`]). And at least one write must have been acknowledged ([`evidence`]).
 //!
 //! # Structure
 //!
@@ -59,6 +59,7 @@ pub mod disruptions;
 pub mod drill;
 pub mod etcd;
 pub mod etcd_trial;
+pub mod evidence;
 pub mod final_checks;
 pub mod generator;
 pub mod history_handle;
@@ -74,6 +75,7 @@ pub mod node_endpoints;
 mod partial_recovery;
 pub mod planned_operation;
 pub mod properties;
+mod recovery;
 pub mod report;
 pub mod run;
 pub mod scenario_runner;

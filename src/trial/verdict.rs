@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::check::TrialCheck;
 use super::disruptions::Disruptions;
+use super::evidence::has_acknowledged_write;
 use super::history_writer::RecordedHistory;
 use super::leader_monitor::Leadership;
 use super::nemesis::InjectedFault;
@@ -85,8 +86,7 @@ impl TrialRecording {
 pub fn judge_with_log(record: &TrialRecording, log: &Log, limits: Limits<'_>) -> TrialResult {
     let subjects = log.check_with(record.history(), limits);
     let verdict = match TrialVerdict::of(&subjects, &record.expectations) {
-        // A trial without operations proves nothing.
-        TrialVerdict::Valid if record.history().operations.is_empty() => TrialVerdict::Unknown,
+        TrialVerdict::Valid if !has_acknowledged_write(record.history()) => TrialVerdict::Unknown,
         verdict => verdict,
     };
     TrialResult { subjects, verdict }

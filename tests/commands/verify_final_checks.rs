@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use crate::kvctl_home::{Home, decode_output, wait_until};
+use crate::kvctl_home::{CommandOutput, Home, decode_output, wait_until};
 use crate::users::user_cluster::UserCluster;
 
 const VERIFY: &str = "verify --faults none --workloads register --rate 50 --duration 2m -o json";
@@ -30,7 +30,13 @@ fn ok(home: &Home, line: &str) -> String {
 }
 
 fn start(home: &Home) -> Child {
-    start_as(home, home.command(&VERIFY.split(' ').collect::<Vec<_>>()))
+    start_with(home, "")
+}
+
+/// Starts a run with further options.
+fn start_with(home: &Home, options: &str) -> Child {
+    let line = format!("{VERIFY} {options}");
+    start_as(home, home.command(&line.split_whitespace().collect::<Vec<_>>()))
 }
 
 fn start_as(home: &Home, mut command: Command) -> Child {
@@ -51,13 +57,24 @@ fn wait_for_progress(home: &Home) {
 }
 
 fn assert_broken(verify: Child, checks: &[&str]) {
+    assert_checks(verify, 4, "no", checks);
+}
+
+fn assert_undecided(verify: Child, checks: &[&str]) {
+    assert_checks(verify, 5, "unknown", checks);
+}
+
+fn assert_checks(verify: Child, code: i32, held: &str, checks: &[&str]) {
     kill(Pid::from_raw(verify.id() as i32), Signal::SIGTERM).unwrap();
-    let ended = decode_output(verify.wait_with_output().unwrap());
-    assert_eq!(ended.code, 4, "{}{}", ended.out, ended.err);
+    assert_results(&decode_output(verify.wait_with_output().unwrap()), code, held, checks);
+}
+
+fn assert_results(ended: &CommandOutput, code: i32, held: &str, checks: &[&str]) {
+    assert_eq!(ended.code, code, "{}{}", ended.out, ended.err);
     let all = &serde_json::from_str::<Value>(&ended.out).unwrap()["expectations"];
     for name in checks {
-        let is_broken = |it: &Value| it["name"] == *name && it["held"] == "no";
-        assert!(all.as_array().unwrap().iter().any(is_broken), "{name}: {all:#}");
+        let is_expected = |it: &Value| it["name"] == *name && it["held"] == held;
+        assert!(all.as_array().unwrap().iter().any(is_expected), "{name}: {all:#}");
     }
 }
 
@@ -72,11 +89,77 @@ fn a_node_that_stays_cut_off() {
 }
 
 #[test]
+fn watches_that_fall_behind() {
+    let home = Home::with(1);
+    let endpoint = ok(&home, "env --client app -o name");
+    ok(&home, "chaos client stall-watch app");
+    let verify = start_with(&home, &format!("--workloads watch --endpoints {endpoint}"));
+    assert_broken(verify, &["watches"]);
+}
+
+#[test]
+fn a_lease_that_outlives_its_clients() {
+    let home = Home::with(1);
+    let verify = start_with(&home, "--workloads lease");
+    let key = ok(&home, "get verify/ --prefix -o name").lines().next().unwrap().to_owned();
+    ok(&home, "lease grant 10m --id 7");
+    ok(&home, &format!("put {key}-other value --lease 7"));
+    assert_broken(verify, &["leases"]);
+}
+
+#[test]
+fn a_store_that_acknowledges_no_write() {
+    let home = Home::new();
+    home.up_with(1, &["quota = \"64KiB\""]);
+    // The values that still fit become smaller, until the first put of the run raises the alarm.
+    for size in (0..16).rev().map(|bits| 1 << bits) {
+        let put = home.run_with(&["put", &size.to_string(), "-"], &vec![b'x'; size]);
+        if put.code != 0 {
+            wait_until("no alarm is raised", || ok(&home, "alarm list").contains("nospace"));
+            ok(&home, "alarm disarm");
+        }
+    }
+    ok(&home, "cluster wait");
+    let history = home.path().join("history.jsonl").display().to_string();
+    let line =
+        format!("verify --faults none --workloads multi-key --duration 2s --history {history}");
+    let ended = home.run(&line.split(' ').collect::<Vec<_>>());
+    assert_eq!(ended.code, 5, "{}{}", ended.out, ended.err);
+    assert!(ended.out.contains("writes was acknowledged") && ended.out.contains("NOSPACE"));
+    assert_eq!(home.run(&["check", &history]).code, 5);
+}
+
+#[test]
+fn a_history_that_cannot_be_written() {
+    let home = Home::with(1);
+    assert_undecided(start_with(&home, "--history /dev/full"), &["history"]);
+}
+
+#[test]
+fn a_cluster_that_is_gone() {
+    let it = UserCluster::of(1);
+    let command = it.kvctl_as("root", &format!("{VERIFY} --users --workloads kubernetes"));
+    let verify = start_as(&it.home, command);
+    ok(&it.home, "cluster down");
+    let ended = decode_output(verify.wait_with_output().unwrap());
+    assert_results(&ended, 5, "unknown", &["healing", "final lists", "users removed"]);
+}
+
+#[test]
 fn a_partition_from_before_the_run_is_no_violation() {
-    let home = Home::with(3);
-    ok(&home, "chaos partition 1|2,3");
+    let home = Home::new();
+    // A node counts as ready for ten heartbeats after the cut, and the run must begin meanwhile.
+    let timings = [
+        "heartbeat_millis = 1000",
+        "election_timeout_min_millis = 5000",
+        "election_timeout_max_millis = 6000",
+    ];
+    home.up_with(3, &timings);
+    let follower = home.leader() % 3 + 1;
+    ok(&home, &format!("chaos partition {follower}"));
     let out = ok(&home, "verify --faults none --workloads register --duration 2s");
-    assert!(out.contains("node 1 is not checked") && out.contains("held: 2 replicas"), "{out}");
+    assert!(out.contains(&format!("node {follower} is not checked")), "{out}");
+    assert!(out.contains("held: 2 replicas"), "{out}");
 }
 
 #[test]

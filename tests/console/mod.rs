@@ -2,7 +2,7 @@
 
 mod accessibility;
 mod browser;
-mod http;
+pub mod http;
 mod page;
 
 mod api;

@@ -1,9 +1,65 @@
 //! The checker finds a reported fault of etcd, which kvraft does not have.
 
+use kvraft::etcd_client::{Client, Options, pb};
+use pb::request_op::Request::{RequestPut, RequestRange};
+use serde_json::Value;
+
+use super::block_on;
+use super::client::put;
 use super::real_etcd::words;
-use crate::kvctl_home::Home;
+use super::server::TestServer;
+use crate::etcd::reference::ReferenceEtcd;
+use crate::kvctl_home::{Home, wait_until};
 
 const VERIFY: &str = "verify --duration 2s --workloads kubernetes --faults compact";
+
+/// Makes all members of an etcd except the one at `endpoint` store `key`, with a transaction that
+/// fails there (etcd-io/etcd#18667).
+pub fn diverge(endpoint: &str, key: &str) {
+    block_on(async {
+        let client = Client::new([endpoint], Options::default()).unwrap();
+        client.put(put("other", "1")).await.unwrap();
+        let revision = client.put(put("other", "2")).await.unwrap().header.unwrap().revision;
+        client.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        let read = pb::RangeRequest { key: "other".into(), revision: 1, ..Default::default() };
+        let steps = [RequestPut(put(key, "value")), RequestRange(read)];
+        let success = steps.map(|step| pb::RequestOp { request: Some(step) }).into();
+        client.txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap_err();
+    });
+}
+
+/// Runs `verify` on an etcd without a supervisor, and calls `meanwhile` with its prefix. Returns
+/// the result of the final check `name`.
+fn final_check(etcd: &TestServer, name: &str, meanwhile: impl FnOnce(&str)) -> Value {
+    let verify = etcd.start(&words("verify --duration 5m --rate 50 --workloads register -o json"));
+    let keys = || etcd.etcdctl(&words("get verify/ --prefix --keys-only"));
+    wait_until("no client writes", || keys().contains("/keys/"));
+    meanwhile(keys().lines().next().unwrap());
+    let result: Value = serde_json::from_str(&verify.interrupt().rest.concat()).unwrap();
+    let mut checks = result["expectations"].as_array().unwrap().iter();
+    checks.find(|it| it["name"] == name).unwrap()["held"].clone()
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn replicas_that_differ_are_found_without_a_supervisor() {
+    let etcd = TestServer::of(ReferenceEtcd::start(3, &[]));
+    let held = final_check(&etcd, "equal replicas", |prefix| {
+        diverge(etcd.address(), &format!("{prefix}diverged"));
+    });
+    assert_ne!(held, "yes");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn keys_that_cannot_be_deleted_are_reported() {
+    let etcd = TestServer::of(ReferenceEtcd::start(1, &["--bcrypt-cost=4"]));
+    let held = final_check(&etcd, "clean-up", |_| {
+        etcd.etcdctl(&words("user add root:secret"));
+        etcd.etcdctl(&words("auth enable"));
+    });
+    assert_eq!(held, "unknown");
+}
 
 #[test]
 #[ignore = "needs etcd"]

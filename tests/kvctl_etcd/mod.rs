@@ -16,8 +16,10 @@ mod server;
 mod snapshots;
 mod watching;
 
+pub use known_faults::diverge;
+
 /// Runs a future on a single thread, as kvctl and the nodes do, with what the client needs.
-fn block_on<T>(future: impl Future<Output = T>) -> T {
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, future)
 }

@@ -24,6 +24,7 @@ use kvraft_checker::history::{History, KeyKind, MAX_LINE, Reader};
 use kvraft_checker::judge::{Limits, Subject, SubjectVerdict};
 use kvraft_checker::kubernetes::Log;
 use kvraft_text::TextReader;
+use kvraft_trial::evidence::why_without_evidence;
 
 /// Check whether a recorded history is linearizable, or check the evidence against a liar
 ///
@@ -66,8 +67,8 @@ of revisions and raw watch streams. Their violations name their lines in story, 
 Jepsen histories are accepted too (history.edn, or its lines as JSON), including numeric values,
 operations without keys, and nemesis lines. The whole format: cargo doc, kvraft::verify::history.
 
-Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, or there are no operations), 2
-the history is malformed.
+Exit codes: 0 valid, 4 violation, 5 unknown (out of time or steps, no operations, or no write that
+took effect), 2 the history is malformed.
 
 JSON fields: schema_version, verdict (valid, violation, unknown), operations: f, ok, fail, mismatch,
 info; keys, keys_valid, keys_violated, keys_unknown, seconds, unknown: key, why (steps, stopped);
@@ -180,16 +181,16 @@ impl CheckResult<'_> {
         self.count(|judged| matches!(judged, SubjectVerdict::Unknown(_)))
     }
 
-    /// True if the history has no operations. It then proves nothing.
-    fn is_empty(&self) -> bool {
-        self.history.operations.is_empty()
+    /// Returns the reason why the history proves nothing, if it does not.
+    fn why_without_evidence(&self) -> Option<&'static str> {
+        why_without_evidence(self.history)
     }
 
     /// Returns the exit code. One violated key suffices for a violation, and an unknown key is
     /// never valid.
     fn exit_code(&self) -> u8 {
         match (self.violated(), self.unknown()) {
-            (0, 0) if !self.is_empty() => 0,
+            (0, 0) if self.why_without_evidence().is_none() => 0,
             (0, _) => Exit::Undecided as u8,
             _ => Exit::Violated as u8,
         }

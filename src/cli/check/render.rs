@@ -79,7 +79,7 @@ pub fn to_json<'a>(checked: &CheckResult<'a>) -> CheckJson<'a> {
     });
     CheckJson {
         verdict: match (checked.violated(), checked.unknown()) {
-            (0, 0) if !checked.is_empty() => "valid",
+            (0, 0) if checked.why_without_evidence().is_none() => "valid",
             (0, _) => "unknown",
             _ => "violation",
         },
@@ -141,8 +141,8 @@ fn print_text(printed: &CheckJson<'_>, checked: &CheckResult<'_>) -> Result<(), 
         printed.keys_violated,
         printed.keys_unknown,
     ))?;
-    if checked.is_empty() {
-        output::note("the history has no operations, so nothing was checked");
+    if let Some(why) = checked.why_without_evidence() {
+        output::note(format!("{why}, so nothing was checked"));
     }
     print_hints(printed, "again with");
     Ok(())
@@ -225,9 +225,9 @@ pub fn junit(name: &str, checked: &CheckResult<'_>) -> Report {
         }
         let of_watches = property == Property::Watches;
         let valid = checked.valid(of_watches);
-        if checked.is_empty() {
+        if let Some(why) = checked.why_without_evidence() {
             let mut status = TestCaseStatus::non_success(NonSuccessKind::Error);
-            status.set_message("no verdict: the history has no operations");
+            status.set_message(format!("no verdict: {why}"));
             suite.add_test_case(TestCase::new("history", status));
         } else if valid > 0 || suite.test_cases.is_empty() {
             let name = format!("{valid} keys that are valid");
@@ -243,6 +243,8 @@ pub fn write_junit(report: &Report, path: &Path) -> Result<(), Failure> {
     let xml = report
         .to_string()
         .map_err(|error| Failure::failed(format!("cannot write JUnit XML: {error}")))?;
+    // The library removes control characters, but not these two, which XML also forbids.
+    let xml = xml.replace('\u{fffe}', r"\u{fffe}").replace('\u{ffff}', r"\u{ffff}");
     std::fs::write(path, xml)
         .map_err(|error| Failure::failed(format!("cannot write {}: {error}", path.display())))
 }

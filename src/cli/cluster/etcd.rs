@@ -3,18 +3,21 @@
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
+use super::health;
 use super::wait::{POLL_INTERVAL, Wait};
 use crate::Global;
 use crate::etcd_cluster::{EtcdCluster, unsupported};
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::short_size;
-use kvraft_control::Health;
+use kvraft_etcd_client::health::judge;
 use kvraft_etcd_client::survey::{Contact, Survey, SurveyedMember};
+use kvraft_health::{HealthReport, ProblemKind};
 use kvraft_protocol::etcd::unsigned;
 
 pub async fn status(global: &Global, etcd: &EtcdCluster) -> CommandResult {
-    print(global, &etcd.survey().await?).map(|()| 0)
+    let survey = etcd.survey().await?;
+    print(global, &survey, &judge(&survey).await).map(|()| 0)
 }
 
 pub async fn wait(global: &Global, etcd: &EtcdCluster, command: Wait) -> CommandResult {
@@ -22,43 +25,39 @@ pub async fn wait(global: &Global, etcd: &EtcdCluster, command: Wait) -> Command
         return Err(unsupported("--can-stop"));
     }
     let what = if command.leader { "a leader" } else { "every node to be ready" };
-    let (progress, mut missing) = (Progress::spinner(format!("waiting for {what}")), Vec::new());
+    let progress = Progress::spinner(format!("waiting for {what}"));
+    let timed_out =
+        |why| Failure::new(Exit::NoQuorum, format!("timed out waiting for {what}{why}"));
+    let mut failure = timed_out(String::new());
     let poll = async {
         loop {
             match etcd.survey().await {
-                Ok(it) if health(&it) == Health::Ready => return Ok(it),
-                Ok(it) if command.leader && health(&it) != Health::NotReady => return Ok(it),
-                Ok(it) => missing = problems(&it).collect(),
-                Err(failure) if failure.exit == Exit::NoQuorum => missing = vec![failure.message],
-                Err(failure) => return Err(failure),
+                Ok(survey) => {
+                    let report = judge(&survey).await;
+                    if report.is_ready || (command.leader && report.has_quorum()) {
+                        return Ok((survey, report));
+                    }
+                    let why = format!(": {}", report.describe_problems());
+                    failure = health::with_remedies(global, &report, timed_out(why));
+                }
+                Err(error) if error.exit == Exit::NoQuorum => {
+                    failure = timed_out(format!(": {}", error.message));
+                }
+                Err(error) => return Err(error),
             }
             sleep(POLL_INTERVAL).await;
         }
     };
-    let Ok(survey) = timeout(command.timeout, poll).await else {
-        missing.insert(0, format!("timed out waiting for {what}"));
-        return Err(Failure::new(Exit::NoQuorum, missing.join("\n       "))
-            .next(format!("check the nodes: kvctl{} cluster status", global.flag())));
+    let Ok(polled) = timeout(command.timeout, poll).await else {
+        return Err(failure.next(format!("check the nodes: kvctl{} cluster status", global.flag())));
     };
+    let (survey, report) = polled?;
     drop(progress);
     match global.output {
-        Format::Table => output::line(describe_leader(&survey?))?,
-        Format::Json | Format::Name => print(global, &survey?)?,
+        Format::Table => output::line(describe_leader(&survey))?,
+        Format::Json | Format::Name => print(global, &survey, &report)?,
     }
     Ok(0)
-}
-
-/// Counts only the members that kvctl reaches. A member with an alarm is not ready.
-fn health(survey: &Survey) -> Health {
-    let Some(leader) = survey.leadership().0 else { return Health::NotReady };
-    let follows = |it: &&Contact| it.status.leader == leader.0;
-    let voters = survey.members.iter().filter(|it| !it.listed.is_learner).count();
-    let ready = survey.contacts().filter(follows).filter(|it| it.status.errors.is_empty()).count();
-    match survey.members.len() {
-        _ if 2 * survey.voters().filter(follows).count() <= voters => Health::NotReady,
-        nodes if ready < nodes => Health::Degraded { ready, nodes },
-        _ => Health::Ready,
-    }
 }
 
 fn problem(member: &SurveyedMember) -> Option<String> {
@@ -66,10 +65,6 @@ fn problem(member: &SurveyedMember) -> Option<String> {
         Ok(contact) => Some(contact.status.errors.join("; ")).filter(|it| !it.is_empty()),
         Err(why) => Some(why.clone()),
     }
-}
-
-fn problems(survey: &Survey) -> impl Iterator<Item = String> {
-    survey.members.iter().filter_map(|it| Some(format!("node {}: {}", it.listed.id, problem(it)?)))
 }
 
 fn describe_leader(survey: &Survey) -> String {
@@ -91,22 +86,23 @@ fn role(contact: &Contact) -> &'static str {
     }
 }
 
-fn print(global: &Global, survey: &Survey) -> Result<(), Failure> {
-    let ((leader, term), health) = (survey.leadership(), health(survey));
+fn print(global: &Global, survey: &Survey, report: &HealthReport) -> Result<(), Failure> {
+    let (leader, term) = survey.leadership();
     match global.output {
         Format::Json => output::json(&json!({
             "engine": "etcd",
             "cluster": survey.cluster,
             "leader": leader,
             "term": term,
-            "ready": health == Health::Ready,
-            "health": health.as_str(),
+            "ready": report.is_ready,
+            "health": report.health.as_str(),
+            "problems": report.problems,
             "nodes": Vec::from_iter(survey.members.iter().map(node_json)),
         })),
         Format::Name => {
             survey.members.iter().try_for_each(|it| output::line(it.listed.id.to_string()))
         }
-        Format::Table => print_table(survey, health),
+        Format::Table => print_table(global, survey, report),
     }
 }
 
@@ -131,9 +127,9 @@ fn node_json(member: &SurveyedMember) -> Value {
     })
 }
 
-fn print_table(survey: &Survey, health: Health) -> Result<(), Failure> {
+fn print_table(global: &Global, survey: &Survey, report: &HealthReport) -> Result<(), Failure> {
     output::line(format!(
-        "etcd cluster {}: {} of {} nodes running, {}, {health}",
+        "etcd cluster {}: {} of {} nodes running, {}, {report}",
         survey.cluster,
         survey.contacts().count(),
         survey.members.len(),
@@ -161,6 +157,8 @@ fn print_table(survey: &Survey, health: Health) -> Result<(), Failure> {
         table.add_row(row.iter().map(output::escaped));
     }
     output::print_table(&mut table)?;
-    problems(survey).for_each(output::warn);
+    let of_nodes = report.problems.iter().filter(|it| it.kind == ProblemKind::NodeNotReady);
+    of_nodes.for_each(|problem| output::warn(&problem.detail));
+    health::warn(global, report);
     Ok(())
 }

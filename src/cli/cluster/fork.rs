@@ -11,7 +11,7 @@ use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
 use kvraft_config::{ClusterName, Home};
 use kvraft_supervisor::fork::fork;
-use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Copy the running cluster at one moment, with its messages in flight, and start the copy
 ///
@@ -57,7 +57,7 @@ pub async fn run(global: &Global, command: Fork) -> CommandResult {
         if !command.no_start {
             progress.message("starting the copy");
             let supervisor = launch::start(&copy, &StartOptions::default()).await?;
-            let ready = launch::wait(&supervisor, Until::Ready, command.timeout, |_| {}).await;
+            let ready = launch::wait_for(&supervisor, command.timeout, launch::has_started).await;
             let next = format!("the copy exists; check its logs: kvctl --name {name} cluster logs");
             ready.map_err(|error| Failure::from(error).next(next))?;
         }

@@ -6,6 +6,7 @@ pub mod engine_options;
 pub mod etcd;
 mod events;
 mod fork;
+pub mod health;
 mod list;
 mod logs;
 pub mod options;
@@ -23,6 +24,7 @@ use std::rc::Rc;
 use super::failure::{CommandResult, Failure};
 use super::{Global, connection, output};
 use kvraft_config::ClusterDirectory;
+use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, ControlError, NodeClient, NodeState, SupervisorClient};
 use kvraft_supervisor::launch::{self, LaunchError, StartOptions};
 
@@ -76,7 +78,7 @@ const MAX_ATTEMPTS: u32 = 3;
 /// one died. One attempt may not suffice: the kernel still accepts connections for a dying process.
 async fn connect_with_status(
     global: &Global,
-) -> Result<(SupervisorClient, ClusterStatus), Failure> {
+) -> Result<(SupervisorClient, ClusterReport), Failure> {
     let directory = connection::directory(global)?;
     let mut attempts = 0;
     loop {
@@ -84,16 +86,16 @@ async fn connect_with_status(
         let (supervisor, adopted) = launch::connect_or_adopt(&directory, &StartOptions::default())
             .await
             .map_err(|error| explain(global, &directory, error))?;
-        match supervisor.status().await {
+        match cluster_report(&supervisor).await {
             Err(ControlError::Broken { .. }) if attempts < MAX_ATTEMPTS => {}
             Err(error) => return Err(error.into()),
-            Ok(status) => {
+            Ok(report) => {
                 if adopted {
                     output::note(
                         "the supervisor was gone; a new one has adopted the running nodes",
                     );
                 }
-                return Ok((supervisor, status));
+                return Ok((supervisor, report));
             }
         }
     }
@@ -114,6 +116,11 @@ pub async fn node_client(global: &Global, node: &NodeState) -> Result<Rc<NodeCli
 
 /// Requests the status of the cluster from its supervisor.
 pub async fn status(global: &Global) -> Result<ClusterStatus, Failure> {
+    Ok(report(global).await?.status)
+}
+
+/// Requests the status and the health of the cluster from its supervisor.
+async fn report(global: &Global) -> Result<ClusterReport, Failure> {
     Ok(connect_with_status(global).await?.1)
 }
 

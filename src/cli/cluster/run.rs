@@ -5,7 +5,7 @@
 //! - *Ctrl-C.* The command decides how to exit (see `subprocess`). The cluster is removed
 //!   afterwards.
 //! - *kvctl itself is killed.* The supervisor watches this process. When it exits, for any reason,
-//!   the supervisor removes everything and exits.
+//!   the supervisor removes everything and exits. A guard ends the command (see `subprocess`).
 
 use std::ffi::OsString;
 use std::io;
@@ -32,7 +32,8 @@ use kvraft_supervisor::launch::{self, LaunchError, RequestedSettings, StartOptio
 ///
 /// The command finds the cluster through KVRAFT_ENDPOINTS (or KVRAFT_HOME and KVRAFT_NAME, which
 /// kvctl itself reads). Programs for etcd find it through ETCDCTL_ENDPOINTS. When the command ends,
-/// the cluster is removed with all its data, and kvctl returns the exit code of the command.
+/// the cluster is removed with all its data, and kvctl returns the exit code of the command. If
+/// kvctl is killed, the command and the cluster end too.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

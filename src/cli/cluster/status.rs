@@ -14,8 +14,10 @@ use kvraft_config::{Address, ClusterDirectory, Durability, HostPort, SlowMotion,
 use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Algorithm, Capabilities};
 use kvraft_control::engine::is_etcd;
+use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, NodeState, Role, State};
 use kvraft_evidence::evidence_file;
+use kvraft_health::Problem;
 use kvraft_net::tls::cluster_mode;
 use kvraft_supervisor::remote::{Attachment, stray_endpoints};
 
@@ -31,11 +33,13 @@ Examples:
   kvctl cluster status --endpoints h1   one node names the others
 
 JSON fields: schema_version, name, cluster, directory, transport, durability, supervisor_pid,
-http_address, leader, term, ready (every node that should run is ready), health (ready, degraded:
-served by a majority, not-ready), foreground, since_millis, build, faults (active injected faults),
-slow, tls, consensus (raft, or bft: the leader is then the next proposer, and the term the view),
-convicted (nodes that have provably lied), hosts (with --endpoints: peer address by node; addresses
-that are unknown then have the port 0, and paths are temporary),
+http_address, leader, term, ready (writes are accepted, and every node that should run is ready),
+health (ready, degraded: served by a majority, not-ready: a put fails), problems: kind (no-leader,
+no-quorum, alarm-corrupt, alarm-nospace, states-differ, disk-full, stalled, node-not-ready), nodes,
+detail; foreground, since_millis, build, faults (active injected faults), slow, tls, consensus
+(raft, or bft: the leader is then the next proposer, and the term the view), convicted (nodes that
+have provably lied), hosts (with --endpoints: peer address by node; addresses that are unknown then
+have the port 0, and paths are temporary),
 retired: node, since_millis, purged; nodes: node, state, pid, since_millis, restarts,
 last_exit, client, peer, control, http, grpc, log, adopted, next_start_millis, problem, standing
 (member, joining, leaving), progress, report (the node's latest report: role, term, voted_for,
@@ -48,13 +52,13 @@ commit_micros), report_millis; engine (kvraft, etcd). For an etcd, see docs/real
 pub struct Status {}
 
 pub async fn run(global: &Global, _: Status) -> CommandResult {
-    let status = super::status(global).await?;
-    print(global, &status)?;
+    print(global, &super::report(global).await?)?;
     Ok(0)
 }
 
 /// Prints the status in the selected output format.
-pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
+pub fn print(global: &Global, report: &ClusterReport) -> Result<(), Failure> {
+    let ClusterReport { status, health } = report;
     let remote = global.remote.attachment.as_deref();
     let tls = match remote.map(Attachment::has_tls) {
         Some(true) => TlsMode::Require,
@@ -62,21 +66,21 @@ pub fn print(global: &Global, status: &ClusterStatus) -> Result<(), Failure> {
     };
     match global.output {
         Format::Json => {
-            let (health, consensus) = (status.health().as_str(), status.consensus());
             let (convicted, hosts) = (status.convicted(), remote.map(Attachment::hosts));
             let engine = if is_etcd(status) { "etcd" } else { "kvraft" };
             output::json(&ClusterStatusOutput {
                 status,
                 engine,
-                health,
+                health: health.health.as_str(),
+                problems: &health.problems,
                 tls,
-                consensus,
+                consensus: status.consensus(),
                 convicted,
                 hosts,
             })
         }
         Format::Name => status.nodes.iter().try_for_each(|n| output::line(n.node.to_string())),
-        Format::Table => print_table(global, status, tls),
+        Format::Table => print_table(global, report, tls),
     }
 }
 
@@ -86,13 +90,15 @@ struct ClusterStatusOutput<'a> {
     status: &'a ClusterStatus,
     engine: &'static str,
     health: &'static str,
+    problems: &'a [Problem],
     tls: TlsMode,
     consensus: Algorithm,
     convicted: Vec<NodeId>,
     hosts: Option<BTreeMap<NodeId, HostPort>>,
 }
 
-fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<(), Failure> {
+fn print_table(global: &Global, report: &ClusterReport, tls: TlsMode) -> Result<(), Failure> {
+    let ClusterReport { status, health } = report;
     let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
     let Capabilities { stable_leader, term_name: term, .. } = status.consensus().capabilities();
     let leader = match status.leader {
@@ -105,7 +111,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         "cluster {}: {running} of {} nodes running, {leader}, {}, transport {}{}{}{}{}",
         remote.map_or_else(|| status.name.clone(), |_| status.cluster.0.to_string()),
         status.nodes.len(),
-        status.health(),
+        health,
         status.transport.as_str(),
         if tls == TlsMode::Off { String::new() } else { format!(", TLS {tls}") },
         durability(status.durability),
@@ -132,7 +138,6 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
     output::print_rows(&mut table, |row| output::styled_line(row))?;
     if let Some(remote) = remote {
         stray_endpoints(remote).into_iter().for_each(output::warn);
-        disk::warn_about_hosts(status);
     } else {
         output::line(format!(
             "supervisor: pid {}, {}://{}/metrics   directory: {}",
@@ -144,6 +149,7 @@ fn print_table(global: &Global, status: &ClusterStatus, tls: TlsMode) -> Result<
         output::line(ports::line(status))?;
         disk::warn_if_full(status);
     }
+    super::health::warn(global, health);
     let faults = match status.faults {
         0 => None,
         1 => Some("an injected fault is".to_owned()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::engine_options::{self, EngineOptions};
-use super::{down, status};
+use super::{down, health, status};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
@@ -15,9 +15,10 @@ use kvraft_config::{
     Transport,
 };
 use kvraft_consensus::{Algorithm, FaultModel};
+use kvraft_control::health::ClusterReport;
 use kvraft_control::{ClusterStatus, State, SupervisorClient};
 use kvraft_supervisor::launch::{
-    self, LaunchError, PortList, Ports, RequestedSettings, StartOptions, Until,
+    self, LaunchError, PortList, Ports, RequestedSettings, StartOptions,
 };
 
 /// Heading of the port options in `--help`.
@@ -151,10 +152,10 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
     let until_exit_of = command.foreground.then(std::process::id);
     let start = StartOptions { until_exit_of, ..StartOptions::default() };
     let supervisor = launch::start(&directory, &start).await?;
-    let status = match &mut interrupt {
-        None => wait_until_ready(global, &supervisor, command.timeout).await?,
+    let report = match &mut interrupt {
+        None => wait_until_started(global, &supervisor, command.timeout).await?,
         Some(interrupt) => tokio::select! {
-            status = wait_until_ready(global, &supervisor, command.timeout) => status?,
+            report = wait_until_started(global, &supervisor, command.timeout) => report?,
             () = interrupt.wait() => return take_down(global, &directory).await,
         },
     };
@@ -167,7 +168,7 @@ pub async fn run(global: &Global, command: Up) -> CommandResult {
             (false, false) => format!("started the cluster `{}`", global.name),
         });
     }
-    status::print(global, &status)?;
+    status::print(global, &report)?;
     match interrupt {
         None => Ok(0),
         Some(mut interrupt) => {
@@ -211,35 +212,35 @@ pub fn warn_about_size(voters: usize, model: FaultModel) {
     }
 }
 
-/// Waits until every node is ready. Shows what is missing meanwhile and, on failure, the last
-/// message of the failing node.
-async fn wait_until_ready(
+/// Waits until every node follows a leader. Shows what is missing meanwhile and, on failure, the
+/// last message of the failing node.
+async fn wait_until_started(
     global: &Global,
     supervisor: &SupervisorClient,
     timeout: Duration,
-) -> Result<ClusterStatus, Failure> {
+) -> Result<ClusterReport, Failure> {
     let progress = Progress::spinner("starting");
     let show = |status: &ClusterStatus| {
         let running = status.nodes.iter().filter(|node| node.state == State::Running).count();
         let leader = if status.leader.is_some() { "a leader" } else { "no leader yet" };
         progress.message(format!("{running} of {} nodes running, {leader}", status.nodes.len()));
     };
-    let waited = launch::wait(supervisor, Until::Ready, timeout, show).await;
-    drop(progress);
-    waited.map_err(|error| {
-        let logs = format!("check the logs: kvctl{} cluster logs", global.flag());
-        let down =
-            format!("the cluster was left as is; to stop it: kvctl{} cluster down", global.flag());
-        match error {
-            LaunchError::NotReady { why, .. } => {
-                let time = short_duration(timeout);
-                Failure::new(Exit::NoQuorum, format!("not ready after {time}: {why}"))
-            }
-            other => other.into(),
+    let waited = launch::wait_for(supervisor, timeout, |report| {
+        show(&report.status);
+        launch::has_started(report)
+    });
+    let failure = match waited.await {
+        Ok(report) => return Ok(report),
+        Err(LaunchError::NotReady { why, .. }) => {
+            let time = short_duration(timeout);
+            Failure::new(Exit::NoQuorum, format!("not ready after {time}: {why}"))
         }
-        .next(logs)
-        .next(down)
-    })
+        Err(other) => other.into(),
+    };
+    let logs = format!("check the logs: kvctl{} cluster logs", global.flag());
+    let down =
+        format!("the cluster was left as is; to stop it: kvctl{} cluster down", global.flag());
+    Err(health::explain(global, supervisor, failure).await.next(logs).next(down))
 }
 
 async fn take_down(global: &Global, directory: &ClusterDirectory) -> CommandResult {

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::status;
+use super::{health, status};
 use crate::Global;
 use crate::failure::{CommandResult, Exit, Failure};
 use crate::output::{self, Format, Progress};
 use crate::units::parse_positive_duration;
 use kvraft_config::{HostPort, PEER_PORT};
 use kvraft_consensus::types::NodeId;
+use kvraft_control::health::{ClusterReport, cluster_report};
 use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_supervisor::launch::{self, Until};
 
@@ -16,7 +17,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Wait until the cluster has a leader, or until every node is ready
 ///
-/// On timeout, the command names the missing nodes and exits with 3.
+/// A cluster that refuses writes is not ready. On timeout, the command names the problems and exits
+/// with 3.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -26,7 +28,7 @@ Examples:
 
 JSON fields: same as `kvctl cluster status`")]
 pub struct Wait {
-    /// Wait for a leader and for every node that should run (this is the default)
+    /// Wait until writes are accepted and every node that should run is ready (this is the default)
     #[arg(long)]
     pub ready: bool,
     /// Wait only for a leader
@@ -50,11 +52,11 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         let host = host.or_else(|| std::env::var("KVRAFT_HOST").ok());
         let host = host.ok_or_else(|| Failure::usage("--can-stop needs a host"))?;
         let host = &HostPort::parse(&host, PEER_PORT).map_err(Failure::usage)?;
-        let status = wait_until_spare(global, &supervisor, host, command.timeout).await?;
+        let report = wait_until_spare(global, &supervisor, host, command.timeout).await?;
         tokio::time::sleep(command.drain.unwrap_or_default()).await;
         match global.output {
             Format::Table => output::line(format!("{host} can stop"))?,
-            Format::Json | Format::Name => status::print(global, &status)?,
+            Format::Json | Format::Name => status::print(global, &report)?,
         }
         return Ok(0);
     }
@@ -63,17 +65,24 @@ pub async fn run(global: &Global, command: Wait) -> CommandResult {
         false => (Until::Ready, "every node to be ready"),
     };
     let progress = Progress::spinner(format!("waiting for {what}"));
-    let waited = launch::wait(&supervisor, until, command.timeout, |_| {}).await;
+    let waited = launch::wait_for(&supervisor, command.timeout, |it| launch::is_reached(until, it));
+    let waited = waited.await;
     drop(progress);
-    let status = waited.map_err(|error| {
-        Failure::from(error).next(format!("check the nodes: kvctl{} cluster status", global.flag()))
-    })?;
+    let report = match waited {
+        Ok(report) => report,
+        Err(error) => {
+            let failure = health::explain(global, &supervisor, error.into()).await;
+            let next = format!("check the nodes: kvctl{} cluster status", global.flag());
+            return Err(failure.next(next));
+        }
+    };
+    let status = &report.status;
     match global.output {
         Format::Table => output::line(match status.leader {
             Some(leader) => format!("node {leader} leads in term {}", status.term),
             None => "ready".to_owned(),
         })?,
-        Format::Json | Format::Name => status::print(global, &status)?,
+        Format::Json | Format::Name => status::print(global, &report)?,
     }
     Ok(0)
 }
@@ -83,7 +92,7 @@ async fn wait_until_spare(
     supervisor: &SupervisorClient,
     host: &HostPort,
     timeout: Duration,
-) -> Result<ClusterStatus, Failure> {
+) -> Result<ClusterReport, Failure> {
     let attachment = global.remote.attachment.as_ref();
     let hosts = attachment.ok_or_else(|| Failure::usage("--can-stop needs --endpoints"))?.hosts();
     let Some((&node, _)) = hosts.iter().find(|(_, it)| *it == host) else {
@@ -93,9 +102,9 @@ async fn wait_until_spare(
     let _progress = Progress::spinner("waiting for the other voters");
     let deadline = tokio::time::Instant::now() + timeout;
     loop {
-        let status = supervisor.status().await?;
-        if !is_needed(&status, node) {
-            return Ok(status);
+        let report = cluster_report(supervisor).await?;
+        if !is_needed(&report.status, node) {
+            return Ok(report);
         }
         if tokio::time::Instant::now() >= deadline {
             return Err(Failure::new(Exit::NoQuorum, format!("the quorum depends on {host}"))

@@ -56,6 +56,9 @@ fn style(color: Color) -> Style {
 /// Maximum number of lines in the footer.
 const MAX_FOOTER_LINES: usize = 6;
 
+/// Maximum number of lines for the problems of the cluster.
+const MAX_PROBLEM_LINES: usize = 2;
+
 const BOLD: Modifier = Modifier::BOLD;
 const DIM: Modifier = Modifier::DIM;
 
@@ -63,13 +66,14 @@ const DIM: Modifier = Modifier::DIM;
 pub fn screen(frame: &mut Frame<'_>, view: &ViewState) {
     let nodes = view.nodes().len() as u16;
     let footer_lines = footer(view, frame.area().width);
-    let heights = [2, nodes + 1, 1, 0, footer_lines.len() as u16];
+    let problems = problem_lines(view, frame.area().width);
+    let heights = [2 + problems.len() as u16, nodes + 1, 1, 0, footer_lines.len() as u16];
     let [head, table, history, rest, foot] = Layout::vertical(heights.map(|height| match height {
         0 => Constraint::Fill(1),
         height => Constraint::Length(height),
     }))
     .areas(frame.area());
-    header(frame, head, view);
+    header(frame, head, view, problems);
     frame.render_widget(Paragraph::new(node_lines(view)), table);
     frame.render_widget(Paragraph::new(history_line(view)), history);
     let links = nodes + 1;
@@ -93,8 +97,8 @@ fn capabilities(view: &ViewState) -> Capabilities {
     view.status.as_ref().map(|status| status.consensus()).unwrap_or_default().capabilities()
 }
 
-fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
-    let Some(status) = &view.status else {
+fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState, problems: Vec<Line<'static>>) {
+    let (Some(status), Some(report)) = (&view.status, &view.health) else {
         frame.render_widget(Paragraph::new("waiting for the supervisor …"), area);
         return;
     };
@@ -107,7 +111,7 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
             true => format!(" {leader} leads, term {}  ", status.term),
         }),
     ];
-    match (view.unreachable_for(), status.health()) {
+    match (view.unreachable_for(), report.health) {
         (Some(since), _) => first.push(Span::styled(
             format!("UNKNOWN: no supervisor for {}", seconds(since)),
             style(Color::Red).add_modifier(BOLD),
@@ -123,7 +127,22 @@ fn header(frame: &mut Frame<'_>, area: Rect, view: &ViewState) {
         "  write {:.0}/s {commit}  read {:.0}/s  fail {:.0}/s",
         total.writes, total.reads, total.failed,
     )));
-    frame.render_widget(Paragraph::new(vec![Line::from(first), fault_line(view)]), area);
+    let lines = [vec![Line::from(first)], problems, vec![fault_line(view)]].concat();
+    frame.render_widget(Paragraph::new(lines), area);
+}
+
+/// Returns the problems that the table of nodes does not show.
+fn problem_lines(view: &ViewState, width: u16) -> Vec<Line<'static>> {
+    let problems = view.health.iter().flat_map(|report| &report.problems);
+    let causes = problems.filter(|problem| problem.kind.label().is_some());
+    let details: Vec<_> = causes.map(|problem| problem.detail.as_str()).collect();
+    if details.is_empty() || view.unreachable_for().is_some() {
+        return Vec::new();
+    }
+    let text = details.join("; ");
+    let lines = textwrap::wrap(&text, usize::from(width.max(1)));
+    let shown = lines.into_iter().take(MAX_PROBLEM_LINES);
+    shown.map(|line| Line::styled(line.into_owned(), style(Color::Red))).collect()
 }
 
 fn fault_line(view: &ViewState) -> Line<'static> {

@@ -99,9 +99,9 @@ async fn watch(
             // Redraw even if there is no response: the times on the screen advance.
             _ = ticker.tick() => {}
             Some(polled) = polled.recv() => match polled {
-                PollResult::Update { status, faults, client_faults, events, moments } => {
+                PollResult::Update { report, faults, client_faults, events, moments } => {
                     view.client_faults = client_faults;
-                    view.update(*status, faults, events);
+                    view.update(*report, faults, events);
                     view.add_samples(moments);
                 }
                 PollResult::Failed(why) => view.set_poll_error(why),

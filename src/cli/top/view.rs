@@ -8,7 +8,9 @@ use super::rates::{RateTracker, Rates};
 use kvraft_chaos::Fault;
 use kvraft_chaos::client::ClientFault;
 use kvraft_consensus::types::NodeId;
+use kvraft_control::health::{ClusterReport, known_match};
 use kvraft_control::{ClusterStatus, Event, NodeState, State, Throughput};
+use kvraft_health::HealthReport;
 use kvraft_text::unix_millis;
 
 /// Age above which a report does not describe the current state of a node.
@@ -52,6 +54,7 @@ pub enum Panel {
 pub struct ViewState {
     pub ascii: bool,
     pub status: Option<ClusterStatus>,
+    pub health: Option<HealthReport>,
     pub faults: Vec<Fault>,
     pub client_faults: Vec<ClientFault>,
     pub events: VecDeque<Event>,
@@ -79,6 +82,7 @@ impl ViewState {
         ViewState {
             ascii,
             status: None,
+            health: None,
             faults: Vec::new(),
             client_faults: Vec::new(),
             events: VecDeque::new(),
@@ -96,7 +100,9 @@ impl ViewState {
     }
 
     /// Updates the view with a response of the supervisor.
-    pub fn update(&mut self, status: ClusterStatus, faults: Vec<Fault>, events: Vec<Event>) {
+    pub fn update(&mut self, report: ClusterReport, faults: Vec<Fault>, events: Vec<Event>) {
+        let ClusterReport { status, health } = report;
+        self.health = Some(health);
         status.nodes.iter().for_each(|node| self.rates.update(node));
         if self.scroll_back > 0 {
             // Keep the position of a user who reads older events.
@@ -164,10 +170,7 @@ impl ViewState {
         let own = node.report.as_ref()?;
         let leader = self.status.as_ref().and_then(|status| self.node(status.leader?));
         let leader = leader.and_then(|leader| leader.report.as_ref());
-        let seen = leader.and_then(|leader| {
-            let peer = leader.peers.iter().find(|peer| peer.node == node.node)?;
-            Some((leader, peer.match_index.0))
-        });
+        let seen = leader.and_then(|leader| Some((leader, known_match(leader, node)?.0)));
         Some(match seen {
             Some((leader, durable)) => {
                 LogExtent { committed: leader.commit_index.0, durable, last: leader.last_index.0 }

@@ -7,6 +7,7 @@ pub mod etcd;
 mod faults;
 pub mod output_files;
 pub mod render;
+pub mod start;
 pub mod supervisor_watchdog;
 
 use std::collections::BTreeMap;
@@ -34,7 +35,7 @@ use kvraft_consensus::Algorithm;
 use kvraft_control::{ClusterStatus, SupervisorClient, VerdictReport};
 use kvraft_protocol::unsupported;
 use kvraft_scenario::ExpectationResult;
-use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::history_handle::take_log;
 use kvraft_trial::run::{cluster_config, start_with_admin_faults};
 use kvraft_trial::users::UserTrial;
@@ -100,7 +101,7 @@ the files of the last five runs are kept. `kvctl check HISTORY` checks a history
 Exit codes: 0 valid; 4 a contradiction, or a failed expectation (no recovery, a lease that survives
 without keep-alives, a watch that does not reach the last revision, an unanswered final read,
 replicas that differ, two leaders in one term, a convicted honest node, a wrong decision about a
-right); 5 unknown (out of time or steps, or the cluster is gone).
+right); 5 unknown (no acknowledged write, out of time or steps, or the cluster is gone).
 
 JSON fields: schema_version, verdict (valid, violation, unknown), interrupted, seed, workload:
 clients, kinds, rate, keys, operations_per_key, timeout_millis, reads, read_percent;
@@ -262,7 +263,7 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     if command.users && !algorithm.capabilities().users {
         return Err(Failure::usage(unsupported("users")));
     }
-    launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await.map_err(Failure::from)?;
+    start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
     let mut interrupt = Interrupt::new()?;
     let (seed, output_files, history) =
         command.create_files(&output_files::runs_directory(&directory))?;
@@ -281,9 +282,14 @@ pub async fn run(global: &Global, command: Verify) -> CommandResult {
     let login =
         users.as_ref().map_or_else(|| global.login.get(), |users| Ok(Some(users.admin())))?;
     let worked = async {
-        let (mut trial, handle) =
-            start_with_admin_faults(setup, login, &faults.admin_kinds, command.has_kubernetes())
-                .await?;
+        let started =
+            start_with_admin_faults(setup, login, &faults.admin_kinds, command.has_kubernetes());
+        let (mut trial, handle) = match started.await {
+            Ok(started) => started,
+            Err(error) => {
+                return Err(cluster::health::explain(global, &supervisor, error.into()).await);
+            }
+        };
         let mut watchdog = SupervisorWatchdog::new(&directory, StartOptions::default());
         let interrupted =
             wait_for_end(&mut trial, command.duration, &mut watchdog, &mut interrupt).await;

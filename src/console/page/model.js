@@ -36,6 +36,8 @@ export function viewOf(state, now, offline) {
     slow: isSlow(cluster),
     byzantine: isByzantine(state),
     cluster,
+    health: state.health,
+    problems: offline ? [] : state.problems,
     nodes,
     faults: withClientFaults(state),
     leader: offline ? null : (cluster.leader ?? null),

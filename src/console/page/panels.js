@@ -5,7 +5,6 @@ import { EVENTS, chapterLabel, setChapter, stateCaption } from "./captions.js";
 import { Keyed, byId, clock, count, make, setAttribute, setClass, setHidden, setText, span }
   from "./dom.js";
 import { phaseOf } from "./model.js";
-import { quorumOf } from "./quorum.js";
 
 // Time for which the caption explains an event. Then it returns to the ongoing condition.
 const NEWS = 8000;
@@ -43,6 +42,8 @@ export class Panels {
     setText(byId("leader"), view.offline ? "unknown" : (view.leader ?? "none"));
     setText(byId("term"), view.offline ? "–" : cluster.term);
     setText(byId("status-line"), statusText(view));
+    setHidden(byId("problems"), view.problems.length === 0);
+    setText(byId("problems"), view.problems.join("; "));
     setText(byId("live"), leaderText(view));
     setClass(byId("truth"), "none", view.leader === null);
     document.title = `${leaderText(view)} – kvraft`;
@@ -112,23 +113,10 @@ function timeText(fault, now) {
   return `${seconds(fault.until_millis - now)} left${flaps}`;
 }
 
-function statusText({ offline, cluster, nodes }) {
+function statusText({ offline, cluster, health, nodes }) {
   if (offline) return "state unknown";
   const running = nodes.filter((node) => node.state === "running").length;
-  return `${running} of ${nodes.length} nodes running · ${health(cluster)} · ${cluster.transport}`;
-}
-
-// Returns the same health as `kvctl cluster status`: a cluster that has lost a minority is degraded
-// but still serves requests.
-function health({ leader, nodes }) {
-  const isReady = (node) => node?.state === "running" && node.report?.ready === true;
-  const find = (id) => nodes.find((node) => node.node === id);
-  const members = nodes.filter((node) => node.standing !== "joining");
-  const ready = members.filter(isReady).length;
-  const voters = find(leader)?.report?.voters ?? members.map((node) => node.node);
-  const serves = voters.filter((id) => isReady(find(id))).length >= quorumOf(voters.length);
-  if (!serves || !isReady(find(leader))) return "not ready";
-  return ready === members.length ? "ready" : `degraded: ${ready} of ${members.length}`;
+  return `${running} of ${nodes.length} nodes running · ${health} · ${cluster.transport}`;
 }
 
 function useByzantineLabels() {
@@ -138,10 +126,10 @@ function useByzantineLabels() {
   fill(byId("beliefs").tHead.rows[0], ["Source", "Proposer", "View", "Caught up"]);
 }
 
-function leaderText({ offline, byzantine, leader, cluster }) {
+function leaderText({ offline, byzantine, leader, cluster, health }) {
   if (offline) return "the supervisor does not answer";
   // A screen reader announces each change of this text, so it omits the view.
-  if (byzantine) return health(cluster);
+  if (byzantine) return health;
   return leader === null ? "nobody leads" : `node ${leader} leads in term ${cluster.term}`;
 }
 

@@ -381,6 +381,13 @@ pub fn check_ports(
     check_free(&read(directory)?, config)
 }
 
+/// Returns the addresses that the user has chosen for the cluster with this `state`.
+pub(crate) fn chosen_addresses(directory: &ClusterDirectory, state: &StateFile) -> Vec<SocketAddr> {
+    // `kvctl` has reported a damaged file before it started the supervisor.
+    let chosen = read(directory).unwrap_or_default().all(state.live().map(|(id, _)| id));
+    chosen.into_iter().map(|port| port.address).collect()
+}
+
 /// Copies the chosen ports to `supervisor.json`. Does nothing if nodes run, because they keep their
 /// ports.
 pub fn apply(directory: &ClusterDirectory) -> Result<(), LaunchError> {

@@ -36,7 +36,7 @@ use kvraft_control::{ControlError, NodeClient, NodeStatus};
 use kvraft_observe::{HttpLimits, HttpServer, Registry, TlsMetrics};
 use kvraft_rpc::{Limits, Server, ServerOptions, listen};
 use kvraft_schema::control_capnp::supervisor;
-use place::Place;
+use place::{Answer, Place};
 use poll::RemotePoller;
 
 pub use client_access::ClientAccess;
@@ -85,12 +85,12 @@ impl Attachment {
         let given: Vec<_> = cluster.options.endpoints.iter().map(|it| cluster.add(it)).collect();
         let answers = join_all(given.iter().map(|place| place.ask())).await;
         let reports = || given.iter().zip(&answers).filter_map(|(at, it)| Some((at, it.as_ref()?)));
-        let Some((first, (report, _))) = reports().next() else {
+        let Some((first, Answer { report, .. })) = reports().next() else {
             let why =
                 |place: &Rc<Place>| format!("\n       {}", place.problem().unwrap_or_default());
             return Err(AttachError::Unreachable(given.iter().map(why).collect()));
         };
-        if let Some((other, _)) = reports().find(|(_, it)| it.0.cluster != report.cluster) {
+        if let Some((other, _)) = reports().find(|(_, it)| it.report.cluster != report.cluster) {
             let (first, other) = (&first.endpoint, &other.endpoint);
             return Err(failed(format!("{first} and {other} belong to different clusters")));
         }
@@ -158,6 +158,7 @@ impl Attachment {
             capnp_rpc::new_client::<supervisor::Client, _>(SupervisorService(served.clone())).client
         }));
         tasks.spawn_local(supervisor.faults.clone().expire_faults());
+        tasks.spawn_local(crate::health_events::record_changes(supervisor.clone()));
         tasks.spawn_local(sample_throughput(
             supervisor.nodes.clone(),
             supervisor.throughput.clone(),

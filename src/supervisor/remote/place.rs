@@ -13,7 +13,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use kvraft_config::{Address, Endpoint};
+use kvraft_control::health::{NodeReport, node_report};
 use kvraft_control::{MemberAddress, NodeClient, NodeStatus};
+use kvraft_health::Condition;
 use kvraft_net::login::Login;
 use kvraft_net::tls::Credentials;
 use kvraft_rpc::{Stream, dial};
@@ -33,8 +35,13 @@ const MAX_OUTPUT_BYTES: u64 = 1000;
 pub const NEEDS_EXEC: &str = "faults need the nodes' control sockets: add --ssh HOSTS, or --exec \
                               'kubectl exec -i {name} -- kvnode control'";
 
-/// Status of a node, and the addresses of the members that it knows.
-pub type Answer = (NodeStatus, Vec<MemberAddress>);
+/// Everything that one poll of a node yields.
+pub struct Answer {
+    pub report: NodeStatus,
+    pub condition: Option<Condition>,
+    /// Addresses of the members that the node knows.
+    pub members: Vec<MemberAddress>,
+}
 
 pub struct Place {
     pub endpoint: Endpoint,
@@ -68,7 +75,7 @@ impl Place {
     pub async fn ask(&self) -> Option<Answer> {
         let asked = async {
             let client = self.admin().await?;
-            let both = futures::try_join!(client.status(STATUS_TIMEOUT), client.members());
+            let both = futures::try_join!(node_report(&client, STATUS_TIMEOUT), client.members());
             if both.is_err() {
                 // The host may have vanished, and its name may have another address.
                 self.admin.lock().await.take();
@@ -77,7 +84,8 @@ impl Place {
         };
         let answer = asked.await;
         self.problem.replace(answer.as_ref().err().cloned());
-        answer.ok()
+        let (NodeReport { status, condition }, members) = answer.ok()?;
+        Some(Answer { report: status, condition, members })
     }
 
     /// Returns a connection for admin requests.

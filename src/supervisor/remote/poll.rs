@@ -61,7 +61,7 @@ impl RemotePoller {
 
     pub async fn poll_place(self: &Rc<Self>, place: &Rc<Place>) {
         let mut answer = place.ask().await;
-        if answer.take_if(|(report, _)| report.cluster != self.cluster.config.id).is_some() {
+        if answer.take_if(|it| it.report.cluster != self.cluster.config.id).is_some() {
             place.set_problem("it belongs to another cluster".to_owned());
         }
         answer.iter().for_each(|answer| self.update_members(answer));
@@ -70,7 +70,7 @@ impl RemotePoller {
 
     /// Takes the members from an answer, unless an earlier one came from a more advanced node.
     pub fn update_members(self: &Rc<Self>, answer: &Answer) {
-        let (report, members) = answer;
+        let Answer { report, members, .. } = answer;
         let ids = [&report.voters, &report.learners, &report.outgoing].into_iter().flatten();
         let ids: BTreeSet<NodeId> = ids.copied().collect();
         if ids.is_empty() || (report.commit_index, report.term) < self.endpoints.newest.get() {
@@ -135,7 +135,7 @@ impl RemotePoller {
 
     /// Records the answer of the node at `place`. Other members that are expected there are silent.
     pub async fn handle_answer(self: &Rc<Self>, place: &Rc<Place>, answer: Option<Answer>) {
-        let answered = answer.as_ref().map(|(report, _)| report.node);
+        let answered = answer.as_ref().map(|it| it.report.node);
         let place_of = self.endpoints.place_of.borrow().clone();
         for (id, _) in
             place_of.iter().filter(|it| Rc::ptr_eq(it.1, place) && Some(*it.0) != answered)
@@ -144,7 +144,7 @@ impl RemotePoller {
             self.nodes.transition(*id, |node, _| node.silent(silence));
         }
         let Some(answer) = answer else { return self.leadership.update_leader() };
-        let (id, version) = (answer.0.node, answer.0.faults_version);
+        let (id, version) = (answer.report.node, answer.report.faults_version);
         let state = self.nodes.state_of(id);
         // Of two endpoints of one node, the one that works stays in use.
         let is_elsewhere = place_of.get(&id).is_some_and(|it| !Rc::ptr_eq(it, place));
@@ -157,7 +157,7 @@ impl RemotePoller {
         self.distributor.exchange_faults(place, id, version).await;
     }
 
-    fn record_addresses(&self, place: &Place, (report, members): &Answer) {
+    fn record_addresses(&self, place: &Place, Answer { report, members, .. }: &Answer) {
         let Some(client) = place.address.borrow().clone() else { return };
         let member = members.iter().find(|member| member.node == report.node);
         let mut state = self.cluster.state_mut();
@@ -186,7 +186,7 @@ impl RemotePoller {
         }
     }
 
-    fn record_answer(self: &Rc<Self>, (report, _): Answer) {
+    fn record_answer(self: &Rc<Self>, Answer { report, condition, .. }: Answer) {
         let (id, now) = (report.node, self.nodes.now());
         let has_restarted = {
             let mut state = self.cluster.state_mut();
@@ -198,6 +198,7 @@ impl RemotePoller {
                 drop(node.lifecycle.answered());
             }
             (node.last_response, node.report) = (now, Some((report, unix_millis())));
+            node.condition = condition;
             state.chaos.starts += u64::from(has_restarted);
             has_restarted
         };

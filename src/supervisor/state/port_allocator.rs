@@ -1,33 +1,34 @@
 //! Ports that the system assigns.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use super::{StateError, StateFile};
 use kvraft_config::Address;
+use kvraft_process::port_reservation::choose_port;
 
-/// Source of ports. All of them stay bound until the last one is assigned, so that no port is
-/// assigned twice.
+/// Returns the TCP addresses of the supervisor, the current nodes and the named clients.
+pub(crate) fn addresses_in(state: &StateFile) -> Vec<SocketAddr> {
+    let tcp = |address: &Address| match address {
+        Address::Tcp(address) => Some(*address),
+        Address::Unix(_) => None,
+    };
+    let nodes = state.live().map(|(_, node)| node);
+    let used = nodes.flat_map(|it| [tcp(&it.peer), tcp(&it.client), Some(it.http), it.grpc]);
+    let relayed = state.clients.ports.values().flat_map(|ports| ports.values().copied());
+    used.flatten().chain([state.http]).chain(relayed).collect()
+}
+
+/// Source of ports, which [stay reserved](kvraft_process::port_reservation).
 #[derive(Default)]
 pub(crate) struct PortAllocator {
-    bound: Vec<TcpListener>,
-    reserved: BTreeSet<u16>,
+    excluded: Vec<SocketAddr>,
 }
 
 impl PortAllocator {
-    /// Avoids the cluster's own ports. The system regards those of a stopped node as free.
+    /// Avoids the cluster's own ports. The system regards those of a stopped cluster as free.
     pub(crate) fn beside(state: &StateFile) -> PortAllocator {
-        let tcp = |address: &Address| match address {
-            Address::Tcp(address) => Some(*address),
-            Address::Unix(_) => None,
-        };
-        let nodes = state.live().map(|(_, node)| node);
-        let used = nodes.flat_map(|it| [tcp(&it.peer), tcp(&it.client), Some(it.http), it.grpc]);
-        let relayed = state.clients.ports.values().flat_map(|ports| ports.values().copied());
-        let reserved =
-            used.flatten().chain([state.http]).chain(relayed).map(|it| it.port()).collect();
-        PortAllocator { bound: Vec::new(), reserved }
+        PortAllocator { excluded: addresses_in(state) }
     }
 
     pub(super) fn next(&mut self) -> Result<SocketAddr, StateError> {
@@ -36,10 +37,8 @@ impl PortAllocator {
 
     pub(crate) fn allocate(&mut self) -> io::Result<SocketAddr> {
         loop {
-            let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-            let address = listener.local_addr()?;
-            self.bound.push(listener);
-            if !self.reserved.contains(&address.port()) {
+            let address = choose_port()?;
+            if !self.excluded.contains(&address) {
                 return Ok(address);
             }
         }

@@ -253,8 +253,9 @@ pub async fn cancel(supervisor: &Address) -> Result<(), ControlError> {
 /// # Errors
 /// [`TrialError::NotNow`] contains the reason if it is not.
 pub async fn check_preconditions(supervisor: &SupervisorClient) -> Result<(), TrialError> {
-    let active = supervisor.faults().await?.len();
-    if active > 0 {
+    let active: Vec<_> = supervisor.faults().await?.iter().map(|it| format!("`{it}`")).collect();
+    if !active.is_empty() {
+        let active = active.join(", ");
         let why = format!("faults already active: {active}; end them: kvctl chaos heal");
         return Err(TrialError::NotNow(why));
     }

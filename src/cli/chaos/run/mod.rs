@@ -31,7 +31,7 @@ use kvraft_control::{ClusterStatus, SupervisorClient};
 use kvraft_evidence::evidence_file;
 use kvraft_scenario::lint::{check_cluster, check_etcd, check_leaderless};
 use kvraft_scenario::{ExpectationResult, Finding, Scenario, Timeline, evaluate};
-use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_supervisor::launch::StartOptions;
 use kvraft_trial::check::Unmet;
 use kvraft_trial::credentials::ClientCredentials;
 use kvraft_trial::final_checks::{self, FinalChecks};
@@ -141,7 +141,7 @@ pub async fn run(global: &Global, mut command: Run) -> CommandResult {
         };
         let scenario = load(&command.file, fits).map_err(|failure| failure.next(hint))?;
         require_lease_reads(&scenario, &directory)?;
-        launch::wait(&supervisor, Until::Ready, READY_TIMEOUT, |_| {}).await?;
+        verify::start::wait_until_writable(global, &supervisor, READY_TIMEOUT).await?;
         let (runs, start_options) =
             (output_files::runs_directory(&directory), StartOptions::default());
         let target = TargetCluster { directory: &directory, start_options, runs };

@@ -1,0 +1,42 @@
+//! State that a cluster must reach before a trial starts.
+
+use std::time::Duration;
+
+use crate::Global;
+use crate::cluster::health;
+use crate::failure::{Exit, Failure};
+use crate::output::Progress;
+use kvraft_control::SupervisorClient;
+use kvraft_health::{Health, HealthReport, ProblemKind};
+use kvraft_supervisor::launch;
+
+/// Waits until every node follows a leader, and the cluster accepts writes. Nodes whose states
+/// differ do not prevent a trial, which will show the consequences.
+pub async fn wait_until_writable(
+    global: &Global,
+    supervisor: &SupervisorClient,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let _progress = Progress::spinner("waiting for every node to be ready");
+    let waited = launch::wait_for(supervisor, timeout, |report| {
+        let is_decided = report.health.health != Health::NotReady || is_refusing(&report.health);
+        Ok(launch::has_started(report)? && is_decided)
+    });
+    let failure = match waited.await {
+        Ok(report) if report.health.health != Health::NotReady => return Ok(()),
+        Ok(report) => Failure::new(
+            Exit::Undecided,
+            format!(
+                "nothing can be verified, because the cluster refuses writes: {}",
+                report.health.describe_problems()
+            ),
+        ),
+        Err(error) => error.into(),
+    };
+    Err(health::explain(global, supervisor, failure).await)
+}
+
+/// True if only an operator can make the cluster accept writes again.
+fn is_refusing(health: &HealthReport) -> bool {
+    health.has(ProblemKind::AlarmNospace) || health.has(ProblemKind::AlarmCorrupt)
+}

@@ -1,0 +1,149 @@
+//! Health of a supervised cluster: its status as input to the [judgement](kvraft_health).
+//!
+//! [`NodeStatus`] and [`ClusterStatus`] are released and cannot gain fields. So a node's
+//! [`Condition`] and the supervisor's [`HealthReport`] travel beside them, in the same response.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::client::SHORT_TIMEOUT;
+use crate::{
+    ClusterStatus, ControlError, MembershipIntent, NodeClient, NodeState, NodeStatus, State,
+    SupervisorClient,
+};
+use kvraft_consensus::types::{LogIndex, NodeId};
+use kvraft_health::{
+    ClusterObservation, Condition, HealthReport, LogProgress, MemberObservation, PeerProgress,
+};
+use kvraft_schema::control_capnp::{node, supervisor};
+
+/// Status and health of a cluster at the same moment.
+#[derive(Clone, Debug)]
+pub struct ClusterReport {
+    pub status: ClusterStatus,
+    pub health: HealthReport,
+}
+
+/// Status and condition of a node at the same moment.
+#[derive(Clone, Debug)]
+pub struct NodeReport {
+    pub status: NodeStatus,
+    /// `None` if the node's version reports none.
+    pub condition: Option<Condition>,
+}
+
+/// Judges a cluster whose nodes have reported `conditions`.
+pub fn judge(status: &ClusterStatus, conditions: &BTreeMap<NodeId, Condition>) -> HealthReport {
+    let voters = status.view().voters;
+    // A joining node counts from the moment at which the quorum needs it.
+    let votes = |id| status.leader.is_some() && voters.contains(&id);
+    let has_joined = |node: &&NodeState| {
+        node.standing != MembershipIntent::Joining || (votes(node.node) && node.is_ready())
+    };
+    let members = status.nodes.iter().filter(has_joined);
+    let members = members.map(|node| observation(node, conditions.get(&node.node))).collect();
+    let (model, leader) = (status.fault_model(), status.leader);
+    kvraft_health::judge(&ClusterObservation { model, leader, voters, members })
+}
+
+fn observation(node: &NodeState, condition: Option<&Condition>) -> MemberObservation {
+    let is_running = node.state == State::Running;
+    let condition = condition.filter(|_| is_running);
+    let state = if is_running { "not caught up" } else { node.state.as_str() };
+    let reason = node.problem.as_ref().or(condition.and_then(|it| it.not_ready.as_ref()));
+    let not_ready = match reason {
+        _ if node.is_ready() => None,
+        Some(reason) => Some(format!("{state} ({})", reason.trim_end())),
+        None => Some(state.to_owned()),
+    };
+    MemberObservation {
+        node: node.node,
+        not_ready,
+        should_run: node.state != State::Stopped,
+        is_disk_full: is_running && node.report.as_ref().is_some_and(|report| report.disk_full),
+        condition: condition.cloned(),
+    }
+}
+
+/// Returns the input of a stall detector.
+pub fn log_progress(status: &NodeStatus) -> LogProgress {
+    let peers = status.peers.iter().map(|peer| PeerProgress {
+        node: peer.node,
+        matched: peer.match_index,
+        silence: peer.silent_millis.map(Duration::from_millis),
+    });
+    LogProgress {
+        node: status.node,
+        last: status.last_index,
+        durable: status.durable_index,
+        committed: status.commit_index,
+        applied: status.applied_index,
+        peers: peers.collect(),
+    }
+}
+
+/// Returns the last of the `leader`'s entries that `node` is known to have.
+///
+/// Nodes report at different times, so under load only the leader's view is consistent. But a new
+/// leader knows nothing about a node that it has not reached. The entries that such a node has
+/// committed are certainly the leader's, and later ones may not be.
+pub fn known_match(leader: &NodeStatus, node: &NodeState) -> Option<LogIndex> {
+    let matched = leader.peers.iter().find(|peer| peer.node == node.node)?.match_index;
+    match matched.0 {
+        0 => node.report.as_ref().map(|own| own.commit_index.min(leader.last_index)),
+        _ => Some(matched),
+    }
+}
+
+/// Requests the status and the health of a cluster.
+pub async fn cluster_report(supervisor: &SupervisorClient) -> Result<ClusterReport, ControlError> {
+    let request = supervisor.supervisor().status_request();
+    let response = supervisor.call(SHORT_TIMEOUT, request.send().promise).await?;
+    let malformed = ControlError::malformed("status");
+    let results = response.get().map_err(&malformed)?;
+    let status = ClusterStatus::read(results.get_status().map_err(&malformed)?)?;
+    // A supervisor of an older version sends only the status.
+    let health =
+        from_json(results.get_health()).unwrap_or_else(|| judge(&status, &BTreeMap::new()));
+    Ok(ClusterReport { status, health })
+}
+
+/// Requests the status and the condition of a node.
+pub async fn node_report(node: &NodeClient, timeout: Duration) -> Result<NodeReport, ControlError> {
+    let request = node.client().status_request();
+    let response = node.call(timeout, request.send().promise).await?;
+    let malformed = ControlError::malformed("status");
+    let results = response.get().map_err(&malformed)?;
+    let status = NodeStatus::read(results.get_status().map_err(&malformed)?)?;
+    Ok(NodeReport { status, condition: from_json(results.get_condition()) })
+}
+
+impl ClusterReport {
+    pub fn write(&self, mut to: supervisor::status_results::Builder<'_>) {
+        to.set_health(to_json(&self.health));
+        self.status.write(to.init_status());
+    }
+}
+
+impl NodeReport {
+    pub fn write(&self, mut to: node::status_results::Builder<'_>) {
+        if let Some(condition) = &self.condition {
+            to.set_condition(to_json(condition));
+        }
+        self.status.write(to.init_status());
+    }
+}
+
+fn to_json(value: &impl Serialize) -> String {
+    // These types have no maps with keys that JSON cannot express.
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+/// Returns `None` if the field is empty, or has a form that only a newer version knows. The status
+/// beside it is still of use then.
+fn from_json<T: DeserializeOwned>(text: capnp::Result<capnp::text::Reader<'_>>) -> Option<T> {
+    serde_json::from_slice(text.ok()?.as_bytes()).ok()
+}

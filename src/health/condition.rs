@@ -1,0 +1,73 @@
+//! Facts about its health that a member reports beside its status.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use kvraft_consensus::types::{LogIndex, NodeId, Revision};
+
+/// Facts about its health that a member reports. A node of an older version reports none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Condition {
+    /// Reason why the member is not ready, if it knows one.
+    pub not_ready: Option<String>,
+    /// Raised alarms of all members, as far as this one has applied them.
+    pub alarms: BTreeSet<Alarm>,
+    /// Members that make no progress: this one and, if it leads, its followers.
+    pub stalled: BTreeMap<NodeId, Stall>,
+    pub state: Option<StateSummary>,
+}
+
+/// Kind of alarm. Both engines have the same ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Alarm {
+    NoSpace,
+    Corrupt,
+}
+
+impl Alarm {
+    pub const ALL: [Alarm; 2] = [Alarm::NoSpace, Alarm::Corrupt];
+
+    /// Returns the word that `kvctl alarm list` prints.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Alarm::NoSpace => "nospace",
+            Alarm::Corrupt => "corrupt",
+        }
+    }
+}
+
+/// Step at which a member has made no progress for a while.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Stall {
+    /// The member's entries do not become durable.
+    Disk,
+    /// The member does not apply committed entries.
+    Apply,
+    /// The leader receives no acknowledgement from the member.
+    Replication,
+}
+
+/// State of a member after it has applied the log up to `index`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateSummary {
+    pub index: LogIndex,
+    pub revision: Revision,
+    pub hash: Option<String>,
+    /// Everything besides the data that the hash depends on. Only hashes with the same basis can
+    /// be compared.
+    pub hash_basis: String,
+}
+
+impl StateSummary {
+    /// True if both members have applied the same entries, with different results.
+    pub(crate) fn contradicts(&self, other: &StateSummary) -> bool {
+        let hashes = self.hash.as_ref().zip(other.hash.as_ref());
+        let hashes_differ =
+            self.hash_basis == other.hash_basis && hashes.is_some_and(|(a, b)| a != b);
+        self.index == other.index && (self.revision != other.revision || hashes_differ)
+    }
+}

@@ -1,0 +1,177 @@
+//! The judgement: from observations of the members to a report.
+
+use std::collections::BTreeSet;
+
+use crate::{Alarm, Condition, Health, HealthReport, Problem, ProblemKind, Stall, StateSummary};
+use kvraft_consensus::FaultModel;
+use kvraft_consensus::types::NodeId;
+
+/// Known facts about a cluster at one moment.
+#[derive(Clone, Debug)]
+pub struct ClusterObservation {
+    pub model: FaultModel,
+    /// In a cluster without a stable leader: the member that proposes next.
+    pub leader: Option<NodeId>,
+    /// All voters, including those that were not observed.
+    pub voters: BTreeSet<NodeId>,
+    pub members: Vec<MemberObservation>,
+}
+
+/// Known facts about one member.
+#[derive(Clone, Debug)]
+pub struct MemberObservation {
+    pub node: NodeId,
+    /// `None` if the member has caught up with a leader. Otherwise its state, in words that
+    /// continue "node 3 is".
+    pub not_ready: Option<String>,
+    /// False if an operator has stopped the member.
+    pub should_run: bool,
+    pub is_disk_full: bool,
+    /// `None` if the member does not respond, or is too old to report one.
+    pub condition: Option<Condition>,
+}
+
+/// Judges the health of a cluster.
+pub fn judge(cluster: &ClusterObservation) -> HealthReport {
+    let (quorum_problem, alarms) = (cluster.quorum_problem(), cluster.alarms());
+    let accepts_writes = quorum_problem.is_none() && alarms.is_empty() && cluster.can_commit();
+
+    let mut problems = Vec::from_iter(quorum_problem);
+    problems.extend(alarms.into_iter().map(alarm_problem));
+    problems.extend(cluster.differing_states());
+    problems.extend(cluster.members.iter().filter_map(|member| cluster.member_problem(member)));
+    problems.sort_by_key(|problem| problem.kind);
+
+    let affected: BTreeSet<NodeId> = problems.iter().flat_map(|it| &it.nodes).copied().collect();
+    let nodes = cluster.members.len();
+    let health = match affected.len() {
+        _ if !accepts_writes => Health::NotReady,
+        0 => Health::Ready,
+        count => Health::Degraded { ready: nodes - count, nodes },
+    };
+    let expected = || cluster.members.iter().filter(|member| member.should_run);
+    HealthReport {
+        health,
+        is_ready: accepts_writes && expected().all(|member| !affected.contains(&member.node)),
+        has_started: cluster.leader.is_some() && expected().all(|it| it.not_ready.is_none()),
+        problems,
+    }
+}
+
+fn alarm_problem(alarm: Alarm) -> Problem {
+    let (kind, detail) = match alarm {
+        Alarm::NoSpace => (
+            ProblemKind::AlarmNospace,
+            "the alarm NOSPACE is raised: the quota is used up, and every put is refused",
+        ),
+        Alarm::Corrupt => {
+            (ProblemKind::AlarmCorrupt, "the alarm CORRUPT is raised: every write is refused")
+        }
+    };
+    Problem { kind, nodes: Vec::new(), detail: detail.to_owned() }
+}
+
+impl ClusterObservation {
+    fn leader(&self) -> Option<&MemberObservation> {
+        self.members.iter().find(|member| Some(member.node) == self.leader)
+    }
+
+    fn is_quorum<'m>(&self, members: impl Iterator<Item = &'m MemberObservation>) -> bool {
+        let voters = members.filter(|member| self.voters.contains(&member.node));
+        self.model.is_quorum(voters.count(), self.voters.len())
+    }
+
+    fn ready_members(&self) -> impl Iterator<Item = &MemberObservation> {
+        self.members.iter().filter(|member| member.not_ready.is_none())
+    }
+
+    fn quorum_problem(&self) -> Option<Problem> {
+        let problem = |kind, detail: &str| {
+            Some(Problem { kind, nodes: Vec::new(), detail: detail.to_owned() })
+        };
+        if self.leader.is_none() {
+            return problem(ProblemKind::NoLeader, "there is no leader");
+        }
+        if self.leader().is_some_and(|leader| leader.not_ready.is_some()) {
+            return problem(ProblemKind::NoQuorum, "the leader is not ready");
+        }
+        if !self.is_quorum(self.ready_members()) {
+            return problem(ProblemKind::NoQuorum, "no quorum follows the leader");
+        }
+        None
+    }
+
+    /// Returns the alarms that the leader knows. A member that lags may not have seen an alarm
+    /// raised or cleared.
+    fn alarms(&self) -> BTreeSet<Alarm> {
+        let by_trust = self.leader().into_iter().chain(self.ready_members()).chain(&self.members);
+        let mut conditions = by_trust.filter_map(|member| member.condition.as_ref());
+        conditions.next().map(|condition| condition.alarms.clone()).unwrap_or_default()
+    }
+
+    /// Returns the stall that the member itself reports, or else the one that the leader sees.
+    fn stall(&self, member: &MemberObservation) -> Option<Stall> {
+        let mut observers = [member].into_iter().chain(self.leader());
+        observers.find_map(|it| it.condition.as_ref()?.stalled.get(&member.node).copied())
+    }
+
+    /// True if a quorum can store a write, and the leader can accept and answer it. The leader's
+    /// own disk may be slow: its followers then form the quorum.
+    fn can_commit(&self) -> bool {
+        let is_blocked =
+            |it: &MemberObservation| it.is_disk_full || self.stall(it) == Some(Stall::Apply);
+        let has_stable_leader = self.model.capabilities().stable_leader;
+        if has_stable_leader && self.leader().is_some_and(is_blocked) {
+            return false;
+        }
+        self.is_quorum(
+            self.ready_members().filter(|it| !it.is_disk_full && self.stall(it).is_none()),
+        )
+    }
+
+    fn member_problem(&self, member: &MemberObservation) -> Option<Problem> {
+        let node = member.node;
+        let (kind, detail) = if member.is_disk_full {
+            (ProblemKind::DiskFull, format!("the disk of node {node} is full: it refuses writes"))
+        } else if let Some(state) = &member.not_ready {
+            (ProblemKind::NodeNotReady, format!("node {node} is {state}"))
+        } else {
+            let detail = match self.stall(member)? {
+                Stall::Disk => format!("the disk of node {node} does not finish its writes"),
+                Stall::Apply => format!("node {node} does not apply the committed entries"),
+                Stall::Replication => {
+                    format!("the leader gets no acknowledgement from node {node}")
+                }
+            };
+            (ProblemKind::Stalled, detail)
+        };
+        Some(Problem { kind, nodes: vec![node], detail })
+    }
+
+    fn states(&self) -> impl Iterator<Item = (&MemberObservation, &StateSummary)> {
+        self.members.iter().filter_map(|it| Some((it, it.condition.as_ref()?.state.as_ref()?)))
+    }
+
+    /// Names the members whose state is contradicted, except those that agree with a quorum.
+    fn differing_states(&self) -> Option<Problem> {
+        let is_suspect = |state: &StateSummary| {
+            let agreeing = self.states().filter(|(_, other)| *other == state);
+            self.states().any(|(_, other)| other.contradicts(state))
+                && !self.is_quorum(agreeing.map(|(member, _)| member))
+        };
+        let suspects: Vec<_> = self.states().filter(|(_, state)| is_suspect(state)).collect();
+        let index = suspects.first()?.1.index;
+        let describe = |(member, state): (&MemberObservation, &StateSummary)| {
+            let hash = state.hash.as_ref().map(|hash| format!(" and the hash {hash}"));
+            let (node, revision) = (member.node, state.revision);
+            format!("node {node} has revision {revision}{}", hash.unwrap_or_default())
+        };
+        let states: Vec<_> =
+            self.states().filter(|(_, state)| state.index == index).map(describe).collect();
+        Some(Problem {
+            kind: ProblemKind::StatesDiffer,
+            nodes: suspects.iter().map(|(member, _)| member.node).collect(),
+            detail: format!("the states differ at index {index}: {}", states.join(", ")),
+        })
+    }
+}

@@ -1,0 +1,33 @@
+//! Health of a cluster: can a client write and read, and if not, why?
+//!
+//! # The problem
+//! A leader with a quorum does not make a cluster usable. An alarm or a full disk makes it refuse
+//! writes. Heartbeats need no disk, so a node whose disk hangs still follows its leader. And
+//! members that have applied the same log may hold different data.
+//!
+//! # The rule
+//! Each member reports a [`Condition`] beside its status. [`judge`] turns these observations into
+//! one [`HealthReport`], whichever engine the members run and however they were reached. Every
+//! command, page, event and metric shows that report.
+//!
+//! # Caveats
+//! The judgement writes nothing, so it knows only what has happened. A disk that fails or hangs in
+//! an idle cluster shows with the next write.
+//!
+//! A member's own readiness, which routes traffic to it, is not this judgement. It ignores alarms
+//! and full disks, because an operator must reach a full cluster to repair it.
+
+mod condition;
+mod judgement;
+mod lag;
+mod report;
+mod stalls;
+
+pub use condition::{Alarm, Condition, Stall, StateSummary};
+pub use judgement::{ClusterObservation, MemberObservation, judge};
+pub use lag::assumed_match;
+pub use report::{Health, HealthReport, Problem, ProblemKind};
+pub use stalls::{LogProgress, PeerProgress, StallDetector};
+
+#[cfg(test)]
+mod tests;

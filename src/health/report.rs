@@ -1,0 +1,157 @@
+//! Result of the judgement.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use kvraft_consensus::types::NodeId;
+
+/// Health of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Health {
+    /// All nodes are ready.
+    Ready,
+    /// Reads and writes are served, but some nodes are not ready.
+    Degraded { ready: usize, nodes: usize },
+    /// No put is acknowledged: there is no leader with a quorum, or the cluster refuses writes.
+    NotReady,
+}
+
+impl Health {
+    /// Returns the word used in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Health::Ready => "ready",
+            Health::Degraded { .. } => "degraded",
+            Health::NotReady => "not-ready",
+        }
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Health::Ready => write!(f, "ready"),
+            Health::Degraded { ready, nodes } => write!(f, "degraded: {ready} of {nodes}"),
+            Health::NotReady => write!(f, "not ready"),
+        }
+    }
+}
+
+/// Health of a cluster, with its reasons.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HealthReport {
+    pub health: Health,
+    /// True if writes are accepted, and no node that should run has a problem. Unlike
+    /// [`Health::Ready`], this ignores nodes that an operator has stopped.
+    pub is_ready: bool,
+    /// True if every node that should run follows a leader. The cluster may still refuse writes.
+    pub has_started: bool,
+    /// Problems of the whole cluster first.
+    pub problems: Vec<Problem>,
+}
+
+impl HealthReport {
+    pub fn has(&self, kind: ProblemKind) -> bool {
+        self.problems.iter().any(|problem| problem.kind == kind)
+    }
+
+    /// True if a quorum follows a leader.
+    pub fn has_quorum(&self) -> bool {
+        !self.has(ProblemKind::NoLeader) && !self.has(ProblemKind::NoQuorum)
+    }
+
+    /// Returns the details of all problems as one text.
+    pub fn describe_problems(&self) -> String {
+        let details: Vec<_> = self.problems.iter().map(|it| it.detail.as_str()).collect();
+        details.join("; ")
+    }
+}
+
+/// Formats the health with its main reason, unless the nodes' states and roles show that reason:
+/// `not ready (alarm NOSPACE)`.
+impl fmt::Display for HealthReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.problems.iter().find_map(|problem| problem.kind.label()) {
+            Some(label) => write!(f, "{} ({label})", self.health),
+            None => write!(f, "{}", self.health),
+        }
+    }
+}
+
+/// Reason why a cluster is not fully healthy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// Affected nodes. Empty for a problem of the whole cluster.
+    pub nodes: Vec<NodeId>,
+    /// Description for people.
+    pub detail: String,
+}
+
+/// Kind of problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ProblemKind {
+    NoLeader,
+    /// Fewer voters than a quorum follow the leader.
+    NoQuorum,
+    AlarmCorrupt,
+    AlarmNospace,
+    /// Members that have applied the same entries hold different data.
+    StatesDiffer,
+    DiskFull,
+    /// A node responds, but does not store or apply new entries.
+    Stalled,
+    /// A node does not run, does not respond or has not caught up.
+    NodeNotReady,
+    /// Problem that only a newer version knows.
+    #[serde(other)]
+    Other,
+}
+
+impl ProblemKind {
+    /// All kinds that this version reports.
+    pub const ALL: &'static [ProblemKind] = &[
+        ProblemKind::NoLeader,
+        ProblemKind::NoQuorum,
+        ProblemKind::AlarmCorrupt,
+        ProblemKind::AlarmNospace,
+        ProblemKind::StatesDiffer,
+        ProblemKind::DiskFull,
+        ProblemKind::Stalled,
+        ProblemKind::NodeNotReady,
+    ];
+
+    /// Returns the word used in JSON and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            ProblemKind::NoLeader => "no-leader",
+            ProblemKind::NoQuorum => "no-quorum",
+            ProblemKind::AlarmCorrupt => "alarm-corrupt",
+            ProblemKind::AlarmNospace => "alarm-nospace",
+            ProblemKind::StatesDiffer => "states-differ",
+            ProblemKind::DiskFull => "disk-full",
+            ProblemKind::Stalled => "stalled",
+            ProblemKind::NodeNotReady => "node-not-ready",
+            ProblemKind::Other => "other",
+        }
+    }
+
+    /// Returns a short name for a problem that the nodes' states and roles do not show.
+    pub fn label(self) -> Option<&'static str> {
+        match self {
+            ProblemKind::NoLeader | ProblemKind::NoQuorum | ProblemKind::NodeNotReady => None,
+            ProblemKind::AlarmCorrupt => Some("alarm CORRUPT"),
+            ProblemKind::AlarmNospace => Some("alarm NOSPACE"),
+            ProblemKind::StatesDiffer => Some("states differ"),
+            ProblemKind::DiskFull => Some("disk full"),
+            ProblemKind::Stalled => Some("stalled"),
+            ProblemKind::Other => Some("other problem"),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Condition of this node, for the [judgement of health](kvraft_health).
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use prometheus::IntGaugeVec;
+
+use super::hosting::ReadinessCheck;
+use super::status::NodeView;
+use kvraft_consensus::types::NodeId;
+use kvraft_control::health::log_progress;
+use kvraft_control::{NodeStatus, ServedRequests};
+use kvraft_health::{Alarm, Condition, Stall, StallDetector, StateSummary};
+use kvraft_kv::{AlarmKind, StateMachine};
+use kvraft_observe::{MetricError, Registry};
+use kvraft_peer::WireFormat;
+use kvraft_storage::Disk;
+
+/// Interval at which the node looks for stalls, so that it knows one at the first request.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(crate) struct ConditionMonitor<C: WireFormat, D: Disk> {
+    view: Rc<NodeView<C, D>>,
+    readiness: ReadinessCheck,
+    stalls: RefCell<StallDetector>,
+    alarm_gauges: IntGaugeVec,
+}
+
+impl<C: WireFormat, D: Disk> ConditionMonitor<C, D> {
+    pub fn new(
+        view: Rc<NodeView<C, D>>,
+        readiness: ReadinessCheck,
+        registry: &Registry,
+    ) -> Result<Self, MetricError> {
+        let election_timeout = Duration::from_millis(view.config.election_timeout_min_millis);
+        let stalls = RefCell::new(StallDetector::new(election_timeout));
+        let help = "1 while an alarm of this kind is raised, and writes are refused.";
+        let alarm_gauges = registry.gauges("kvraft_alarm_raised", help, &["alarm"])?;
+        Ok(ConditionMonitor { view, readiness, stalls, alarm_gauges })
+    }
+
+    /// Looks for stalls. Runs forever.
+    pub async fn run(self: Rc<Self>) {
+        loop {
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            self.stalled(&self.view.node_status(Vec::new(), ServedRequests::default()));
+        }
+    }
+
+    /// Returns the condition that belongs to the current `status`.
+    pub fn condition(&self, status: &NodeStatus) -> Condition {
+        Condition {
+            not_ready: (self.readiness)().err(),
+            alarms: self.alarms(),
+            stalled: self.stalled(status),
+            state: self.view.replica.borrow().with_state(summary).flatten(),
+        }
+    }
+
+    pub fn refresh_metrics(&self) {
+        let raised = self.alarms();
+        for alarm in Alarm::ALL {
+            let gauge = self.alarm_gauges.with_label_values(&[alarm.as_str()]);
+            gauge.set(raised.contains(&alarm).into());
+        }
+    }
+
+    fn alarms(&self) -> BTreeSet<Alarm> {
+        let raised = |machine: &StateMachine| {
+            let kinds = machine.cluster_info().alarms().map(|alarm| match alarm.kind {
+                AlarmKind::NoSpace => Alarm::NoSpace,
+                AlarmKind::Corrupt => Alarm::Corrupt,
+            });
+            kinds.collect()
+        };
+        self.view.replica.borrow().with_state(raised).unwrap_or_default()
+    }
+
+    fn stalled(&self, status: &NodeStatus) -> BTreeMap<NodeId, Stall> {
+        let mut log = log_progress(status);
+        if !C::FAULT_MODEL.capabilities().stable_leader {
+            // Without a leader, no node acknowledges entries to another.
+            log.peers.clear();
+        }
+        self.stalls.borrow_mut().observe(self.view.clock.uptime(), &log)
+    }
+}
+
+/// Returns `None` during a large deletion, when the hash does not describe the applied entries.
+fn summary(machine: &StateMachine) -> Option<StateSummary> {
+    machine.is_finished().then(|| StateSummary {
+        index: machine.applied_index(),
+        revision: machine.revision(),
+        hash: Some(format!("{:032x}", machine.state_hash())),
+        hash_basis: String::new(),
+    })
+}

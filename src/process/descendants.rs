@@ -1,0 +1,21 @@
+//! Descendants of a process.
+
+use std::collections::BTreeMap;
+use std::io;
+
+/// Returns the pids of the children of `ancestor`, of their children, and so on.
+pub(crate) fn of(ancestor: i32) -> io::Result<Vec<i32>> {
+    let mut children: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+    for entry in std::fs::read_dir("/proc")?.flatten() {
+        if let Ok(Ok(Some(stat))) = entry.file_name().to_string_lossy().parse().map(crate::stat) {
+            children.entry(stat.ppid).or_default().push(stat.pid);
+        }
+    }
+    let (mut found, mut parents) = (Vec::new(), vec![ancestor]);
+    while let Some(parent) = parents.pop() {
+        let children = children.remove(&parent).unwrap_or_default();
+        found.extend(&children);
+        parents.extend(children);
+    }
+    Ok(found)
+}

@@ -1,0 +1,47 @@
+//! Changes of the cluster's health, as events in its history.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::daemon::Supervisor;
+use crate::events::HEALTH_CHANGED;
+use kvraft_health::{Health, HealthReport, ProblemKind};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Part of a report whose change is an event. The nodes' own events show the rest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Headline {
+    health: &'static str,
+    causes: BTreeSet<ProblemKind>,
+}
+
+impl Headline {
+    fn of(report: &HealthReport) -> Headline {
+        let kinds = report.problems.iter().map(|problem| problem.kind);
+        let causes = kinds.filter(|kind| kind.label().is_some()).collect();
+        Headline { health: report.health.as_str(), causes }
+    }
+}
+
+/// Records each change that lasts for two samples, so that a start or an ordinary election causes
+/// no event. Runs forever.
+pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
+    let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
+    let mut previous = recorded.clone();
+    loop {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let report = supervisor.report().health;
+        let current = Headline::of(&report);
+        if current == previous && current != recorded && supervisor.cluster.check_up().is_ok() {
+            let detail = match report.problems.is_empty() {
+                true => report.health.to_string(),
+                false => format!("{}; {}", report.health, report.describe_problems()),
+            };
+            supervisor.cluster.record_event(None, HEALTH_CHANGED, &detail);
+            recorded = current.clone();
+        }
+        previous = current;
+    }
+}

@@ -1,0 +1,101 @@
+//! Waiting for a cluster to reach a state of health.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{LaunchError, POLL_INTERVAL};
+use kvraft_control::health::{ClusterReport, cluster_report, judge};
+use kvraft_control::{ClusterStatus, ControlError, State, SupervisorClient};
+use kvraft_process::spawn::last_lines;
+
+/// Condition that [`wait`] waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// The cluster has a leader.
+    Leader,
+    /// The cluster accepts writes, and every node that should run is ready.
+    Ready,
+}
+
+/// Waits until the condition holds. Passes each status to `progress`.
+pub async fn wait(
+    client: &SupervisorClient,
+    until: Until,
+    timeout: Duration,
+    mut progress: impl FnMut(&ClusterStatus),
+) -> Result<ClusterStatus, LaunchError> {
+    let report = wait_for(client, timeout, |report| {
+        progress(&report.status);
+        is_reached(until, report)
+    });
+    Ok(report.await?.status)
+}
+
+/// True if the condition holds. Fails if it cannot hold until an operator acts.
+pub fn is_reached(until: Until, report: &ClusterReport) -> Result<bool, LaunchError> {
+    match until {
+        Until::Leader => Ok(report.status.leader.is_some()),
+        Until::Ready => check_nodes(&report.status).map(|()| report.health.is_ready),
+    }
+}
+
+/// True if every node that should run follows a leader. Commands that start a cluster wait only
+/// for this, because a full cluster must start before it can be repaired.
+pub fn has_started(report: &ClusterReport) -> Result<bool, LaunchError> {
+    check_nodes(&report.status).map(|()| report.health.has_started)
+}
+
+/// Waits until `is_done` accepts a report, or fails.
+pub async fn wait_for(
+    client: &SupervisorClient,
+    timeout: Duration,
+    mut is_done: impl FnMut(&ClusterReport) -> Result<bool, LaunchError>,
+) -> Result<ClusterReport, LaunchError> {
+    let end = Instant::now() + timeout;
+    loop {
+        let report = cluster_report(client).await?;
+        if is_done(&report)? {
+            return Ok(report);
+        }
+        if Instant::now() >= end {
+            let (name, why) = (report.status.name, report.health.describe_problems());
+            return Err(LaunchError::NotReady { name, patience: timeout, why });
+        }
+        sleep(POLL_INTERVAL * 2).await;
+    }
+}
+
+/// Fails if the supervisor has given up a node.
+fn check_nodes(status: &ClusterStatus) -> Result<(), LaunchError> {
+    let Some(lost) = status.nodes.iter().find(|node| node.state == State::CrashLooping) else {
+        return Ok(());
+    };
+    let output = last_lines(&lost.log, 5);
+    let problem = lost.problem.as_deref().unwrap_or("it is not running");
+    let log = lost.log.display();
+    let why = format!("node {} failed: {problem}\nlast lines of {log}:\n{output}", lost.node);
+    Err(LaunchError::NodeFailed { name: status.name.clone(), why })
+}
+
+/// Repeats a refused request once there is a leader, because it may have named the leader during
+/// an election. Any other refusal repeats itself.
+pub async fn with_leader<T, F: Future<Output = Result<T, ControlError>>>(
+    client: &SupervisorClient,
+    request: impl Fn() -> F,
+) -> Result<T, ControlError> {
+    const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+    match request().await {
+        Err(ControlError::Refused(_)) => {
+            let _ = wait(client, Until::Leader, ELECTION_TIMEOUT, |_| {}).await;
+            request().await
+        }
+        other => other,
+    }
+}
+
+/// Describes which nodes keep a cluster from being ready, and why.
+pub fn describe_not_ready(status: &ClusterStatus) -> String {
+    judge(status, &BTreeMap::new()).describe_problems()
+}
