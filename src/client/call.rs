@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::error::{ClientError, EndpointState, FailureDetails};
 use super::pool::{Endpoint, EndpointChoice, Pool};
-use super::transfer::upload_time;
+use super::transfer::{slow_link_time, upload_time};
 use super::wire::{CallError, Denied, Message};
 use super::{Jitter, Options};
 use kvraft_consensus::types::NodeId;
@@ -54,6 +54,15 @@ pub(super) enum AttemptResult {
     Lost(String),
     /// No answer in time.
     TimedOut,
+}
+
+/// Time limits of one attempt. They differ only for a large write.
+#[derive(Clone, Copy, Debug)]
+struct AttemptLimits {
+    /// Limit for a node that shows no sign of life.
+    silence: Duration,
+    /// Limit for the node's work, once it has the request.
+    answer: Duration,
 }
 
 /// Next step after an attempt.
@@ -196,6 +205,7 @@ pub(super) async fn execute(
     let mut last: Option<Rc<Endpoint>> = None;
     let mut changes = pool.watch();
     let mut limit = first_timeout(options, message);
+    let slow_link_time = slow_link_time(message.payload_bytes()).filter(|_| attempts.is_write);
     loop {
         changes.mark_unchanged();
         let Some(endpoint) = pool.pick(choice, last.as_ref()) else {
@@ -209,7 +219,11 @@ pub(super) async fn execute(
         if left < Duration::from_millis(1) {
             return Err(attempts.give_up(pool));
         }
-        let attempt = try_at(pool, &endpoint, message, choice, limit.min(left));
+        let limits = AttemptLimits {
+            silence: limit.min(left),
+            answer: limit.saturating_add(slow_link_time.unwrap_or_default()).min(left),
+        };
+        let attempt = try_at(pool, &endpoint, message, choice, limits);
         let result = match timeout_at(deadline, attempt).await {
             Ok(Ok(result)) => result,
             Ok(Err(denied)) => return Ok(Err(denied)),
@@ -274,9 +288,15 @@ async fn try_at(
     endpoint: &Rc<Endpoint>,
     message: Message<'_>,
     choice: EndpointChoice,
-    limit: Duration,
+    limits: AttemptLimits,
 ) -> Result<AttemptResult, Denied> {
-    let answered = try_once(endpoint, message, limit);
+    let timed_out = async {
+        match limits.answer > limits.silence {
+            true => Box::pin(wait_for_large_write(pool, endpoint, limits)).await,
+            false => endpoint.transfers.silence(limits.silence).await,
+        }
+    };
+    let answered = try_until(endpoint, message, limits.answer, timed_out);
     if choice == EndpointChoice::Any {
         return answered.await;
     }
@@ -289,12 +309,34 @@ async fn try_at(
     }
 }
 
+/// Waits for as long as a large write may be under way. The node's time begins after the upload,
+/// which may take as long again.
+async fn wait_for_large_write(pool: &Pool, endpoint: &Rc<Endpoint>, limits: AttemptLimits) {
+    let began = Instant::now();
+    loop {
+        let is_alive = endpoint.is_alive_after(limits.silence).await;
+        if (!is_alive && pool.has_another(endpoint)) || began.elapsed() / 2 >= limits.answer {
+            return;
+        }
+    }
+}
+
 /// Makes one attempt at one endpoint, until the answer or the time limit. The attempt lasts longer
 /// while the node keeps sending, so the caller needs a deadline of its own.
 pub(super) async fn try_once(
     endpoint: &Endpoint,
     message: Message<'_>,
     limit: Duration,
+) -> Result<AttemptResult, Denied> {
+    try_until(endpoint, message, limit, endpoint.transfers.silence(limit)).await
+}
+
+/// Makes one attempt, for which the node has about `limit`, until the answer or `timed_out`.
+async fn try_until(
+    endpoint: &Endpoint,
+    message: Message<'_>,
+    limit: Duration,
+    timed_out: impl Future<Output = ()>,
 ) -> Result<AttemptResult, Denied> {
     let Some(connection) = endpoint.connection() else {
         return Ok(AttemptResult::Lost("the connection was lost".to_owned()));
@@ -307,7 +349,7 @@ pub(super) async fn try_once(
             Ok(response) => response.map(AttemptResult::Answered),
             Err(CallError(why)) => Ok(AttemptResult::Lost(why)),
         },
-        () = endpoint.transfers.silence(limit) => Ok(AttemptResult::TimedOut),
+        () = timed_out => Ok(AttemptResult::TimedOut),
     }
 }
 

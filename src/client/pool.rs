@@ -120,6 +120,21 @@ impl Endpoint {
         self.probe.notify_one();
     }
 
+    /// Waits for a [silence](Transfers::silence) of `limit`. Returns true if the node has answered
+    /// a `hello` in its second half.
+    pub(super) async fn is_alive_after(&self, limit: Duration) -> bool {
+        let ask = async {
+            loop {
+                sleep(limit / 4).await;
+                self.probe.notify_one();
+            }
+        };
+        tokio::select! {
+            () = self.transfers.silence(limit) => self.heard.get().elapsed() <= limit / 2,
+            never = ask => never,
+        }
+    }
+
     fn is_ready(&self) -> bool {
         matches!(*self.state.borrow(), ConnectionState::Ready(_))
     }
@@ -291,6 +306,11 @@ impl Pool {
             .find(|e| e.is_healthy() && !avoided(e))
             .or_else(|| round_robin().find(|e| e.is_healthy()))
             .cloned()
+    }
+
+    /// True if a call could move from `endpoint` to another one.
+    pub(super) fn has_another(&self, endpoint: &Rc<Endpoint>) -> bool {
+        self.endpoints.iter().any(|other| other.is_healthy() && !Rc::ptr_eq(other, endpoint))
     }
 
     /// Handles the refusal of an endpoint that does not lead. It names the leader if it knows one.

@@ -13,6 +13,9 @@
 //!   megabytes at once. So a request gets additional time for its size, and the connection stays
 //!   open while the attempt of a large request lasts. On a slower link, the attempt times out and
 //!   the next one gets twice as long.
+//! - A large write is not sent again while its first copy may be under way, to the node or between
+//!   the nodes: a second copy would only share the link. Its attempt lasts while the node answers
+//!   `hello` or is the only choice, for as long as a slow link needs.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -22,6 +25,9 @@ use tokio::time::sleep;
 
 /// Rate in bytes per second that the first attempt of a request expects.
 const UPLOAD_RATE: f64 = (512 << 10) as f64;
+
+/// Rate in bytes per second that a write gets if its value crosses a line of 1 Mbit/s a few times.
+const SLOW_RATE: f64 = (32 << 10) as f64;
 
 /// Size in bytes above which a request may delay a `hello` noticeably.
 const LARGE_REQUEST_BYTES: usize = 16 << 10;
@@ -33,6 +39,11 @@ const MIN_DOWNLOAD_RATE: f64 = (16 << 10) as f64;
 /// Returns the additional time for a request of `bytes`.
 pub(super) fn upload_time(bytes: usize) -> Duration {
     Duration::from_secs_f64(bytes as f64 / UPLOAD_RATE)
+}
+
+/// Returns the time that a request of `bytes` may take on slow links, or `None` if it is small.
+pub(super) fn slow_link_time(bytes: usize) -> Option<Duration> {
+    (bytes > LARGE_REQUEST_BYTES).then(|| Duration::from_secs_f64(bytes as f64 / SLOW_RATE))
 }
 
 /// Traffic with one endpoint.

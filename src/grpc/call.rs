@@ -19,6 +19,7 @@
 //! service wait. A client that does not read thus blocks only its own stream. When the client goes
 //! away, the service stops at once.
 
+use std::cell::Cell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -43,9 +44,10 @@ use super::status;
 use super::unary::{self, MAX_MESSAGE_BYTES, Reply};
 use kvraft_access::Meter;
 use kvraft_protocol::etcd::CLUSTER_METADATA;
+use kvraft_replica::transport::write_allowance;
 
-/// Timeout for calls that set none. Same as etcd's limit.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
+/// Timeout for calls that set none. Same as etcd's limit. The node extends it for large writes.
+pub const TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Number of messages of a stream that wait for the client.
 const REPLY_QUEUE_CAPACITY: usize = 4;
@@ -111,7 +113,8 @@ impl Call {
         status.into_http()
     }
 
-    /// Answers one message with one message, within the call's time limit.
+    /// Answers one message with one message, within the call's time limit. A large message
+    /// extends that limit, because it may have to cross slow links.
     pub async fn unary<M, A>(
         self,
         answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
@@ -120,8 +123,12 @@ impl Call {
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
     {
-        let limit = self.limit;
-        let answered = within(limit, pin!(self.unary_without_deadline(answer))).await;
+        let (limit, size) = (self.limit, Cell::new(0));
+        let mut work = pin!(self.answer_one(answer, &size));
+        let answered = match within(limit, work.as_mut()).await {
+            Err(_) => within(write_allowance(size.get()), work).await,
+            answered => answered,
+        };
         answered.unwrap_or_else(|_| status::timed_out().into_http())
     }
 
@@ -135,12 +142,26 @@ impl Call {
         M: prost::Message + Default + 'static,
         A: Reply + 'static,
     {
+        self.answer_one(answer, &Cell::new(0)).await
+    }
+
+    /// Stores the size of the request in `size` once it has arrived.
+    async fn answer_one<M, A>(
+        self,
+        answer: impl AsyncFnOnce(M, Duration) -> Result<A, Status> + 'static,
+        size: &Cell<usize>,
+    ) -> http::Response<Body>
+    where
+        M: prost::Message + Default + 'static,
+        A: Reply + 'static,
+    {
         let timeout = self.timeout();
         let (head, body) = self.request.into_parts();
         let received = within(self.limit, pin!(unary::receive(&head.headers, body))).await;
         let answered = async {
             let message: M = received.unwrap_or_else(|_| Err(status::timed_out()))?;
-            self.meter.iter().for_each(|meter| meter.count_bytes(message.encoded_len()));
+            size.set(message.encoded_len());
+            self.meter.iter().for_each(|meter| meter.count_bytes(size.get()));
             let answer = answer(message, timeout).await?.framed()?;
             self.meter.iter().for_each(|meter| meter.count_bytes(answer.length()));
             self.permit.reserve_response(answer.length(), timeout).await?;

@@ -6,6 +6,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -116,20 +117,52 @@ impl Cluster {
         if state.version() < CLUSTER_INFO_VERSION {
             return Err(status::not_capable());
         }
-        let removes_own = change == MemberRequest::Remove { node: self.backend.identity().node };
+        let deadline = Instant::now() + timeout * 9 / 10;
+        let catch_up =
+            async || self.kv.catch_up(deadline.saturating_duration_since(Instant::now())).await;
+        let removed = match change {
+            MemberRequest::Remove { node } => Some(node),
+            _ => None,
+        };
+        let was_member = removed.is_some_and(|node| self.is_member(node));
         match self.kv.access.change_members(change, timeout).await.map_err(denied)? {
             Response::Member(MemberResult::Done { node }) => {
                 // The leader has applied the change, but this member may be behind. A member that
                 // removed itself receives no further entries, so it does not wait.
-                if !removes_own {
-                    self.kv.catch_up(timeout).await?;
+                if removed != Some(self.backend.identity().node)
+                    && let Err(status) = catch_up().await
+                    && removed.is_none()
+                    && !self.is_member(node)
+                {
+                    // The answer must describe the member.
+                    return Err(status);
                 }
-                Ok((node, self.members()))
+                Ok((node, self.members_without(removed)))
             }
             Response::Member(MemberResult::Refused(why)) => Err(status::from_member_refusal(why)),
+            // The leader may have changed before it answered. IDs are never used again, so the
+            // next one knows whether the removal took effect.
+            Response::Unknown(_) if was_member => match (catch_up().await, removed) {
+                (Ok(()), Some(node)) if !self.is_member(node) => {
+                    Ok((node, self.members_without(removed)))
+                }
+                _ => Err(status::timed_out()),
+            },
             Response::Written(_) | Response::Answer(_) => Err(unexpected_response()),
             other => Err(status::from_response(&other)),
         }
+    }
+
+    /// True if `node` is a voter or a learner that is not on its way out.
+    fn is_member(&self, node: NodeId) -> bool {
+        let configuration = self.backend.status().consensus.configuration;
+        configuration.voters.contains(&node) || configuration.learners.contains(&node)
+    }
+
+    fn members_without(&self, removed: Option<NodeId>) -> Vec<pb::Member> {
+        let mut members = self.members();
+        members.retain(|member| Some(NodeId(member.id)) != removed);
+        members
     }
 
     fn members(&self) -> Vec<pb::Member> {

@@ -65,6 +65,7 @@ pub mod watch;
 
 pub use backend::SnapshotBytes;
 pub use backend::{Backend, Backends, Identity};
+pub use call::TIMEOUT as CALL_TIMEOUT;
 pub use call_metrics::{CODES, CallMetrics, MethodMetrics};
 pub use gateway::MetricsPage;
 pub use maintenance::ETCD_VERSION;

@@ -23,12 +23,14 @@ use super::status::NodeView;
 use kvraft_config::quota::Quota;
 use kvraft_consensus::types::{LeaseId, NodeId, Revision, Term};
 use kvraft_grpc::watch::{Hub, Source};
-use kvraft_grpc::{Backend, Identity, SnapshotBytes};
+use kvraft_grpc::{Backend, CALL_TIMEOUT, Identity, SnapshotBytes};
 use kvraft_kv::{Answer, Query, StateMachine};
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency, RefusalReason, Request, Response};
 use kvraft_replica::ReplicaStatus;
+use kvraft_replica::transport::write_allowance;
+use kvraft_rpc::client_messages::MAX_TIMEOUT;
 use kvraft_storage::Disk;
 #[cfg(feature = "otel")]
 use std::time::SystemTime;
@@ -52,6 +54,22 @@ pub struct GrpcBackend<C: WireFormat, D: Disk> {
     pub complaint: Rc<LogThrottle>,
 }
 
+impl<C: WireFormat, D: Disk> GrpcBackend<C, D> {
+    /// Returns the time that a write gets beyond etcd's limit, for its own value and for the large
+    /// ones before it. A caller with a shorter `timeout` would not wait for it.
+    fn allowance(&self, request: &Request, timeout: Duration) -> Duration {
+        match request {
+            Request::Write { command }
+                if timeout >= CALL_TIMEOUT && self.window.replica.borrow().leader().is_some() =>
+            {
+                let allowance = write_allowance(command.len() + self.desk.large_write_bytes());
+                allowance.min(MAX_TIMEOUT.saturating_sub(timeout))
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}
+
 impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
     fn ask(&self, mut request: Request, timeout: Duration) -> LocalBoxFuture<'static, Response> {
         let (began, mut session) = (Instant::now(), None);
@@ -63,6 +81,7 @@ impl<C: WireFormat, D: Disk + 'static> Backend for GrpcBackend<C, D> {
             (session, *command) = (Some((own, Rc::clone(&self.desk))), signed);
         }
         let kind = RequestKind::of(&request);
+        let timeout = timeout + self.allowance(&request, timeout);
         let asked = self.desk.submit(&self.share, request, timeout);
         let (metrics, throttle) = (Rc::clone(&self.metrics), Rc::clone(&self.complaint));
         let answered = async move {

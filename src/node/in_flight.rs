@@ -112,6 +112,11 @@ impl InFlightRequests {
         self.waiting.get()
     }
 
+    /// Size in bytes of the large writes that have begun. A new write may have to wait for them.
+    pub(crate) fn large_write_bytes(&self) -> usize {
+        self.write_gate.bytes()
+    }
+
     /// True if new requests are refused.
     pub fn is_closed(&self) -> bool {
         self.closed.get()

@@ -13,6 +13,12 @@
 //!
 //! In slow motion, every message that has passed the policy is also delayed by a fixed time. This
 //! delay is not a fault: it is not reported as one, and clearing the faults does not remove it.
+//!
+//! A configuration applies as soon as it is in the log, but the link to a member that it removes
+//! lasts a little longer. A leader that removes itself needs the acknowledgements of that very
+//! entry, and a follower that has asked for its own removal waits for the answer.
+
+mod overtaking;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -38,8 +44,12 @@ use kvraft_peer::{WireFormat, size};
 use kvraft_replica::PeerMessage;
 use kvraft_replica::transport::ResendFilter;
 use kvraft_simplex::keys::Ed25519;
+use overtaking::Overtaking;
 
 const LOG_TARGET: &str = "kvraft::node::peers";
+
+/// Time for which the link to a former member stays open.
+const REMOVAL_GRACE: Duration = Duration::from_secs(5);
 
 /// One peer.
 #[derive(Debug)]
@@ -47,10 +57,13 @@ struct Peer<C: WireFormat> {
     urls: PeerUrls,
     resends: ResendFilter<C>,
     faults: Link<QueuedMessage<C>>,
+    overtaking: Overtaking,
     /// Delay in slow motion.
     delay_link: Option<Link<QueuedMessage<C>>>,
     link: Rc<PeerLink<C>>,
     task: AbortHandle,
+    /// End of the link, if the peer is no longer a member.
+    ends_at: Option<Instant>,
 }
 
 impl<C: WireFormat> Peer<C> {
@@ -83,7 +96,7 @@ impl<C: WireFormat> Peer<C> {
 
     fn next_deadline(&self) -> Option<Instant> {
         let delay = self.delay_link.as_ref().and_then(Link::next_deadline);
-        [self.faults.next_deadline(), delay].into_iter().flatten().min()
+        [self.faults.next_deadline(), delay, self.ends_at].into_iter().flatten().min()
     }
 }
 
@@ -115,6 +128,8 @@ pub struct Peers<C: WireFormat> {
     keys: Option<Rc<Ed25519>>,
     /// Set for a standalone node.
     hosts: Option<Rc<KnownHosts>>,
+    /// Time of the last call of [`Peers::release`].
+    now: Instant,
     /// Wakes the event loop.
     notifier: Arc<Notify>,
 }
@@ -145,6 +160,7 @@ impl<C: WireFormat> Peers<C> {
             tls: None,
             keys: None,
             hosts: None,
+            now: Instant::default(),
             notifier: Arc::default(),
         }
     }
@@ -228,7 +244,7 @@ impl<C: WireFormat> Peers<C> {
         let is_listed = || hosts.listed.borrow().iter().any(|host| certificate.is_for_host(host));
         let claim = match self.peers.get(&from) {
             Some(peer) if is_for(peer) => return Ok(()),
-            None if is_listed() || self.peers.values().any(is_for) => return Ok(()),
+            None if is_listed() || self.current().any(|(_, peer)| is_for(peer)) => return Ok(()),
             Some(peer) => format!("node {from} at {}", peer.urls),
             None => format!("node {from} on a listed host"),
         };
@@ -250,7 +266,10 @@ impl<C: WireFormat> Peers<C> {
     pub fn reconcile(&mut self, configuration: &Configuration) {
         let mut others = configuration.members();
         others.remove(&self.own);
-        self.peers.retain(|id, _| others.contains(id));
+        for (id, peer) in &mut self.peers {
+            let end = peer.ends_at.unwrap_or(self.now + REMOVAL_GRACE);
+            peer.ends_at = (!others.contains(id)).then_some(end);
+        }
         for id in others {
             let urls =
                 configuration.addresses.get(&id).map(|it| split_key(it).1.parse::<PeerUrls>());
@@ -303,7 +322,8 @@ impl<C: WireFormat> Peers<C> {
             );
         }
         let delay = (!self.delay.is_zero()).then(|| self.delay_link(to));
-        Peer { urls, resends: ResendFilter::default(), faults, delay_link: delay, link, task }
+        let (resends, overtaking) = Default::default();
+        Peer { urls, resends, faults, overtaking, delay_link: delay, link, task, ends_at: None }
     }
 
     fn delay_link(&mut self, to: NodeId) -> Link<QueuedMessage<C>> {
@@ -333,14 +353,17 @@ impl<C: WireFormat> Peers<C> {
             return;
         };
         let Some(message) = peer.without_resends(message.into()) else { return };
-        let (class, size) = (message.class(), message.size);
+        let (class, size) =
+            (peer.overtaking.class(&message, peer.faults.policy(), now), message.size);
         if let Some(message) = peer.faults.admit(message, class, size, now) {
             peer.forward(message, now);
         }
     }
 
-    /// Sends the messages whose delay has ended.
+    /// Sends the messages whose delay has ended, and ends the links to former members.
     pub fn release(&mut self, now: Instant) {
+        self.now = now;
+        self.peers.retain(|_, peer| peer.ends_at.is_none_or(|end| now < end));
         for peer in self.peers.values_mut() {
             if peer.next_deadline().is_none_or(|deadline| deadline > now) {
                 continue;
@@ -375,7 +398,7 @@ impl<C: WireFormat> Peers<C> {
 
     /// Returns the fault policy of each link and the counters of its effects.
     pub fn faults(&self) -> impl Iterator<Item = (NodeId, &Policy, Counters)> {
-        self.peers.iter().map(|(id, peer)| (*id, peer.faults.policy(), peer.faults.counters()))
+        self.current().map(|(id, peer)| (*id, peer.faults.policy(), peer.faults.counters()))
     }
 
     /// Reports that `peer` has sent a message, so it is running.
@@ -385,9 +408,14 @@ impl<C: WireFormat> Peers<C> {
         }
     }
 
+    /// Returns the peers without the former members, which no report mentions.
+    fn current(&self) -> impl Iterator<Item = (&NodeId, &Peer<C>)> {
+        self.peers.iter().filter(|(_, peer)| peer.ends_at.is_none())
+    }
+
     /// Returns the link to each peer.
     pub fn links(&self) -> impl Iterator<Item = (NodeId, &PeerLink<C>)> {
-        self.peers.iter().map(|(id, peer)| (*id, &*peer.link))
+        self.current().map(|(id, peer)| (*id, &*peer.link))
     }
 
     /// Returns copies of the messages that have not left this node, by receiver.
@@ -416,7 +444,7 @@ impl<C: WireFormat> Peers<C> {
                 under_way: peer.delayed_messages(),
             }
         };
-        self.peers.iter().map(traffic).collect()
+        self.current().map(traffic).collect()
     }
 
     /// Number of messages to nodes that are not members or have no address.

@@ -15,7 +15,7 @@
 //! request has a deadline at its origin. Dropped messages are counted.
 //!
 //! A heartbeat may overtake entries, because it refers only to entries that its receiver certainly
-//! has.
+//! has. Small requests [may overtake](may_overtake) a large one.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -24,6 +24,7 @@ use kvraft_chaos::link::Class;
 use kvraft_consensus::MessageSummary;
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
+use kvraft_replica::transport::may_overtake;
 
 /// Limits for the messages that wait for one peer.
 #[derive(Clone, Copy, Debug)]
@@ -162,6 +163,23 @@ impl<C: WireFormat> SendQueue<C> {
                 batch.messages.push(message);
             }
         }
+        self.bytes -= batch.bytes;
+        batch
+    }
+
+    /// Takes the bulk messages that may join the `backlog` bytes of urgent ones on their way.
+    pub(crate) fn take_overtaking(&mut self, backlog: usize) -> OutgoingBatch<C> {
+        let mut batch = OutgoingBatch::default();
+        self.bulk.retain(|QueuedMessage { size, since, message }| {
+            let overtakes = batch.messages.len() < peer_messages::MAX_MESSAGES
+                && may_overtake(message, backlog + batch.bytes + size);
+            if overtakes {
+                batch.bytes += size;
+                batch.since.get_or_insert(*since);
+                batch.messages.push(message.clone());
+            }
+            !overtakes
+        });
         self.bytes -= batch.bytes;
         batch
     }

@@ -15,7 +15,8 @@
 //!
 //! Over TCP, a second connection carries the urgent messages while the main one has a backlog
 //! ([`transport`](kvraft_replica::transport)). It also shows whether the peer is alive while a long
-//! transfer is under way. The two connections begin and end together.
+//! transfer is under way, and carries small requests past a large one. The two connections begin
+//! and end together.
 //!
 //! # Connecting
 //!
@@ -54,7 +55,7 @@ use kvraft_net::rate_limit::LogThrottle;
 use kvraft_net::tls::{Credentials, until_rejected};
 use kvraft_peer::{self as peer_messages, WireFormat};
 use kvraft_replica::PeerMessage;
-use kvraft_replica::transport::{delivery_timeout, is_congested};
+use kvraft_replica::transport::{delivery_timeout, is_congested, is_large_relay};
 use kvraft_rpc::{Connection, Limits, Socket};
 use kvraft_schema::peer_capnp::peer as schema;
 use kvraft_simplex::keys::Ed25519;
@@ -247,6 +248,9 @@ impl<C: WireFormat> PeerSender<C> {
                 && is_congested(main.bytes_in_flight + self.link.queued_bytes())
             {
                 urgent.send_waiting(true);
+                if main.large_relays > 0 {
+                    urgent.send_overtaking();
+                }
             }
             main.send_waiting(false);
             tokio::select! {
@@ -272,6 +276,7 @@ impl<C: WireFormat> PeerSender<C> {
 struct Delivered {
     bytes: usize,
     bulk_messages: usize,
+    large_relays: usize,
     since: Option<Instant>,
     result: DeliverResult,
 }
@@ -289,6 +294,8 @@ struct PeerConnection<'s, C: WireFormat> {
     results: Vec<DeliverResult>,
     window: usize,
     bytes_in_flight: usize,
+    /// Number of large requests to the leader that are in flight.
+    large_relays: usize,
     /// True if another connection checks that the peer is alive.
     may_be_slow: bool,
 }
@@ -305,6 +312,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             results: Vec::new(),
             window: 1,
             bytes_in_flight: 0,
+            large_relays: 0,
             may_be_slow: false,
         };
         tokio::time::timeout(limit, opened.introduce())
@@ -330,7 +338,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
 
     /// Waits until the peer returns a call. Fails if the connection ends.
     async fn returned(&mut self) -> Result<(), String> {
-        let Delivered { bytes, bulk_messages, since, result } = tokio::select! {
+        let Delivered { bytes, bulk_messages, large_relays, since, result } = tokio::select! {
             biased;
             Some(returned) = self.calls.next() => returned?,
             why = self.connection.closed() => return Err(why),
@@ -340,6 +348,7 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
             Duration::from_micros(result.get().map_or(0, |it| it.get_delay_micros()).into());
         self.results.push(result);
         self.bytes_in_flight -= bytes;
+        self.large_relays -= large_relays;
         link.bulk_in_flight.update(|count| count - bulk_messages);
         if let (Some(since), Some(delivery)) = (since, &link.delivery) {
             delivery.observe(since.elapsed().saturating_sub(delay).as_secs_f64());
@@ -369,6 +378,16 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         }
     }
 
+    /// Sends the small requests that would otherwise wait behind a large one. The limit of their
+    /// size takes the place of the window.
+    fn send_overtaking(&mut self) {
+        let batch = self.sender.link.queue.borrow_mut().take_overtaking(self.bytes_in_flight);
+        let count = batch.messages.len();
+        if count > 0 {
+            self.deliver(batch, count);
+        }
+    }
+
     fn deliver(&mut self, batch: OutgoingBatch<C>, bulk_messages: usize) {
         let OutgoingBatch { bytes, since, messages } = batch;
         let PeerSender { link, cluster, from, to, .. } = self.sender;
@@ -380,11 +399,15 @@ impl<'s, C: WireFormat> PeerConnection<'s, C> {
         link.sent_bytes.set(link.sent_bytes.get() + bytes as u64);
         link.bulk_in_flight.update(|count| count + bulk_messages);
         self.bytes_in_flight += bytes;
+        let large_relays = messages.iter().filter(|message| is_large_relay(message)).count();
+        self.large_relays += large_relays;
         let limit = delivery_timeout(if self.may_be_slow { self.bytes_in_flight } else { 0 });
         let returned = tokio::time::timeout(limit, request.send().promise);
         self.calls.push(Box::pin(async move {
             match returned.await {
-                Ok(Ok(result)) => Ok(Delivered { bytes, bulk_messages, since, result }),
+                Ok(Ok(result)) => {
+                    Ok(Delivered { bytes, bulk_messages, large_relays, since, result })
+                }
                 Ok(Err(error)) => Err(error.to_string()),
                 Err(_) => Err(format!("a message was not accepted within {limit:?}")),
             }

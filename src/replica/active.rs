@@ -17,8 +17,9 @@ use super::snapshot_install::{Installer, load};
 use super::snapshots::Snapshots;
 use super::upgrade::Upgrade;
 use super::{Event, Fatal, Observation, Options, Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
+use kvraft_protocol::Response;
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
 
 /// Replica with an undamaged log, which takes part in the cluster.
@@ -235,14 +236,11 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                     router.begin(cx, pending, || log.status().full);
                 }
             }
-            PeerMessage::RelayReply { ticket: request_id, response, applied } => {
-                if router.relays.is_awaited(cx, from, request_id, &response) {
-                    let (term, index) = applied.unwrap_or_default();
-                    if index > cx.state.index() {
-                        self.step(Input::Committed { term, index });
-                    }
-                    self.router.relay_answered(&mut self.cx, (from, index), request_id, response);
+            PeerMessage::RelayReply { ticket: request_id, mut response, applied } => {
+                for retry in router.relays.large_writes.end(from, request_id, &mut response) {
+                    self.on_relay_reply(from, retry, response.clone(), applied);
                 }
+                self.on_relay_reply(from, request_id, response, applied);
             }
             PeerMessage::StateHash { index, hash } => {
                 self.divergence.on_state_hash(cx, from, index, hash)
@@ -261,6 +259,22 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             }
             // The repair that requested this is complete, or the node has restarted since.
             PeerMessage::RepairReply { .. } | PeerMessage::SnapshotReply { .. } => {}
+        }
+    }
+
+    fn on_relay_reply(
+        &mut self,
+        from: NodeId,
+        request_id: RequestId,
+        response: Response,
+        applied: Option<(Term, LogIndex)>,
+    ) {
+        if self.router.relays.is_awaited(&mut self.cx, from, request_id, &response) {
+            let (term, index) = applied.unwrap_or_default();
+            if index > self.cx.state.index() {
+                self.step(Input::Committed { term, index });
+            }
+            self.router.relay_answered(&mut self.cx, (from, index), request_id, response);
         }
     }
 

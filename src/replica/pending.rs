@@ -28,6 +28,7 @@ use kvraft_consensus::types::{
 };
 use kvraft_protocol::{LeaseRequest, Request, Response};
 use unapplied::Unapplied;
+pub(crate) use unapplied::stamp_and_caller;
 
 /// Request in flight.
 #[derive(Clone, Debug)]
@@ -127,6 +128,11 @@ impl PendingRequests {
 
     pub fn get(&self, request_id: RequestId) -> Option<&PendingRequest> {
         self.requests.get(&request_id).map(Box::as_ref)
+    }
+
+    /// True if a request from `origin` is in flight. Looks at every request.
+    pub(crate) fn contains(&self, origin: Origin) -> bool {
+        self.requests.values().any(|pending| pending.origin == origin)
     }
 
     /// Moves a request to `stage`.

@@ -21,6 +21,10 @@
 //! leader that has restarted since term 4 answers "unknown", as to every write of that term; any
 //! other leader answers "invalid". The question may be lost with a connection that broke when S1
 //! restarted, so S2 repeats it until it gets an answer.
+//!
+//! Large writes have further rules, in `relay/large_writes.rs`.
+
+mod large_writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,11 +32,13 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::PeerMessage;
-use super::context::Context;
+use super::context::{Context, invalid};
 use super::pending::{Origin, PendingRequest, RelayFilter, Stage};
+use super::transport::is_question;
 use kvraft_consensus::Consensus;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
 use kvraft_protocol::{MemberRequest, MemberResult, Request, Response};
+use large_writes::LargeWrites;
 
 /// Delay before an unanswered question to a leader is repeated.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
@@ -51,6 +57,7 @@ pub struct Relays {
     filters: BTreeMap<NodeId, RelayFilter>,
     /// First term that this replica has led since its start.
     pub(super) first_led: Option<Term>,
+    pub(super) large_writes: LargeWrites,
 }
 
 /// Response to a write that is committed but not applied here yet.
@@ -66,7 +73,7 @@ impl Relays {
     pub fn next_deadline(&self) -> Option<Instant> {
         let answer = self.deadlines.first().map(|(deadline, ..)| *deadline);
         let question = self.next_probe_at.filter(|_| !self.restart_probes.is_empty());
-        [answer, question].into_iter().flatten().min()
+        [answer, question, self.large_writes.next_deadline()].into_iter().flatten().min()
     }
 
     /// Removes and returns the responses whose entry is applied or whose deadline has passed.
@@ -101,12 +108,16 @@ impl Relays {
         relayed: &PendingRequest,
         term: Term,
     ) -> bool {
+        let is_new = !relayed.request.is_write() || self.first_led.is_some_and(|it| it <= term);
         if let Origin::Peer { node, ticket: request_id } = relayed.origin
             && !self.filters.entry(node).or_default().is_new(request_id)
         {
+            // The follower asks about a large write whose response it has not received.
+            if is_new && is_question(&relayed.request) && !cx.pending.contains(relayed.origin) {
+                cx.answer(relayed.origin, invalid("the write has been answered already"));
+            }
             return false;
         }
-        let is_new = !relayed.request.is_write() || self.first_led.is_some_and(|it| it <= term);
         if !is_new {
             cx.answer(relayed.origin, leader_restarted(cx.id));
         }
@@ -159,6 +170,7 @@ impl Relays {
     /// open questions to leaders.
     pub(super) fn maintain(&mut self, cx: &mut Context<impl Consensus>) {
         self.repeat_restart_probes(cx);
+        self.large_writes.maintain(cx);
         for HeldResponse { origin, response, .. } in self.release(cx.now, cx.state.index()) {
             cx.answer(origin, response);
         }
@@ -178,10 +190,7 @@ impl Relays {
         let request_id = cx.pending.next_id();
         self.restart_probes.insert(request_id, (leader, term));
         self.next_probe_at = None;
-        let (request, timeout) = (Request::Write { command: Bytes::new() }, Duration::ZERO);
-        let message =
-            PeerMessage::Relay { ticket: request_id, term, request, timeout, trace: None };
-        cx.send(leader, message);
+        cx.send(leader, question(request_id, term));
     }
 
     /// Repeats unanswered questions under new request IDs, because a leader ignores IDs that it has
@@ -197,6 +206,12 @@ impl Relays {
         }
         self.next_probe_at.get_or_insert(cx.now + PROBE_INTERVAL);
     }
+}
+
+/// Returns an empty write for the leader of `term`.
+fn question<M>(ticket: RequestId, term: Term) -> PeerMessage<M> {
+    let request = Request::Write { command: Bytes::new() };
+    PeerMessage::Relay { ticket, term, request, timeout: Duration::ZERO, trace: None }
 }
 
 /// Answers the writes relayed to `leader` up to `term` with "unknown", because the leader has

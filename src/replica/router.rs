@@ -200,9 +200,15 @@ impl Router {
                     *command = command.slice_ref(bare);
                 }
                 let trace = pending.trace.map(|trace| trace.part_of(cx.id, request_id));
-                cx.counters.relayed += 1;
                 let term = cx.term;
                 cx.pending.advance(request_id, Stage::Relayed { to, term });
+                let large_writes = &mut self.relays.large_writes;
+                let Some(timeout) = large_writes.begin(cx, (request_id, &request), to, timeout)
+                else {
+                    cx.counters.retries_waiting += 1;
+                    return;
+                };
+                cx.counters.relayed += 1;
                 let message =
                     PeerMessage::Relay { ticket: request_id, term, request, timeout, trace };
                 cx.send(to, message);

@@ -1,17 +1,19 @@
 //! Rules for the connections between two nodes, shared by real nodes and the simulator.
 //!
-//! On a slow link, one message can take longer than any timeout of the consensus core. Three rules
+//! On a slow link, one message can take longer than any timeout of the consensus core. Four rules
 //! keep such a link working:
 //!
 //! - Urgent messages use a second connection while the first has a [backlog](is_congested).
 //! - The time limit for a message [grows](delivery_timeout) with the bytes ahead of it.
 //! - Data is [not sent again](ResendFilter) while its first copy is still on the way.
+//! - Small requests to the leader [overtake](may_overtake) a large one.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::PeerMessage;
 use kvraft_consensus::{Consensus, EntrySpan};
+use kvraft_protocol::Request;
 
 /// Backlog that a heartbeat may wait for: a quarter of a second at 1 Mbit/s. Below it, one
 /// connection carries everything, which saves system calls.
@@ -19,6 +21,42 @@ const MAX_BACKLOG_BYTES: usize = 32 << 10;
 
 /// Rate below which a connection counts as broken.
 const MIN_BYTES_PER_SECOND: usize = 8 << 10;
+
+/// Maximum size of the urgent messages on their way, up to which a request may join them.
+const MAX_OVERTAKING_BYTES: usize = MAX_BACKLOG_BYTES / 2;
+
+/// Rate that a write may expect from its node until the answer. At 1 Mbit/s, its value travels to
+/// the leader, and from there to two followers over the same line.
+const MIN_WRITE_BYTES_PER_SECOND: u64 = 32 << 10;
+
+/// Returns the additional time that writes of `bytes` in all need on a slow link.
+pub fn write_allowance(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / MIN_WRITE_BYTES_PER_SECOND)
+}
+
+/// True if the request alone congests a connection.
+pub fn is_large(request: &Request) -> bool {
+    matches!(request, Request::Write { command } if is_congested(command.len()))
+}
+
+/// True if the message forwards a [large](is_large) request.
+pub fn is_large_relay<M>(message: &PeerMessage<M>) -> bool {
+    matches!(message, PeerMessage::Relay { request, .. } if is_large(request))
+}
+
+/// True if a relayed request is a follower's question about its earlier writes.
+pub(super) fn is_question(request: &Request) -> bool {
+    matches!(request, Request::Write { command } if command.is_empty())
+}
+
+/// True if a message may travel with the urgent ones while a large relay is on its way. `backlog`
+/// is their size with it: its limit keeps a flood of requests from delaying the acknowledgements.
+///
+/// An empty write stays in line, because it asks about the writes before it.
+pub fn may_overtake<M>(message: &PeerMessage<M>, backlog: usize) -> bool {
+    let PeerMessage::Relay { request, .. } = message else { return false };
+    backlog <= MAX_OVERTAKING_BYTES && !is_question(request)
+}
 
 /// True if urgent messages must bypass a connection with this many undelivered bytes.
 pub fn is_congested(backlog: usize) -> bool {

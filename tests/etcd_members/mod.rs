@@ -6,4 +6,6 @@ mod etcdctl;
 mod maintenance;
 mod members;
 mod peer_urls;
+mod removal;
+mod slow_links;
 mod snapshot;

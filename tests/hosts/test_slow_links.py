@@ -1,7 +1,10 @@
 """Hosts whose links carry a few megabits per second."""
 
+import base64
 import json
 import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from network import HostsTest, run, wait_until
 
@@ -38,6 +41,32 @@ class SlowLinks(SlowLinksTest):
             self.limit(name, 2)
         self.put(leader, "large", 1_000_000)
         self.assertEqual(self.term(), term)
+
+    def check_large_put_through_a_follower(self, put: Callable[[str], object]) -> None:
+        leader, follower, _ = self.start_with_roles()
+        self.limit(leader, 1)
+        before = self.received(leader)
+        with ThreadPoolExecutor() as pool:
+            large = pool.submit(put, follower)
+            wait_until("the value is on its way", lambda: self.received(leader) > before + 100_000)
+            small = self.json("put", "small", "v", "--endpoints", follower, "--timeout", "60s")
+            large.result()
+        copies = (self.received(leader) - before) // 1_000_000
+        self.assertEqual(copies, 1)
+        self.assertGreater(self.json("put", "last", "v")["revision"], small["revision"] + 1)
+
+    def test_a_native_put_travels_once_and_a_small_one_passes_it(self) -> None:
+        self.check_large_put_through_a_follower(lambda host: self.put(host, "large", 1_000_000))
+
+    def test_an_etcd_put_outlasts_the_limit_of_etcd_and_a_small_one_passes_it(self) -> None:
+        admin = self.directory / "pki/tls/root"
+        tls = "--cacert", admin / "ca.crt", "--cert", admin / "tls.crt", "--key", admin / "tls.key"
+        value = base64.b64encode(os.urandom(1_000_000)).decode()
+        body = json.dumps({"key": "bGFyZ2U=", "value": value})
+        curl = "curl", "-sSf", "--noproxy", "*", *tls, "-d", "@-"
+        self.check_large_put_through_a_follower(
+            lambda host: run(*curl, f"https://{host}:2379/v3/kv/put", input=body)
+        )
 
     def test_a_follower_receives_what_it_missed_once(self):
         leader, follower, _ = self.start_with_roles()

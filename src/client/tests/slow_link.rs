@@ -24,7 +24,10 @@ async fn copy_slowly(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite +
 }
 
 /// Runs `test` with a node behind a slow link.
-async fn with_slow_link<F: Future<Output = ()>>(test: impl FnOnce(Node, Client) -> F) {
+async fn with_slow_link<F: Future<Output = ()>>(
+    attempt_timeout: Duration,
+    test: impl FnOnce(Node, Client) -> F,
+) {
     let directory = TempDir::new().unwrap();
     let (near, far) = (directory.path().join("link.sock"), directory.path().join("1.sock"));
     let listener = UnixListener::bind(&near).unwrap();
@@ -37,7 +40,8 @@ async fn with_slow_link<F: Future<Output = ()>>(test: impl FnOnce(Node, Client) 
         }
     };
     let long = Duration::from_secs(60);
-    let options = Options { timeout: long, connect_timeout: long, ..Options::default() };
+    let options =
+        Options { timeout: long, connect_timeout: long, attempt_timeout, ..Options::default() };
     LocalSet::new()
         .run_until(async {
             let node = Node::start(&directory, 1, 1);
@@ -48,17 +52,18 @@ async fn with_slow_link<F: Future<Output = ()>>(test: impl FnOnce(Node, Client) 
 }
 
 #[tokio::test]
-async fn a_large_value_is_written_over_a_slow_link() {
-    with_slow_link(|node, client| async move {
+async fn a_large_value_is_written_once_over_a_slow_link() {
+    with_slow_link(TICK, |node, client| async move {
+        // The upload outlasts the time that the first attempt expects.
         client.put("k", vec![b'x'; VALUE_BYTES]).await.unwrap();
-        assert_eq!(node.stamps().last().map(|stamp| stamp.sequence), Some(1));
+        assert_eq!(node.stamps().iter().map(|stamp| stamp.sequence).collect::<Vec<_>>(), [1]);
     })
     .await;
 }
 
 #[tokio::test]
 async fn a_large_value_is_read_over_a_slow_link() {
-    with_slow_link(|node, client| async move {
+    with_slow_link(Options::default().attempt_timeout, |node, client| async move {
         let value = bytes::Bytes::from(vec![b'x'; VALUE_BYTES]);
         let found = KeyValue {
             key: "k".into(),

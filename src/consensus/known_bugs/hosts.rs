@@ -16,6 +16,13 @@ pub enum HostBug {
     FixedDeliveryTimeout,
     ResendsInFlight,
     OneChunkInFlight,
+    CommandsAskNobody,
+    RecoveryStartsAlone,
+    ObjectionsExpire,
+    SecondRestoreDiscarded,
+    RemovedHostKeepsClients,
+    RetriesTravelAgain,
+    RequestsBehindLargeWrite,
 }
 
 impl HostBug {
@@ -30,6 +37,13 @@ impl HostBug {
         HostBug::FixedDeliveryTimeout,
         HostBug::ResendsInFlight,
         HostBug::OneChunkInFlight,
+        HostBug::CommandsAskNobody,
+        HostBug::RecoveryStartsAlone,
+        HostBug::ObjectionsExpire,
+        HostBug::SecondRestoreDiscarded,
+        HostBug::RemovedHostKeepsClients,
+        HostBug::RetriesTravelAgain,
+        HostBug::RequestsBehindLargeWrite,
     ];
 
     /// Returns its name on the command line.
@@ -45,6 +59,13 @@ impl HostBug {
             HostBug::FixedDeliveryTimeout => "fixed-delivery-timeout",
             HostBug::ResendsInFlight => "resends-in-flight",
             HostBug::OneChunkInFlight => "one-chunk-in-flight",
+            HostBug::CommandsAskNobody => "commands-ask-nobody",
+            HostBug::RecoveryStartsAlone => "recovery-starts-alone",
+            HostBug::ObjectionsExpire => "objections-expire",
+            HostBug::SecondRestoreDiscarded => "second-restore-discarded",
+            HostBug::RemovedHostKeepsClients => "removed-host-keeps-clients",
+            HostBug::RetriesTravelAgain => "retries-travel-again",
+            HostBug::RequestsBehindLargeWrite => "requests-behind-large-write",
         }
     }
 
@@ -100,7 +121,52 @@ impl HostBug {
                  long round trip is mostly idle.",
                 "a window of chunks is in flight",
             ),
+            HostBug::CommandsAskNobody => (
+                "A recovery or a restore reports success without asking the other hosts, although \
+                 they serve and its result will not be used.",
+                "a command that replaces data asks the hosts first",
+            ),
+            HostBug::RecoveryStartsAlone => (
+                "A recovered host starts without asking the others. A majority that was only out \
+                 of reach gives up its acknowledged writes.",
+                "a recovery replaces only a minority without a leader",
+            ),
+            HostBug::ObjectionsExpire => (
+                "A restored host waits for a running cluster, but starts as soon as that is out of \
+                 reach for ten seconds, and then replaces it.",
+                "a host that has objected counts while it is silent",
+            ),
+            HostBug::SecondRestoreDiscarded => (
+                "A host gets the backup again with which its cluster began. It takes that cluster \
+                 for the result, and joins it without undoing anything.",
+                "only a host that is new to a restored cluster joins it",
+            ),
+            HostBug::RemovedHostKeepsClients => (
+                "A removed node keeps running. Its clients stay with it, their writes time out, \
+                 and their watches get no events.",
+                "a removed host stops its node",
+            ),
+            HostBug::RetriesTravelAgain => (
+                "A follower relays each retry of a large write. The copies fill a slow link, and \
+                 each answer comes after its attempt has ended.",
+                "a retry waits for the copy that is under way",
+            ),
+            HostBug::RequestsBehindLargeWrite => (
+                "A follower relays all requests in one line. On a slow link, every small write \
+                 waits until a large one has reached the leader.",
+                "small requests overtake a large one",
+            ),
         };
-        BugDescription { what, rule, section: "docs/deploy.md", seen: "kvraft at 808c060" }
+        let seen = match self {
+            HostBug::CommandsAskNobody
+            | HostBug::RecoveryStartsAlone
+            | HostBug::ObjectionsExpire
+            | HostBug::SecondRestoreDiscarded
+            | HostBug::RemovedHostKeepsClients
+            | HostBug::RetriesTravelAgain
+            | HostBug::RequestsBehindLargeWrite => "kvraft at 5bed07a",
+            _ => "kvraft at 808c060",
+        };
+        BugDescription { what, rule, section: "docs/deploy.md", seen }
     }
 }

@@ -65,6 +65,11 @@ impl WriteGate {
         WritePermit { gate: self.clone(), arrival, bytes, is_in_flight: false }
     }
 
+    /// Size of the large writes in flight, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
     /// Wakes all waiting writes.
     pub fn wake_all(&self) {
         let wakers = self.waiting.borrow_mut().values_mut().filter_map(Option::take).collect();

@@ -125,7 +125,8 @@ impl Unapplied {
     }
 }
 
-fn stamp_and_caller(entry: &[u8]) -> Option<(SessionStamp, Caller)> {
+/// Returns what identifies a command across its retries, if it belongs to a session.
+pub(crate) fn stamp_and_caller(entry: &[u8]) -> Option<(SessionStamp, Caller)> {
     let Envelope { caller, command, .. } = Envelope::open(entry);
     Some((Command::stamp(command)?, caller))
 }
