@@ -145,6 +145,7 @@ fn use_of(command: &Command) -> Use {
         C::Chaos(Chaos::Run(run)) if run.up => Use::Local,
         C::Chaos(Chaos::Lint(_) | Chaos::Drill(_) | Chaos::Test(_)) => Use::Local,
         C::Top(_) | C::Verify(_) | C::Console(_) | C::Chaos(Chaos::Run(_)) => Use::Session,
+        C::Snapshot(Snapshot::Save(save)) if save.data.is_some() => Use::Local,
         C::Cluster(Cluster::Status(_) | Cluster::Events(_))
         | C::Snapshot(Snapshot::Now(_) | Snapshot::Save(_))
         | C::Chaos(_)

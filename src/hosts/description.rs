@@ -27,7 +27,7 @@ pub enum HostState {
     Empty {
         disk: u64,
         obstacle: Option<String>,
-        /// Hash of a restored state that has not served yet.
+        /// Hash of a restored state that has not served yet, or the number of such a recovery.
         backup: Option<u64>,
     },
     Member(MemberState),

@@ -1,16 +1,11 @@
-//! Generations of a cluster, and the start of a restored one.
-
-use std::time::Duration;
+//! The record that ties a log to its generation.
 
 use serde::{Deserialize, Serialize};
 
+use super::HostState;
 use super::description::Generation;
-use super::{Answer, Description, HostState, silent};
 use kvraft_config::HostPort;
 use kvraft_consensus::types::ClusterId;
-
-/// Time for which a restored host waits for silent hosts, which may be starting too.
-const RESTORE_GRACE: Duration = Duration::from_secs(10);
 
 /// Facts about a log. They are kept in its directory, so that one rename replaces both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +18,15 @@ pub struct GenerationRecord {
     pub host: Option<HostPort>,
     /// Hosts with a conflicting history, because of which the node must not run.
     pub rivals: Vec<HostPort>,
+    /// Ancestors that this log replaces only once it starts. A recovery fills the list, and the
+    /// host empties it when it has checked that it may start.
+    pub replaces: Vec<ClusterId>,
+    /// Hosts of the members before a recovery. The list of peers may no longer name them.
+    pub former_hosts: Vec<HostPort>,
+    /// Hosts whose data has kept this log from starting.
+    pub objectors: Vec<HostPort>,
+    /// True if the operator has allowed this log to replace the data of hosts that answer.
+    pub is_forced: bool,
 }
 
 impl GenerationRecord {
@@ -30,10 +34,15 @@ impl GenerationRecord {
     pub const FILE: &str = "generation.json";
 
     /// Returns the record of a log that is recovered from this one, which belongs to `cluster`.
+    ///
+    /// A log that has not started passes its checks on, so that a second command cannot skip them.
     pub fn recovered(self, cluster: ClusterId, host: Option<HostPort>) -> GenerationRecord {
-        let mut generation = Generation { backup: None, ..self.generation };
-        generation.replace(cluster);
-        GenerationRecord { generation, host, ..GenerationRecord::default() }
+        let mut record = GenerationRecord { host, rivals: Vec::new(), is_forced: false, ..self };
+        if !record.is_pending {
+            record.generation.backup = None;
+        }
+        record.replace(cluster);
+        record
     }
 
     /// Returns the record of a log that is restored from a backup of `cluster`.
@@ -48,69 +57,38 @@ impl GenerationRecord {
         cluster == remembered || self.is_pending || self.generation.ancestors.contains(&remembered)
     }
 
-    /// Returns the state that a host reports while its restored log is pending.
-    pub fn pending_state(&self) -> HostState {
-        let obstacle = Some("has a restored backup".to_owned());
-        HostState::Empty { disk: 0, obstacle, backup: self.generation.backup }
+    /// True if a restore or a recovery has created the log, and the host has not started it yet.
+    pub fn is_waiting(&self) -> bool {
+        self.is_pending || !self.replaces.is_empty()
     }
 
-    /// Starts a restored generation. It also replaces the cluster that the host remembers.
-    pub fn activate(&mut self, remembered: Option<ClusterId>) {
-        self.is_pending = false;
-        remembered.into_iter().for_each(|cluster| self.generation.replace(cluster));
+    /// Names a waiting log in messages.
+    pub fn kind(&self) -> &'static str {
+        if self.is_pending { "a restored backup" } else { "a recovered log" }
     }
-}
 
-/// Next step of a host with a pending log.
-#[derive(Debug, PartialEq, Eq)]
-pub enum RestoreStep {
-    Start,
-    /// Give up the log, because this cluster has started from the same backup.
-    Join(ClusterId),
-    /// Ask again, because some hosts are silent.
-    Retry(String),
-    /// Ask again, because of what a host has answered.
-    Wait(String),
-}
+    /// Returns the state that a host reports while its log of `cluster` is waiting. No two
+    /// recoveries report the same `backup`.
+    pub fn waiting_state(&self, cluster: ClusterId) -> HostState {
+        let obstacle = Some(format!("has {}", self.kind()));
+        let backup = self.generation.backup.or(Some(cluster.0 | 1));
+        HostState::Empty { disk: 0, obstacle, backup }
+    }
 
-/// Decides for the host `own`, whose log is pending. `retried` is the time since it began to ask,
-/// or last had to [wait](RestoreStep::Wait).
-///
-/// A backup is older than any log. So it must not replace the data of a host that answers: its
-/// operator may only have meant to repair one member.
-pub fn start_restored(
-    own: &HostPort,
-    record: &GenerationRecord,
-    retried: Duration,
-    answers: &[Answer],
-) -> RestoreStep {
-    let others = || {
-        let described = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-        described.filter(|other| other.host != *own && other.peers.contains(own))
-    };
-    let backup = record.generation.backup;
-    let mut members = others().filter_map(Description::member);
-    if let Some(member) = members.find(|it| it.generation.backup == backup) {
-        return RestoreStep::Join(member.cluster);
+    /// Makes `cluster` an ancestor of this waiting log.
+    pub(crate) fn replace(&mut self, cluster: ClusterId) {
+        if !self.is_pending && !self.generation.ancestors.contains(&cluster) {
+            self.replaces.push(cluster);
+        }
+        self.generation.replace(cluster);
     }
-    for Description { host, state, .. } in others() {
-        return RestoreStep::Wait(match state {
-            HostState::Member(member) => format!(
-                "this host has a restored backup, but {host} still has the data of cluster {}. \
-                 Stop the side that you give up, and move its `log` directories away",
-                member.cluster.0
-            ),
-            HostState::Empty { backup: None, .. } => continue,
-            HostState::Empty { backup: other, .. } if *other != backup => format!(
-                "this host and {host} have restored different backups or revisions. Stop one of \
-                 them, and move its `log` directory away"
-            ),
-            HostState::Empty { .. } if host < own => format!("{host} starts the restored cluster"),
-            HostState::Empty { .. } => continue,
-        });
-    }
-    match silent(answers).filter(|_| retried < RESTORE_GRACE) {
-        Some(silent) => RestoreStep::Retry(format!("the restored cluster starts soon; {silent}")),
-        None => RestoreStep::Start,
+
+    /// Ends the waiting. A restore also replaces the cluster that the host remembers.
+    pub(crate) fn activate(&mut self, remembered: Option<ClusterId>) {
+        if let Some(cluster) = remembered.filter(|_| self.is_pending) {
+            self.generation.replace(cluster);
+        }
+        let (generation, host) = (self.generation.clone(), self.host.take());
+        *self = GenerationRecord { generation, host, ..GenerationRecord::default() };
     }
 }

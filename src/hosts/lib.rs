@@ -22,6 +22,8 @@
 //!   outage, all hosts are empty, but none founds.
 //! - **A recovery or a restore starts a new [`generation`]**, with a new cluster id. Nodes refuse
 //!   messages with another id, so no generation can depose or overwrite another.
+//! - **A new generation asks before it starts** ([`replacement`]), so that a mistaken command does
+//!   not replace a cluster that serves.
 //! - **Members keep asking the listed hosts** ([`review`]). A member gives up its log if it finds a
 //!   later generation, or a leader to which it has acknowledged more than it has.
 //!
@@ -36,6 +38,7 @@ pub mod enrolment;
 pub mod generation;
 mod node_state;
 pub mod offline;
+pub mod replacement;
 pub mod review;
 
 pub use description::{Answer, Description, Founder, HostState, MemberState, join, silent};

@@ -24,6 +24,12 @@ pub enum Verdict {
     },
 }
 
+/// True if the host of a removed node runs no node, instead of joining again. An operator who
+/// removes a node that `has_served` since its start wants it gone, at least until its next start.
+pub fn stays_removed(has_served: bool, is_listed: bool) -> bool {
+    has_served || !is_listed
+}
+
 /// Returns the hosts that claim `own` for another cluster.
 ///
 /// A host that does not list `own` may have been put to another use, such as a rehearsal with a

@@ -20,6 +20,8 @@
 //!   and then moved up. `cluster.toml` is moved last, because without it the directory is not a
 //!   cluster. The next attempt removes what a failed one left.
 
+pub mod from_log;
+
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -426,26 +428,26 @@ fn seed_log(
 /// of a new cluster, at `host`. The log must not exist, or be empty.
 pub fn restore_host(log: &Path, host: &HostPort, path: &Path) -> Result<BackupInfo, BackupError> {
     let (info, machine) = load(path)?;
-    create_host(log, host, &machine, info.cluster, info.term).map(|()| info)
+    let record = GenerationRecord::restored(info.cluster, machine.state_hash());
+    create_host(log, host, &machine, &record, info.term).map(|()| info)
 }
 
-/// Same as [`restore_host`], for a state that comes from the cluster `origin`.
+/// Same as [`restore_host`], for a state whose origin `record` describes.
 pub fn create_host(
     log: &Path,
     host: &HostPort,
     machine: &StateMachine,
-    origin: ClusterId,
+    record: &GenerationRecord,
     term: Term,
 ) -> Result<(), BackupError> {
     let identity = Identity { cluster: new_cluster_id(), node: NodeId(1) };
     let configuration = voters_at([(identity.node, host)]);
-    let record = GenerationRecord::restored(origin, machine.state_hash());
     let mark = SnapshotMetadata { index: machine.applied_index(), term, configuration };
     let staging = log.with_file_name(RESTORING);
     removal::remove_entry(&staging).map_err(io_error("remove", &staging))?;
     let made = seed_log(&staging, identity, LogOptions::default().segment_bytes, &mark, machine)
         .and_then(|()| {
-            json_file::write(&staging.join(GenerationRecord::FILE), &record)
+            json_file::write(&staging.join(GenerationRecord::FILE), record)
                 .and_then(|()| fs::rename(&staging, log))
                 .map_err(io_error("create", log))
         });

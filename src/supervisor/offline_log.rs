@@ -165,6 +165,11 @@ pub(crate) fn recovered_state(
     within(directory, || open(directory, identity)?.recovered_state(mark, bump))
 }
 
+/// Returns the state after all entries of the log in `directory`.
+pub(crate) fn replay(directory: &Path, identity: Identity) -> Result<StateMachine, OfflineError> {
+    within(directory, || open(directory, identity)?.replay())
+}
+
 /// Recovers the log in `directory` without a new cluster id. `mark` describes the new entry.
 pub(crate) fn recover_in_place(
     directory: &Path,

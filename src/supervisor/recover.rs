@@ -55,7 +55,7 @@ use kvraft_process as process;
 use kvraft_storage::Identity;
 use kvraft_text::unix_millis;
 
-pub use standalone::{HostRecovery, plan_host};
+pub use standalone::{HostChanges, HostRecovery, Neighbours, check_hosts, neighbours, plan_host};
 
 /// Error that prevents a recovery. Nothing was changed, unless the message says otherwise.
 #[derive(Debug, thiserror::Error)]

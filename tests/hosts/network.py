@@ -315,9 +315,9 @@ class HostsTest(NetworkTest):
         self.kvctl("user", "grant-role", "root", "root")
         self.kvctl("auth", "enable")
 
-    def restore(self, name, *options):
+    def restore(self, name, *options, check=True):
         place = "--data", self.data(name), "--host", name
-        return self.kvctl("snapshot", "restore", "backup.snap", *place, *options)
+        return self.kvctl("snapshot", "restore", "backup.snap", *place, *options, check=check)
 
     def probe(self, name, path="ready"):
         return http_get(f"{self.scheme}://{self.network.addresses[name]}:2381/{path}")

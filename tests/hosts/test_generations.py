@@ -55,10 +55,26 @@ class Generations(HostsTest):
         self.kvctl("snapshot", "save", "backup.snap")
         self.kvctl("put", "greeting", "newer")
         self.wipe("h1")
+        self.assertIn("still has the data", self.restore("h1", check=False).stderr)
+        self.assert_no_log("h1")
+        self.stop("h2", "h3")
         self.assertIn("--bump-revision", self.restore("h1").stderr)
-        self.start("h1")
-        self.assert_waits("h1", "restore")
+        self.start("h2", "h3", "h1")
+        self.assert_waits("h1", "still has the data")
         self.assertEqual(self.get("greeting"), "newer")
+
+    def test_a_recovery_asks_with_the_certificate_of_its_node(self):
+        self.stop("h1")
+        for variable in "KVRAFT_CACERT", "KVRAFT_CERT", "KVRAFT_KEY":
+            del self.environment[variable]
+        recover = "cluster", "recover", "--data", self.data("h1"), "--yes"
+        self.assertIn("nothing was changed", self.kvctl(*recover, check=False).stderr)
+        # Under systemd, the certificate exists only while the node runs.
+        shutil.rmtree(self.directory / "pki/tls/h1")
+        self.assertIn("pass --cacert", self.kvctl(*recover, "--dry-run").stderr)
+        admin = self.directory / "pki/tls/root"
+        tls = "--cacert", admin / "ca.crt", "--cert", admin / "tls.crt", "--key", admin / "tls.key"
+        self.assertIn("nothing was changed", self.kvctl(*recover, *tls, check=False).stderr)
 
     def test_two_recoveries_stop_each_other_until_one_is_given_up(self):
         self.stop(*self.NAMES)

@@ -4,16 +4,20 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
 
+use futures::future::join_all;
 use serde::Serialize;
 
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::host_data::HostData;
+use crate::host_data::{FORCE_HINT, HostData, Replacement};
 use crate::output::{self, Format, format_ids};
 use crate::revision_bump::RevisionBump;
 use crate::{Global, connection};
-use kvraft_config::{HostPort, PEER_PORT};
-use kvraft_consensus::types::NodeId;
-use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResult, Survivor};
+use kvraft_config::{HostPort, PEER_PORT, PeerUrls};
+use kvraft_consensus::types::{ClusterId, NodeId};
+use kvraft_node::peer_connector::PeerConnector;
+use kvraft_supervisor::recover::{
+    self, HostChanges, Neighbours, RecoverError, RecoveryPlan, RecoveryResult, Survivor,
+};
 
 /// Recover from the loss of a quorum with the data of the survivors; data may be lost
 ///
@@ -24,7 +28,9 @@ use kvraft_supervisor::recover::{self, RecoverError, RecoveryPlan, RecoveryResul
 /// first. The cluster must be down.
 ///
 /// With --data, the survivor is one standalone node on this machine, which may keep running. The
-/// cluster gets a new ID. The other hosts set their logs aside, and join it by themselves.
+/// cluster gets a new ID. The other hosts set their logs aside, and join it by themselves. The
+/// command asks them first, and so does the node when it starts: neither replaces a majority that
+/// still has its data, unless you pass --force.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -41,6 +47,7 @@ index on are lost), acknowledged_may_be_lost, done, backup (null: dry run)")]
 pub struct Recover {
     /// Survivors: nodes whose data is intact
     #[arg(long, required_unless_present = "data", value_delimiter = ',', value_name = "IDS",
+          conflicts_with_all = ["peers", "force"],
           value_parser = connection::parse_node)]
     pub from: Vec<NodeId>,
     /// Directory of the surviving standalone node
@@ -50,6 +57,8 @@ pub struct Recover {
     #[arg(long, value_name = "HOST", requires = "data", conflicts_with = "from",
           value_parser = |text: &str| HostPort::parse(text, PEER_PORT))]
     host: Option<HostPort>,
+    #[command(flatten)]
+    replacement: Replacement,
     #[command(flatten)]
     bump: RevisionBump,
     /// Make every survivor a voter, not only the most advanced one
@@ -93,20 +102,46 @@ pub async fn run(global: &Global, command: &Recover) -> CommandResult {
 }
 
 async fn recover_host(global: &Global, command: &Recover, path: &Path) -> CommandResult {
-    let data = HostData::take(path).await?;
+    let data = HostData::take(path, &command.replacement).await?;
     let identity = data.directory.identity()?.ok_or_else(|| {
         Failure::failed(format!("{} has no log", path.display())).next("run this on a survivor")
     })?;
-    let recovery = recover::plan_host(
-        &data.directory.log(),
-        identity,
-        command.host.as_ref(),
-        command.bump.amount(),
-    );
-    let recovery = recovery.map_err(|error| explain(global, error))?;
+    let (host, is_forced) = (command.host.as_ref(), command.replacement.force);
+    let changes = HostChanges { host, bump: command.bump.amount(), is_forced };
+    let recovery = recover::plan_host(&data.directory.log(), identity, changes);
+    let mut recovery = recovery.map_err(|error| explain(global, error))?;
+    match recover::neighbours(&recovery) {
+        Neighbours::Hosts { own, others } => {
+            let answers = command.replacement.ask(global, &data, &own, &others).await?;
+            recover::check_hosts(&mut recovery, &answers)?;
+            command.replacement.report(&own, &answers);
+        }
+        Neighbours::Voters(voters) => check_voters(&mut recovery.plan, &voters, is_forced).await?,
+    }
     let next = "next: start this node unless it runs; the other hosts join it by themselves";
     let texts = (&identity.cluster.0.to_string()[..], next);
     carry_out(global, command, &recovery.plan.clone(), texts, || recovery.carry_out())
+}
+
+/// Refuses if the survivor is a majority with the other `voters` that accept connections.
+async fn check_voters(
+    plan: &mut RecoveryPlan,
+    voters: &[(NodeId, PeerUrls)],
+    is_forced: bool,
+) -> Result<(), Failure> {
+    let runs = async |(node, urls): &(NodeId, PeerUrls)| {
+        let mut connector = PeerConnector::new(urls, false);
+        connector.connect_as_peer(ClusterId(0), None).await.is_ok().then_some(*node)
+    };
+    let running: Vec<_> = join_all(voters.iter().map(runs)).await.into_iter().flatten().collect();
+    plan.missing.retain(|node| !running.contains(node));
+    if running.is_empty() || 2 * plan.missing.len() >= plan.voters_before.len() || is_forced {
+        return Ok(());
+    }
+    let why = format!("the quorum is not lost; running nodes: {}", format_ids(&running));
+    Err(Failure::failed(format!("nothing was changed: {why}"))
+        .next("start this node, and they elect a leader")
+        .next(FORCE_HINT))
 }
 
 /// Shows the plan, and calls `recover` once the user has typed `name`. `next` says what follows.
@@ -156,7 +191,14 @@ fn print_plan(plan: &RecoveryPlan) -> Result<(), Failure> {
         format_ids(&plan.missing)
     ))?;
     let index = plan.index;
+    let is_given_up = |node: &NodeId| {
+        !plan.missing.contains(node) && plan.survivors.iter().all(|it| it.node != *node)
+    };
     output::line(match plan.acknowledged_may_be_lost {
+        true if plan.voters_before.iter().any(is_given_up) => format!(
+            "LOST, if the other nodes have them: all entries from {index} on. Acknowledged writes \
+             may be among them, also on the nodes that still answer."
+        ),
         true => format!(
             "LOST, if the missing nodes had them: all entries from {index} on. Acknowledged writes \
              may be among them, because the missing nodes form a majority."

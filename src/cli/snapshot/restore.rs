@@ -13,7 +13,7 @@ use super::source::{Decryption, Source};
 use super::with_progress;
 use crate::cluster::engine_options::EngineOptions;
 use crate::failure::{CommandResult, Exit, Failure};
-use crate::host_data::HostData;
+use crate::host_data::{HostData, Replacement};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format, Progress};
 use crate::revision_bump::RevisionBump;
@@ -27,6 +27,8 @@ use kvraft_config::{
 };
 use kvraft_consensus::types::Term;
 use kvraft_control::ClusterStatus;
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::replacement::check_command;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_supervisor::backup::{self, BackupError, NewNode};
 use kvraft_supervisor::launch::{self, StartOptions, Until};
@@ -46,7 +48,9 @@ const ASSUMED_ETCD_TERM: Term = Term(1_000_000);
 /// etcdutl or etcdctl, and takes only the current keys and the leases from a snapshot of kvraft.
 ///
 /// With --data, the command instead fills the empty directory of a standalone node on this machine.
-/// That node is the only voter of a new cluster, and the other hosts join it.
+/// That node is the only voter of a new cluster, and the other hosts join it. The command asks them
+/// first, and so does the node when it starts: neither replaces the data of a host that answers,
+/// unless you pass --force.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -98,6 +102,8 @@ pub struct Restore {
     #[arg(long, value_name = "HOST", requires = "data",
           value_parser = |text: &str| HostPort::parse(text, PEER_PORT))]
     pub host: Option<HostPort>,
+    #[command(flatten)]
+    replacement: Replacement,
     #[command(flatten)]
     pub decryption: Decryption,
     #[command(flatten)]
@@ -206,15 +212,21 @@ async fn restore_host(
     let (contents, _) = load(global, command).await?;
     check_for_kvraft(command, &contents)?;
     HostData::create(path)?;
-    let data = HostData::take(path).await?;
+    let data = HostData::take(path, &command.replacement).await?;
     if data.directory.identity()?.is_some() {
         let failure = Failure::failed(format!("{} has a log already", path.display()));
         return Err(failure.next("stop the nodes, and move `log` out of their directories first"));
     }
     let (log, address, snapshot) = (data.directory.log(), host.clone(), &contents.summary);
-    let (origin, term) = (snapshot.info.cluster, last_term(snapshot));
-    let create = move || backup::create_host(&log, &address, &contents.machine, origin, term);
+    let mut record =
+        GenerationRecord::restored(snapshot.info.cluster, contents.machine.state_hash());
+    record.is_forced = command.replacement.force;
+    let answers = command.replacement.ask(global, &data, host, &[]).await?;
+    check_command(host, &mut record, &answers)?;
+    let term = last_term(snapshot);
+    let create = move || backup::create_host(&log, &address, &contents.machine, &record, term);
     with_progress("restoring", create).await?.map_err(|error| explain(global, error))?;
+    command.replacement.report(host, &answers);
     command.bump.warn_if_missing();
     let (file, name) = (&command.file, &host.to_string());
     match global.output {

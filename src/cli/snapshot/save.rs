@@ -8,6 +8,10 @@
 //! The node's control socket delivers the snapshot in chunks. They go to a temporary file in the
 //! same directory, which gets its final name only after all checksums match and the data is on
 //! disk.
+//!
+//! Step 1 needs a quorum. `--stale` leaves it out, and saves whatever one node has.
+
+mod from_log;
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -36,6 +40,7 @@ use kvraft_control::{
     NodeClient, NodeState, NodeStatus, SnapshotDescription, State, SupervisorClient,
 };
 use kvraft_kv::Query;
+use kvraft_protocol::etcd::unsigned;
 use kvraft_protocol::{AdminRequest, AdminResult, Consistency};
 use kvraft_supervisor::backup::SnapshotVerifier;
 
@@ -50,6 +55,10 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The file contains every write that was acknowledged before the command began. The cluster
 /// continues to serve requests while a node takes the snapshot. The file gets its name only after
 /// it is complete, verified and synced.
+///
+/// That needs a quorum. Without one, --stale saves what a survivor has, and --data the log of a
+/// node on this machine, even a stopped one. Such a backup may lack acknowledged writes, and one
+/// from a log may contain writes that were never acknowledged.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -57,10 +66,11 @@ Examples:
   kvctl snapshot save backup.snap --node 3 --force
   kvctl snapshot save backup.snap --passphrase-file secret.txt
   kvctl snapshot save etcd.db --endpoints etcd1     an etcd, in its own format
+  kvctl snapshot save survivor.snap --stale         without a quorum
   kvctl snapshot restore backup.snap --name new
 
 JSON fields: schema_version, file, node, index, term, bytes, revision (the file contains at least
-this revision), seconds")]
+this revision), possibly_behind, seconds")]
 pub struct Save {
     /// File to write, or - for standard output
     #[arg(value_name = "FILE")]
@@ -68,6 +78,12 @@ pub struct Save {
     /// Node that takes the snapshot [default: the leader, or any node that answers]
     #[arg(long, value_name = "ID", value_parser = connection::parse_node)]
     pub node: Option<NodeId>,
+    /// Need no quorum: save what the most advanced node has, which may be behind
+    #[arg(long, conflicts_with = "keep")]
+    stale: bool,
+    /// Save the log in this directory of a node on this machine, which may be behind
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["keep", "node"])]
+    pub(crate) data: Option<PathBuf>,
     /// Replace an existing file
     #[arg(long)]
     pub force: bool,
@@ -86,6 +102,18 @@ impl Save {
     fn is_streamed(&self) -> bool {
         self.file == Path::new("-")
     }
+
+    fn may_be_behind(&self) -> bool {
+        self.stale || self.data.is_some()
+    }
+}
+
+/// Snapshot that was written, and its origin.
+struct Fetched {
+    node: NodeId,
+    /// The snapshot contains at least this revision.
+    revision: Revision,
+    snapshot: SnapshotDescription,
 }
 
 /// JSON output of the command.
@@ -97,6 +125,7 @@ struct SnapshotSaveOutput {
     term: Term,
     bytes: u64,
     revision: Revision,
+    possibly_behind: bool,
     seconds: f64,
 }
 
@@ -125,18 +154,26 @@ pub async fn run(global: &Global, etcd: Option<&EtcdCluster>, command: Save) -> 
             Failure::failed(format!("the snapshot is saved, but older ones remain: {error}"))
         })?;
     }
+    if printed.possibly_behind {
+        output::warn(format!(
+            "the backup is possibly behind: no quorum has confirmed that node {} has every \
+             acknowledged write after revision {}",
+            printed.node, printed.revision
+        ));
+    }
     match global.output {
         _ if command.is_streamed() => {}
         Format::Json => output::json(&printed)?,
         Format::Name => output::line(printed.file.display().to_string())?,
         Format::Table => output::line(format!(
-            "{}: {} of state as of entry {} (term {}), from node {}, in {}",
+            "{}: {} of state as of entry {} (term {}), from node {}, in {}{}",
             printed.file.display(),
             short_size(printed.bytes),
             printed.index,
             printed.term,
             printed.node,
-            short_duration(began.elapsed())
+            short_duration(began.elapsed()),
+            if printed.possibly_behind { "; possibly behind" } else { "" }
         ))?,
     }
     Ok(0)
@@ -164,16 +201,29 @@ async fn save(
         None => io::stdout().as_fd().try_clone_to_owned().map(File::from),
     };
     let sink = sink.map_err(unwritable)?;
-    let (node, revision, SnapshotDescription { index, term, bytes }) = match etcd {
-        Some(etcd) => fetch_from_etcd(etcd, command, &sink, passphrase).await?,
-        None => fetch(global, command, &sink, passphrase).await?,
+    let Fetched { node, revision, snapshot } = match (&command.data, etcd) {
+        (Some(directory), _) => from_log::fetch(directory, &sink, passphrase).await?,
+        (None, Some(etcd)) => fetch_from_etcd(etcd, command, &sink, passphrase).await?,
+        (None, None) => fetch(global, command, &sink, passphrase).await?,
     };
     if let Some(file) = file {
         sink.sync_all().map_err(unwritable)?;
         persist(file, &command.file, command.force)?;
     }
     let (file, seconds) = (command.file.clone(), began.elapsed().as_secs_f64());
-    Ok(SnapshotSaveOutput { file, node, index, term, bytes, revision, seconds })
+    let SnapshotDescription { index, term, bytes } = snapshot;
+    let possibly_behind = command.may_be_behind();
+    Ok(SnapshotSaveOutput { file, node, index, term, bytes, revision, possibly_behind, seconds })
+}
+
+/// Names the way around a missing quorum.
+fn suggest_stale(failure: Failure) -> Failure {
+    match failure.exit {
+        Exit::NoQuorum => {
+            failure.next("to save what a survivor has, even if it is behind, add --stale")
+        }
+        _ => failure,
+    }
 }
 
 /// etcd does not describe its snapshot, so the index, like the revision, is a lower bound.
@@ -182,7 +232,7 @@ async fn fetch_from_etcd(
     command: &Save,
     file: &File,
     passphrase: Option<&str>,
-) -> Result<(NodeId, Revision, SnapshotDescription), Failure> {
+) -> Result<Fetched, Failure> {
     let survey = etcd.survey().await?;
     let member = match command.node {
         Some(node) => etcd_cluster::contact(&survey, node)?,
@@ -192,15 +242,20 @@ async fn fetch_from_etcd(
         return Err(Failure::usage("a learner of etcd gives no snapshot: name a voter"));
     }
     let client = etcd_cluster::with_timeout(&member.client, command.timeout);
-    // The member answers this read only after it has applied every acknowledged write.
-    let store = EtcdStore::new(client.clone());
-    let (read, _) = store.query(&Query::Revision, Consistency::Linearizable).await?;
+    let mut revision = Revision(unsigned(member.header().revision));
+    if !command.stale {
+        // The member answers this read only after it has applied every acknowledged write.
+        let store = EtcdStore::new(client.clone());
+        let read = store.query(&Query::Revision, Consistency::Linearizable).await;
+        revision = read.map_err(|error| suggest_stale(error.into()))?.0.revision;
+    }
     let status = client.status().await?;
     let (index, term) = (LogIndex(status.raft_applied_index), Term(status.raft_term));
     let mut sink = Sink::new(file, passphrase).map_err(unwritable)?;
     let bytes = super::etcd::copy(&client, &mut sink, command.timeout).await?;
     sink.finish().map_err(unwritable)?;
-    Ok((member.node(), read.revision, SnapshotDescription { index, term, bytes }))
+    let snapshot = SnapshotDescription { index, term, bytes };
+    Ok(Fetched { node: member.node(), revision, snapshot })
 }
 
 async fn fetch(
@@ -208,18 +263,33 @@ async fn fetch(
     command: &Save,
     sink: &File,
     passphrase: Option<&str>,
-) -> Result<(NodeId, Revision, SnapshotDescription), Failure> {
+) -> Result<Fetched, Failure> {
     let deadline = Instant::now() + command.timeout;
     let progress = Progress::spinner("reading the newest revision");
-    let revision = newest_revision(global, command.timeout).await?;
+    let newest = match command.stale {
+        true => None,
+        false => Some(newest_revision(global, command.timeout).await.map_err(suggest_stale)?),
+    };
     progress.message("waiting for an up-to-date node");
     let supervisor = cluster::supervisor(global).await?;
     let (node, status) =
-        wait_for_revision(global, &supervisor, command.node, revision, deadline).await?;
+        wait_for_revision(global, &supervisor, command.node, newest, deadline).await?;
+    let is_local = global.remote.attachment.is_none();
+    // Without a leader, the node does not apply the rest of its log.
+    if command.stale && is_local && !status.ready && status.applied_index < status.last_index {
+        drop(progress);
+        let directory = connection::directory(global)?.node(node.node);
+        return from_log::fetch(directory.path(), sink, passphrase).await;
+    }
     progress.message(format!("node {} is taking a snapshot", node.node));
     let client = cluster::node_client(global, &node).await?;
     let left = deadline.saturating_duration_since(Instant::now());
-    match client.order(&AdminRequest::TakeSnapshot, left).await? {
+    let taken = client.order(&AdminRequest::TakeSnapshot, left).await.map_err(|error| {
+        let hint = "a node that has had no leader since its start gives no backup; on its host, \
+                    run: kvctl snapshot save FILE --data DIR";
+        if command.stale { Failure::from(error).next(hint) } else { error.into() }
+    });
+    match taken? {
         AdminResult::Done(_) => {}
         AdminResult::Refused { message, .. } => {
             return Err(Failure::failed(format!("node {}: {message}", node.node)));
@@ -230,7 +300,8 @@ async fn fetch(
         }
     }
     drop(progress);
-    Ok((node.node, revision, copy(&client, &status, sink, passphrase).await?))
+    let snapshot = copy(&client, &status, sink, passphrase).await?;
+    Ok(Fetched { node: node.node, revision: newest.unwrap_or(status.revision), snapshot })
 }
 
 /// Reads the revision that the file must contain.
@@ -246,11 +317,12 @@ async fn newest_revision(global: &Global, timeout: Duration) -> Result<Revision,
 }
 
 /// Returns the node that is to take the snapshot, once it has applied everything up to `revision`.
+/// Without one, any node that answers will do.
 async fn wait_for_revision(
     global: &Global,
     supervisor: &SupervisorClient,
     wanted: Option<NodeId>,
-    revision: Revision,
+    revision: Option<Revision>,
     deadline: Instant,
 ) -> Result<(NodeState, NodeStatus), Failure> {
     loop {
@@ -261,20 +333,28 @@ async fn wait_for_revision(
         // The leader may be out of reach, as through a tunnel to one node.
         let running = status.nodes.iter().filter(|node| node.state == State::Running);
         let rank = |it: &&NodeState| {
-            (Some(it.node) == status.leader, it.report.as_ref().map(|report| report.revision))
+            // Only on this machine can the entries be read that a node has not applied.
+            let reads_log = revision.is_none() && global.remote.attachment.is_none();
+            let log = it.report.as_ref().filter(|_| reads_log).map(|it| (it.term, it.last_index));
+            (Some(it.node) == status.leader, log, it.report.as_ref().map(|report| report.revision))
         };
         let node = wanted.map_or(running.max_by_key(rank), |id| status.node(id));
         if let Some(node) = node
             && let Ok(client) = cluster::node_client(global, node).await
             && let Ok(fresh) = client.status(STATUS_TIMEOUT).await
-            && fresh.revision >= revision
+            && Some(fresh.revision) >= revision
         {
             return Ok((node.clone(), fresh));
         }
         if Instant::now() >= deadline {
             let which = wanted.map_or_else(|| "a node".to_owned(), |id| format!("node {id}"));
-            let text = format!("timed out waiting for {which} to apply all acknowledged writes");
-            return Err(Failure::new(Exit::NoQuorum, text));
+            let late = |what| {
+                Failure::new(Exit::NoQuorum, format!("timed out waiting for {which} {what}"))
+            };
+            return Err(match revision {
+                Some(_) => suggest_stale(late("to apply all acknowledged writes")),
+                None => late("to answer").next("to save the log of a stopped node, use --data DIR"),
+            });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -1,10 +1,12 @@
 //! A host with its settings and files, whatever id its node has at the moment.
 
+use std::cell::Cell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::cluster_file::ClusterFile;
+use super::contacts::Contacts;
 use super::data_directory::Membership;
 use super::survey::Surveyor;
 use super::systemd::Systemd;
@@ -45,6 +47,13 @@ election_timeout_min_millis = 1000
 election_timeout_max_millis = 2000
 ";
 
+/// Removal because of which a node has stopped.
+#[derive(Clone, Copy, Debug)]
+pub struct Removal {
+    /// True if the node had got its id, or had been ready, since its start.
+    pub has_served: bool,
+}
+
 /// A host with its settings and files.
 pub struct Host {
     /// Address at which peers reach this host.
@@ -58,6 +67,8 @@ pub struct Host {
     pub known: Rc<KnownHosts>,
     pub surveyor: Surveyor,
     pub systemd: Systemd,
+    /// Set from the stop of a removed node until the host begins to wait.
+    pub removal: Cell<Option<Removal>>,
     source: PeerSource,
 }
 
@@ -114,6 +125,8 @@ impl Host {
             Some(path) => std::path::absolute(path)?,
             None => data.path().with_added_extension("cluster"),
         })?;
+        let tls_directory = config.tls.as_ref().map(|tls| tls.directory.clone());
+        Contacts::of(&options.peers, tls_directory).save(&data);
         Ok(Host {
             own,
             advertised_client,
@@ -124,6 +137,7 @@ impl Host {
             known: Rc::new(KnownHosts { listed: peers.into(), ..KnownHosts::default() }),
             surveyor: Surveyor::new(tls),
             systemd: Systemd::connect(),
+            removal: Cell::new(None),
             source: options.peers,
         })
     }
@@ -232,6 +246,8 @@ impl Host {
     /// Gives up the log for the reason `why`, so that the host joins `cluster` under a new id.
     pub fn leave_for(&self, cluster: ClusterId, why: &str) -> Result<(), HostError> {
         tracing::warn!(target: LOG_TARGET, "this host joins as a new member: {why}");
+        // Another generation may have given the same ids to other hosts.
+        self.known.found.borrow_mut().clear();
         self.set_log_aside()?;
         self.cluster_file.remember(cluster)
     }

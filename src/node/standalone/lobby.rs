@@ -7,18 +7,19 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::data_directory::Membership;
-use super::host::Host;
+use super::host::{Host, Removal};
 use super::{HostError, LOG_TARGET, description};
 use crate::NodeError;
 use crate::host_metrics::HostMetrics;
 use crate::servers::{AbortOnDrop, bind_native, bind_peers, serve_http, spawn};
 use crate::tls::NodeSecurity;
 use kvraft_config::new_cluster_id;
-use kvraft_consensus::types::NodeId;
+use kvraft_consensus::types::{ClusterId, NodeId};
 use kvraft_hosts::description::Generation;
 use kvraft_hosts::enrolment::{Step, decide};
-use kvraft_hosts::generation::{RestoreStep, start_restored};
-use kvraft_hosts::review::{Verdict, foreign_members, review};
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::replacement::{self, Candidate};
+use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState};
 use kvraft_observe::{HttpServer, MetricsToken, ProbeSource, Registry};
 use kvraft_schema::client_capnp::client;
@@ -31,6 +32,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Interval at which an unchanged reason for waiting is logged again.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Pause between two reviews of a removed node.
+const REMOVED_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Next step of a host that has a log.
+enum Next {
+    Start,
+    Wait(String),
+    Leave { cluster: ClusterId, why: String },
+}
 
 /// State that the servers report.
 #[derive(Default)]
@@ -47,13 +58,21 @@ pub struct Lobby {
     logged: Instant,
     /// Opened only if the host has to wait.
     servers: Option<(Vec<AbortOnDrop>, HttpServer)>,
+    /// True if the port for clients tells them why the host waits.
+    answers_clients: bool,
 }
 
 impl Lobby {
     pub fn new(host: Rc<Host>) -> Lobby {
         let waiting =
             Waiting { reason: "asking the other hosts".to_owned().into(), ..Waiting::default() };
-        Lobby { host, waiting: waiting.into(), logged: Instant::now(), servers: None }
+        Lobby {
+            host,
+            waiting: waiting.into(),
+            logged: Instant::now(),
+            servers: None,
+            answers_clients: true,
+        }
     }
 
     /// Waits while another program works on the data.
@@ -128,53 +147,131 @@ impl Lobby {
         Ok(Ok((membership, Generation::default())))
     }
 
-    /// Waits while the log is restored but pending, or conflicts with that of another host. Returns
-    /// false if the host gives up the log, or another program asks for the data first.
+    /// Waits while the log is restored or recovered but may not start, or conflicts with that of
+    /// another host. Returns false if the host gives up the log, or another program asks for the
+    /// data first.
     pub async fn clear(&mut self, membership: &Membership) -> Result<bool, HostError> {
         let (host, mut since) = (self.host.clone(), Instant::now());
         let mut record = host.data.generation()?;
-        while record.is_pending || !record.rivals.is_empty() {
+        while record.is_waiting() || !record.rivals.is_empty() {
             if host.data.is_in_maintenance() {
                 return Ok(false);
             }
-            let (own, before) = (membership.describe(&record), record.clone());
-            let state = match record.is_pending {
-                true => record.pending_state(),
-                false => HostState::Member(own.clone()),
+            let before = record.clone();
+            let next = match record.is_waiting() {
+                true => self.check_replacement(membership, &mut record, &mut since).await?,
+                false => self.check_rivals(membership, &mut record).await?,
             };
-            let answers = self.survey(host.describe(state)).await?;
-            let foreign = foreign_members((&host.own, own.cluster), &answers).count();
-            host.known.foreign.set(foreign.max(record.rivals.len()));
-            if record.is_pending {
-                match start_restored(&host.own, &record, since.elapsed(), &answers) {
-                    RestoreStep::Start => record.activate(host.cluster_file.read().cluster),
-                    RestoreStep::Join(cluster) => {
-                        let why = "another host has started from the same backup";
-                        return host.leave_for(cluster, why).map(|()| false);
-                    }
-                    RestoreStep::Retry(why) => self.wait(why).await?,
-                    RestoreStep::Wait(why) => {
-                        since = Instant::now();
-                        self.wait(why).await?;
-                    }
-                }
-            } else {
-                match review((&host.own, &own), None, &record.rivals, &answers) {
-                    Verdict::Continue | Verdict::Removed { .. } => record.rivals.clear(),
-                    Verdict::Rejoin { cluster, why } => {
-                        return host.leave_for(cluster, &why).map(|()| false);
-                    }
-                    Verdict::Conflict { rivals, why } => {
-                        record.rivals = rivals;
-                        self.wait(why).await?;
-                    }
-                }
-            }
             if record != before {
                 host.data.set_generation(&record)?;
             }
+            match next {
+                Next::Start => {}
+                Next::Wait(why) => self.wait(why).await?,
+                Next::Leave { cluster, why } => {
+                    return host.leave_for(cluster, &why).map(|()| false);
+                }
+            }
         }
         Ok(true)
+    }
+
+    /// Asks whether a restored or recovered log may start. `since` is the start of the retries.
+    async fn check_replacement(
+        &mut self,
+        membership: &Membership,
+        record: &mut GenerationRecord,
+        since: &mut Instant,
+    ) -> Result<Next, HostError> {
+        let host = self.host.clone();
+        let description = host.describe(record.waiting_state(membership.cluster));
+        let mut unlisted = record.former_hosts.clone();
+        unlisted.retain(|former| !description.peers.contains(former));
+        let mut answers = self.survey(description).await?;
+        answers.extend(host.surveyor.ask(&unlisted).await);
+        let (cluster, remembered) = (Some(membership.cluster), host.cluster_file.read().cluster);
+        let own = Candidate { host: &host.own, cluster, remembered };
+        let kind = record.kind();
+        let step = replacement::decide(own, record, since.elapsed(), &answers);
+        let is_blocked = matches!(step, replacement::Step::Wait(_));
+        host.known.foreign.set(record.objectors.len().max(is_blocked.into()));
+        if !matches!(step, replacement::Step::Retry(_)) {
+            *since = Instant::now();
+        }
+        Ok(match step {
+            replacement::Step::Start => Next::Start,
+            replacement::Step::Join { cluster, why } => {
+                Next::Leave { cluster, why: format!("it has {kind}, but {why}") }
+            }
+            replacement::Step::Retry(why) => {
+                Next::Wait(format!("this host starts {kind} soon; {why}"))
+            }
+            replacement::Step::Follow(first) => {
+                Next::Wait(format!("{first} starts the restored cluster"))
+            }
+            replacement::Step::Wait(why) => Next::Wait(format!("this host has {kind}, but {why}")),
+        })
+    }
+
+    /// Asks whether the hosts with a conflicting history still have it.
+    async fn check_rivals(
+        &mut self,
+        membership: &Membership,
+        record: &mut GenerationRecord,
+    ) -> Result<Next, HostError> {
+        Ok(match self.review(membership, record).await? {
+            Verdict::Continue | Verdict::Removed { .. } => {
+                record.rivals.clear();
+                Next::Start
+            }
+            Verdict::Rejoin { cluster, why } => Next::Leave { cluster, why },
+            Verdict::Conflict { rivals, why } => {
+                record.rivals = rivals;
+                Next::Wait(why)
+            }
+        })
+    }
+
+    /// Waits until a host whose node was removed may join again, and gives up its log then. Returns
+    /// earlier if another program asks for the data.
+    ///
+    /// The port for clients stays closed, so that any client moves on to the other hosts.
+    pub async fn stay_out(
+        &mut self,
+        membership: &Membership,
+        removal: Removal,
+    ) -> Result<(), HostError> {
+        let (host, record) = (self.host.clone(), self.host.data.generation()?);
+        let removed = format!("node {} was removed", membership.node);
+        let reason =
+            format!("{removed}; it joins again at its next start if the other hosts list it");
+        self.answers_clients = false;
+        self.waiting.reason.replace(reason.clone());
+        tracing::warn!(target: LOG_TARGET, "waiting: {reason}");
+        host.systemd.notify(&format!("waiting: {reason}"));
+        while !host.data.is_in_maintenance() {
+            match self.review(membership, &record).await? {
+                Verdict::Rejoin { cluster, why } => return host.leave_for(cluster, &why),
+                Verdict::Removed { is_listed } if !stays_removed(removal.has_served, is_listed) => {
+                    return host.leave_for(membership.cluster, &removed);
+                }
+                _ => sleep(REMOVED_INTERVAL).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the hosts, and reviews a member whose node does not run.
+    async fn review(
+        &mut self,
+        membership: &Membership,
+        record: &GenerationRecord,
+    ) -> Result<Verdict, HostError> {
+        let (host, own) = (self.host.clone(), membership.describe(record));
+        let answers = self.survey(host.describe(HostState::Member(own.clone()))).await?;
+        let foreign = foreign_members((&host.own, own.cluster), &answers).count();
+        host.known.foreign.set(foreign.max(record.rivals.len()));
+        Ok(review((&host.own, &own), None, &record.rivals, &answers))
     }
 
     /// Asks the hosts. This one answers first, so of two that start at once, one sees the other.
@@ -210,7 +307,7 @@ impl Lobby {
                 capnp_rpc::new_client_from_rc::<peer::Client, _>(waiting.clone()).client
             }));
         let mut tasks = vec![peers];
-        if let Some(address) = config.grpc {
+        if let Some(address) = config.grpc.filter(|_| self.answers_clients) {
             let waiting = self.waiting.clone();
             tasks.push(spawn(bind_native(address, &security).await?.run(move || {
                 capnp_rpc::new_client_from_rc::<client::Client, _>(waiting.clone()).client

@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use super::LOG_TARGET;
 use super::admission::Admission;
 use super::description::{self, read_host};
-use super::host::Host;
+use super::host::{Host, Removal};
 use crate::hosting::{HostServices, Hosting, NodeHandle};
 use kvraft_consensus::types::LogIndex;
-use kvraft_hosts::review::{Verdict, foreign_members, review};
+use kvraft_hosts::review::{Verdict, foreign_members, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, MemberState, silent};
 use kvraft_net::tls::Remote;
 use kvraft_protocol::{MemberRequest, Request};
@@ -79,6 +79,10 @@ impl Member {
         self.verdict.take()
     }
 
+    pub fn removal(&self) -> Removal {
+        Removal { has_served: self.was_member.get() }
+    }
+
     pub fn hosting(self: &Rc<Self>) -> Hosting {
         let member = self.clone();
         let start = move |node| {
@@ -112,10 +116,14 @@ impl Running {
     /// next one.
     fn readiness(&self) -> Result<(), String> {
         let (state, member) = ((self.node.state)(), &self.member);
-        if let Some(Verdict::Rejoin { why, .. } | Verdict::Conflict { why, .. }) =
-            &*member.verdict.borrow()
-        {
-            return Err(why.clone());
+        match &*member.verdict.borrow() {
+            Some(Verdict::Rejoin { why, .. } | Verdict::Conflict { why, .. }) => {
+                return Err(why.clone());
+            }
+            Some(Verdict::Removed { .. }) => {
+                return Err(format!("node {} was removed", member.membership.node));
+            }
+            Some(Verdict::Continue) | None => {}
         }
         let is_in_handover = state.commit.is_none_or(|commit| !commit.is_of_this_term)
             && member.followed_at.get().is_some_and(|at| at.elapsed() < HANDOVER_GRACE);
@@ -192,7 +200,8 @@ impl Running {
     async fn watch_hosts(&self) {
         loop {
             let answers = self.member.host.surveyor.ask_all(&self.describe()).await;
-            self.member.diagnosis.replace(self.review(&answers).or(self.diagnose(&answers)));
+            self.review(&answers);
+            self.member.diagnosis.replace(self.diagnose(&answers));
             let asked = Instant::now();
             loop {
                 tokio::time::sleep(2 * CHECK_INTERVAL).await;
@@ -203,24 +212,18 @@ impl Running {
         }
     }
 
-    /// Stops the node if the answers require it. Returns the reason if it was removed, but stays.
-    fn review(&self, answers: &[Answer]) -> Option<String> {
+    /// Stops the node if the answers require it.
+    fn review(&self, answers: &[Answer]) {
         let (member, state) = (&self.member, (self.node.state)());
         let (host, own) = (&member.host, state.describe(member.membership.clone()));
         let verdict = match review((&host.own, &own), state.last_entry(), &[], answers) {
-            Verdict::Continue => return None,
-            // An operator who removes a running node wants it gone, at least until its next start.
-            Verdict::Removed { is_listed } if member.was_member.get() || !is_listed => {
-                return Some(format!(
-                    "node {} was removed; it joins again at its next start if the other hosts list \
-                     it",
-                    own.node
-                ));
+            Verdict::Continue => return,
+            Verdict::Removed { is_listed }
+                if !stays_removed(member.was_member.get(), is_listed) =>
+            {
+                let why = format!("node {} was removed", own.node);
+                Verdict::Rejoin { cluster: own.cluster, why }
             }
-            Verdict::Removed { .. } => Verdict::Rejoin {
-                cluster: own.cluster,
-                why: format!("node {} was removed", own.node),
-            },
             verdict => verdict,
         };
         if matches!(verdict, Verdict::Rejoin { cluster, .. } if cluster != own.cluster) {
@@ -228,7 +231,6 @@ impl Running {
         }
         member.verdict.borrow_mut().get_or_insert(verdict);
         self.node.stop.ask("the check of the listed hosts");
-        None
     }
 
     /// Learns from the answers, and returns what they say about this node's trouble.

@@ -4,6 +4,7 @@
 
 mod admission;
 mod cluster_file;
+mod contacts;
 mod control_relay;
 mod data_directory;
 mod description;
@@ -33,6 +34,7 @@ use kvraft_observe::VERSION;
 use lobby::Lobby;
 use member::Member;
 
+pub use contacts::ask_other_hosts;
 pub use control_relay::relay_control_socket;
 pub use data_directory::{DataDirectory, MaintenanceLock};
 pub use error::HostError;
@@ -98,9 +100,15 @@ async fn run_once(
         let mut lobby = Lobby::new(host.clone());
         lobby.wait_for_maintenance().await?;
         let lock = DirectoryLock::take(host.data.path()).map_err(super::NodeError::from)?;
-        let (membership, is_new) = match host.resume()? {
-            Some(membership) => (lobby.clear(&membership).await?.then_some(membership), false),
-            None => (lobby.enrol().await?, true),
+        let (membership, is_new) = match (host.resume()?, host.removal.take()) {
+            (Some(membership), Some(removal)) => {
+                lobby.stay_out(&membership, removal).await?;
+                (None, false)
+            }
+            (Some(membership), None) => {
+                (lobby.clear(&membership).await?.then_some(membership), false)
+            }
+            (None, _) => (lobby.enrol().await?, true),
         };
         lobby.close().await;
         Ok::<_, HostError>((lock, membership, is_new))
@@ -121,6 +129,7 @@ async fn run_once(
         Some(Verdict::Conflict { rivals, .. }) => {
             host.data.set_generation(&GenerationRecord { rivals, ..record })?;
         }
+        Some(Verdict::Removed { .. }) => host.removal.set(Some(member.removal())),
         _ => return Ok(host.data.is_in_maintenance()),
     }
     Ok(true)

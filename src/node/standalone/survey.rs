@@ -48,6 +48,12 @@ impl Surveyor {
         join_all(own.peers.iter().map(ask)).await
     }
 
+    /// Asks `hosts` at once.
+    pub async fn ask(&self, hosts: impl IntoIterator<Item = &HostPort>) -> Vec<Answer> {
+        let ask = async |host: &HostPort| (host.clone(), self.describe(host).await);
+        join_all(hosts.into_iter().map(ask)).await
+    }
+
     pub async fn describe(&self, host: &HostPort) -> Result<Description, String> {
         let describe = async |discovery: discovery::Client| {
             let answer = discovery.describe_request().send().promise.await?;

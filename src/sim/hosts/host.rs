@@ -36,11 +36,15 @@ pub struct Host<C: SimulatedCore> {
     pub remembered: Option<ClusterId>,
     pub replica: Option<Replica<C, MemoryDisk>>,
     pub next_survey: Instant,
-    /// Time from which a restored host counts its retries.
+    /// Time from which a restored or recovered host counts its retries.
     pub asking_since: Instant,
     /// Request to a leader that may give this disk this id.
     pub joining: Option<(RequestId, NodeId)>,
     pub committed_at_start: LogIndex,
+    /// True if the node has served since the process started.
+    pub has_served: bool,
+    /// True if the process runs no node, because that was removed.
+    pub is_removed: bool,
 }
 
 impl<C: SimulatedCore> Host<C> {
@@ -57,6 +61,8 @@ impl<C: SimulatedCore> Host<C> {
             asking_since: Instant::default(),
             joining: None,
             committed_at_start: LogIndex(0),
+            has_served: false,
+            is_removed: false,
         }
     }
 
@@ -65,6 +71,12 @@ impl<C: SimulatedCore> Host<C> {
         self.replica
             .as_ref()
             .is_some_and(|it| kvraft_replica::has_passed_barrier(it) && it.leader().is_some())
+    }
+
+    /// True if the node serves as the leader.
+    pub fn leads(&self) -> bool {
+        let own = self.log.as_ref().map(|log| log.identity.node);
+        self.serves() && self.replica.as_ref().is_some_and(|it| it.leader() == own)
     }
 
     pub fn node_state(&self) -> Option<NodeState> {
@@ -87,7 +99,7 @@ impl<C: SimulatedCore> Host<C> {
         };
         match self.node_state() {
             Some(state) => HostState::Member(state.describe(stopped)),
-            None if record.is_pending => record.pending_state(),
+            None if record.is_waiting() => record.waiting_state(*cluster),
             None => HostState::Member(stopped),
         }
     }

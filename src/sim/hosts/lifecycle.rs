@@ -11,8 +11,9 @@ use kvraft_consensus::Config;
 use kvraft_consensus::known_bugs::HostBug;
 use kvraft_consensus::types::{ClusterId, NodeId, RequestId};
 use kvraft_hosts::enrolment::{Step, decide, founding};
-use kvraft_hosts::generation::{GenerationRecord, RestoreStep, start_restored};
-use kvraft_hosts::review::{Verdict, review};
+use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::replacement::{self, Candidate};
+use kvraft_hosts::review::{Verdict, review, stays_removed};
 use kvraft_hosts::{Answer, Description, Founder, HostState, admission};
 use kvraft_kv::Announcement;
 use kvraft_protocol::{AdminRequest, MemberRequest, Request};
@@ -41,6 +42,7 @@ impl<C: SimulatedCore> World<C> {
         self.stop_node(at);
         let host = &mut self.hosts[at];
         (host.is_up, host.joining) = (is_up, None);
+        (host.has_served, host.is_removed) = (false, false);
         host.asking_since = self.now;
         host.next_survey = self.now + self.random.duration(Duration::ZERO..Duration::from_secs(1));
     }
@@ -48,6 +50,7 @@ impl<C: SimulatedCore> World<C> {
     /// Restarts the host with another log, and returns the former one.
     pub fn replace_log(&mut self, at: usize, log: Option<Log>) -> Option<Log> {
         self.set_up(at, true);
+        self.forget_leader(at);
         self.hosts[at].disk_number = self.random.bits();
         std::mem::replace(&mut self.hosts[at].log, log)
     }
@@ -58,7 +61,7 @@ impl<C: SimulatedCore> World<C> {
         self.hosts[at].remembered = Some(cluster);
     }
 
-    fn answers(&self, at: usize) -> Vec<Answer> {
+    pub fn answers(&self, at: usize) -> Vec<Answer> {
         let peers: Vec<_> = self.hosts.iter().map(|host| host.name.clone()).collect();
         let ask = |(other, host): (usize, &Host<C>)| {
             let (name, peers) = (host.name.clone(), peers.clone());
@@ -84,29 +87,27 @@ impl<C: SimulatedCore> World<C> {
             return Ok(());
         }
         let HostState::Member(own) = state else {
-            let asked =
-                if self.bugs.has_host(HostBug::RestoreStartsAlone) { &[] } else { &*answers };
-            match start_restored(&host.name, record, self.now.since(host.asking_since), asked) {
-                RestoreStep::Start => record.activate(host.remembered),
-                RestoreStep::Join(cluster) => {
-                    self.leave_for(at, cluster, "the backup runs already")
-                }
-                RestoreStep::Wait(_) => host.asking_since = self.now,
-                RestoreStep::Retry(_) => {}
-            }
-            return Ok(());
+            return self.check_replacement(at, answers);
         };
-        if node_state.is_none() && record.rivals.is_empty() {
+        if node_state.is_none() && record.rivals.is_empty() && !host.is_removed {
             host.next_survey = self.now;
             return self.start_node(at);
         }
         host.remembered = serves.then_some(own.cluster).or(host.remembered);
+        host.has_served |= serves;
         let last = node_state.as_ref().and_then(|state| state.last_entry());
         let last = last.filter(|_| !self.bugs.has_host(HostBug::OldCopyUnnoticed));
         match review((&host.name, &own), last, &record.rivals, &answers) {
             _ if serves && self.bugs.has_host(HostBug::ReadyHostsStopAsking) => {}
             Verdict::Continue => record.rivals.clear(),
             Verdict::Rejoin { cluster, why } => self.leave_for(at, cluster, &why),
+            Verdict::Removed { is_listed } if stays_removed(host.has_served, is_listed) => {
+                if !host.is_removed && !self.bugs.has_host(HostBug::RemovedHostKeepsClients) {
+                    host.is_removed = true;
+                    self.note_at(at, "stops its node, which was removed");
+                    self.stop_node(at);
+                }
+            }
             Verdict::Removed { .. } => self.leave_for(at, own.cluster, "it was removed"),
             Verdict::Conflict { rivals, why } => {
                 if std::mem::replace(&mut record.rivals, rivals).is_empty() {
@@ -117,6 +118,39 @@ impl<C: SimulatedCore> World<C> {
         }
         if node_state.is_some_and(|state| state.applied.learners.contains(&own.node)) {
             self.request(at, Request::Member(MemberRequest::Promote { node: own.node }))?;
+        }
+        Ok(())
+    }
+
+    /// Decides whether the restored or recovered log at `at` starts.
+    fn check_replacement(&mut self, at: usize, mut answers: Vec<Answer>) -> PropertyResult {
+        let host = &mut self.hosts[at];
+        let Some(Log { record, identity, history, .. }) = &mut host.log else { return Ok(()) };
+        let (history, is_forced) = (*history, record.is_forced);
+        let starts_alone = match record.is_pending {
+            true => HostBug::RestoreStartsAlone,
+            false => HostBug::RecoveryStartsAlone,
+        };
+        if self.bugs.has_host(starts_alone) {
+            answers.clear();
+        }
+        if self.bugs.has_host(HostBug::ObjectionsExpire) {
+            record.objectors.clear();
+        }
+        let mut members = answers.iter().filter_map(|(_, it)| it.as_ref().ok()?.member());
+        let forgets = self.bugs.has_host(HostBug::SecondRestoreDiscarded)
+            && members.any(|it| it.generation.backup == record.generation.backup);
+        let remembered = host.remembered.filter(|_| !forgets);
+        let own = Candidate { host: &host.name, cluster: Some(identity.cluster), remembered };
+        let step = replacement::decide(own, record, self.now.since(host.asking_since), &answers);
+        if !matches!(step, replacement::Step::Retry(_)) {
+            host.asking_since = self.now;
+        }
+        self.see_leaders(at, history);
+        match step {
+            replacement::Step::Start => return self.start_history(history, is_forced),
+            replacement::Step::Join { cluster, why } => self.leave_for(at, cluster, &why),
+            _ => {}
         }
         Ok(())
     }

@@ -9,7 +9,9 @@ use kvraft_chaos::link::{Class, Policy};
 use kvraft_consensus::known_bugs::{EnabledBug, HostBug};
 use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_replica::PeerMessage;
-use kvraft_replica::transport::{ResendFilter, delivery_timeout, is_congested};
+use kvraft_replica::transport::{
+    ResendFilter, delivery_timeout, is_congested, is_large_relay, may_overtake,
+};
 use kvraft_storage::Identity;
 
 /// Message with its sender and its receiver.
@@ -19,6 +21,7 @@ pub type Envelope<M> = (NodeId, Identity, PeerMessage<M>);
 struct Call {
     class: Class,
     bytes: usize,
+    is_large_relay: bool,
     returns: Instant,
     deadline: Instant,
 }
@@ -29,6 +32,8 @@ pub struct Link<C: SimulatedCore> {
     rate: Rate,
     resends: ResendFilter<C>,
     calls: VecDeque<Call>,
+    /// Requests on the urgent connection: the time at which each returns, and its size.
+    overtaking: VecDeque<(Instant, usize)>,
     /// Messages by the time of their arrival.
     arrivals: VecDeque<(Instant, Envelope<C::Message>)>,
     pub sent_bytes: usize,
@@ -37,8 +42,8 @@ pub struct Link<C: SimulatedCore> {
 impl<C: SimulatedCore> Link<C> {
     pub fn new(bytes_per_second: Option<u64>, delay: Duration) -> Link<C> {
         let policy = Policy { rate: bytes_per_second, delay, ..Policy::default() };
-        let (rate, resends, calls, arrivals) = Default::default();
-        Link { policy, rate, resends, calls, arrivals, sent_bytes: 0 }
+        let (rate, resends, calls, overtaking, arrivals) = Default::default();
+        Link { policy, rate, resends, calls, overtaking, arrivals, sent_bytes: 0 }
     }
 
     /// Loses everything that is on its way.
@@ -58,13 +63,22 @@ impl<C: SimulatedCore> Link<C> {
         let (_, bytes) = format::class_and_size::<C>(&message);
         let backlog = bytes + self.calls.iter().map(|call| call.bytes).sum::<usize>();
         let bypasses = is_congested(backlog) && !bugs.has_host(HostBug::HeartbeatBehindBulk);
+        let urgent_backlog = bytes + self.overtaking.iter().map(|(_, bytes)| bytes).sum::<usize>();
+        let overtakes = self.calls.iter().any(|call| call.is_large_relay)
+            && may_overtake(&message, urgent_backlog)
+            && !bugs.has_host(HostBug::RequestsBehindLargeWrite);
+        let class = if overtakes { Class::Control } else { class };
         let lane = if bypasses { class } else { Class::Bulk };
         let arrives = self.rate.sent_at(&self.policy, lane, bytes, now) + self.policy.delay;
+        if overtakes {
+            self.overtaking.push_back((arrives + self.policy.delay, bytes));
+        }
         if lane == Class::Bulk {
             let counted = if bugs.has_host(HostBug::FixedDeliveryTimeout) { 0 } else { backlog };
             let (returns, deadline) =
                 (arrives + self.policy.delay, now + delivery_timeout(counted));
-            self.calls.push_back(Call { class, bytes, returns, deadline });
+            let is_large_relay = is_large_relay(&message);
+            self.calls.push_back(Call { class, bytes, is_large_relay, returns, deadline });
         }
         let position = self.arrivals.partition_point(|(at, _)| *at <= arrives);
         self.arrivals.insert(position, (arrives, (from, to, message)));
@@ -74,6 +88,7 @@ impl<C: SimulatedCore> Link<C> {
     /// Returns the next message that has arrived.
     pub fn receive(&mut self, now: Instant) -> Option<Envelope<C::Message>> {
         while self.calls.pop_front_if(|call| call.returns <= now).is_some() {}
+        while self.overtaking.pop_front_if(|(returns, _)| *returns <= now).is_some() {}
         if self.calls.front().is_some_and(|call| call.deadline < now) {
             self.close();
         }

@@ -7,6 +7,7 @@
 //! Time advances in ticks. Disks complete at once and lose nothing, and a host gets the answers of
 //! the others at once; the other runs cover failures of disks and messages.
 
+mod drills;
 mod host;
 mod lifecycle;
 mod link;
@@ -32,11 +33,24 @@ static ONE_HISTORY: Rule = Rule {
            revision again",
 };
 
+static REPLACEMENT: Rule = Rule {
+    name: "replacement of data",
+    section: "docs/deploy.md",
+    says: "only a forced recovery or restore replaces a cluster that it has seen serving, and none \
+           is discarded after it has reported success",
+};
+
+static REMOVAL: Rule = Rule {
+    name: "removal",
+    section: "docs/deploy.md",
+    says: "the removal of a member is reported, and its host stops taking requests",
+};
+
 static LINK_USE: Rule = Rule {
     name: "use of the link",
     section: "docs/deploy.md",
-    says: "a transfer uses 80 % of its link, sends at most 1.2 times its data, and causes no \
-           election",
+    says: "a transfer uses 80 % of its link, sends at most 1.2 times its data, causes no \
+           election, and holds up no small write on its way to the leader",
 };
 
 pub fn has_hosts(schedule: &Schedule) -> bool {

@@ -2,24 +2,32 @@
 
 use std::time::Duration;
 
+use super::REPLACEMENT;
 use super::host::Log;
 use super::world::World;
-use crate::SimulatedCore;
 use crate::properties::PropertyResult;
+use crate::{PropertyViolation, SimulatedCore};
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::known_bugs::HostBug;
 use kvraft_consensus::types::{ClusterId, NodeId, Term};
+use kvraft_hosts::Answer;
 use kvraft_hosts::enrolment::voters_at;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::offline::OfflineLog;
+use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
 use kvraft_kv::StateMachine;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_storage::{Identity, MemoryDisk, SegmentLog};
 
-type Backup = (ClusterId, Term, StateMachine);
+/// State of a cluster, with its id and term.
+pub type Backup = (ClusterId, Term, StateMachine);
+
+/// Log that a command has replaced, if there was one and the command was not refused.
+type Replaced = Result<Option<Log>, PropertyViolation>;
 
 impl<C: SimulatedCore> World<C> {
-    /// Takes one step for every two seconds of `duration`, and then restores a backup.
+    /// Takes one step for every two seconds of `duration`, and then restores a backup and
+    /// runs a drill.
     pub fn operate(&mut self, duration: Duration) -> PropertyResult {
         self.has_clients = true;
         let leader = self.expect_healthy("their start")?;
@@ -33,7 +41,8 @@ impl<C: SimulatedCore> World<C> {
             let pause = self.random.duration(Duration::ZERO..longest);
             self.run(pause, |_| false)?;
         }
-        self.restore_everywhere(&backup)
+        self.restore_everywhere(&self.bump(&backup))?;
+        self.drill(&backup)
     }
 
     fn take_step(
@@ -50,6 +59,7 @@ impl<C: SimulatedCore> World<C> {
                 self.note_at(at, "is stopped");
                 self.set_up(at, false);
             }
+            1 if leader.is_some() => self.drill(backup)?,
             1 | 2 => self.reconnect(),
             3 | 4 => {
                 self.note_at(at, "changes sides in the network");
@@ -68,20 +78,28 @@ impl<C: SimulatedCore> World<C> {
                 shelf.extend(self.replace_log(at, Some(volume)));
             }
             7 | 8 => {
-                shelf.extend(self.recover(at));
+                let is_forced = self.random.chance(0.5);
+                shelf.extend(self.recover(at, is_forced)?);
                 if waits {
                     self.expect_healthy("a recovery")?;
                 }
             }
-            9 => shelf.extend(self.restore(at, backup)),
-            10 if self.random.chance(0.5) => self.restore_everywhere(backup)?,
+            9 => {
+                let is_forced = self.random.chance(0.3);
+                shelf.extend(self.replace_log(at, None));
+                self.restore(at, &self.bump(backup), is_forced)?;
+                if waits {
+                    self.expect_healthy("a restore on one of them")?;
+                }
+            }
+            10 if self.random.chance(0.5) => self.restore_everywhere(&self.bump(backup))?,
             11 if leader.is_some_and(|leader| leader != at) => self.roll_back(at)?,
             _ => self.back_up(at).into_iter().for_each(|newer| *backup = newer),
         }
         Ok(())
     }
 
-    fn reconnect(&mut self) {
+    pub fn reconnect(&mut self) {
         self.note("all hosts run and reach each other".to_owned());
         for at in self.all() {
             self.hosts[at].side = false;
@@ -108,6 +126,11 @@ impl<C: SimulatedCore> World<C> {
         machine
     }
 
+    /// Returns a backup as a restore with `--bump-revision` uses it.
+    pub fn bump(&self, (cluster, term, state): &Backup) -> Backup {
+        (*cluster, *term, self.bumped(state.clone()))
+    }
+
     /// Restarts a follower from an old copy. Only a leader that saw it go on can notice that, so
     /// the cluster is healthy here.
     fn roll_back(&mut self, at: usize) -> PropertyResult {
@@ -121,37 +144,80 @@ impl<C: SimulatedCore> World<C> {
         Ok(())
     }
 
-    /// Returns the log that the recovery replaces.
-    fn recover(&mut self, at: usize) -> Option<Log> {
+    /// Runs `cluster recover --data`.
+    pub fn recover(&mut self, at: usize, is_forced: bool) -> Replaced {
         self.set_up(at, true);
         let host = &self.hosts[at];
-        let Log { disk, identity, record, .. } = host.log.as_ref()?.copy();
+        let Some(Log { disk, identity, record, .. }) = host.log.as_ref().map(Log::copy) else {
+            return Ok(None);
+        };
         let mut log = OfflineLog::open(disk, identity, self.log_options()).expect("it is intact");
         let (index, runs) = (log.recovered.last_index.next(), &log.recovered.term_runs);
         let term = runs.last().map_or(log.recovered.snapshot.term, |run| run.1).next();
+        let latest = log.recovered.configurations.last().map(|(_, configuration)| configuration);
+        let voters = &latest.unwrap_or(&log.recovered.snapshot.configuration).voters;
         let configuration = voters_at([(identity.node, &host.name)]);
         let mark = SnapshotMetadata { index, term, configuration };
+        let mut next = record.clone().recovered(identity.cluster, None);
+        next.is_forced = is_forced;
+        let (name, own) = (host.name.clone(), (identity.cluster, identity.node));
+        let may_proceed = self.run_command(at, "is recovered", is_forced, |answers| {
+            check_command(&name, &mut next, answers)?;
+            if is_forced { Ok(()) } else { check_quorum_is_lost(&name, own, voters, answers) }
+        })?;
+        if !may_proceed {
+            return Ok(None);
+        }
         let machine = self.bumped(log.recovered_state(&mark, 0).expect("it is intact"));
-        self.note_at(at, "is recovered");
         let (cluster, record) = match self.bugs.has_host(HostBug::RecoveryKeepsId) {
             true => (Some(identity.cluster), record),
-            false => (None, record.recovered(identity.cluster, None)),
+            false => (None, next),
         };
-        self.begin_generation(at, (cluster, identity.node), record, &mark, &machine)
+        Ok(self.begin_generation(at, (cluster, identity.node), record, &mark, &machine))
     }
 
-    fn restore(&mut self, at: usize, (cluster, term, state): &Backup) -> Option<Log> {
-        self.note_at(at, &format!("restores a backup of cluster {}", cluster.0));
-        let machine = self.bumped(state.clone());
-        let configuration = voters_at([(NodeId(1), &self.hosts[at].name)]);
+    /// Runs `snapshot restore --data` on a host without a log.
+    pub fn restore(&mut self, at: usize, backup: &Backup, is_forced: bool) -> PropertyResult {
+        let ((cluster, term, machine), name) = (backup, self.hosts[at].name.clone());
+        let configuration = voters_at([(NodeId(1), &name)]);
         let mark = SnapshotMetadata { index: machine.applied_index(), term: *term, configuration };
-        let record = GenerationRecord::restored(*cluster, machine.state_hash());
-        self.begin_generation(at, (None, NodeId(1)), record, &mark, &machine)
+        let mut record = GenerationRecord::restored(*cluster, machine.state_hash());
+        record.is_forced = is_forced;
+        let what = format!("restores a backup of cluster {}", cluster.0);
+        if self.run_command(at, &what, is_forced, |it| check_command(&name, &mut record, it))? {
+            self.begin_generation(at, (None, NodeId(1)), record, &mark, machine);
+        }
+        Ok(())
     }
 
-    fn restore_everywhere(&mut self, backup: &Backup) -> PropertyResult {
+    /// Lets a command `check` the answers of the other hosts. Returns false if it refuses.
+    fn run_command(
+        &mut self,
+        at: usize,
+        what: &str,
+        is_forced: bool,
+        check: impl FnOnce(&[Answer]) -> Result<(), Refusal>,
+    ) -> Result<bool, PropertyViolation> {
+        let asks = !self.bugs.has_host(HostBug::CommandsAskNobody);
+        let result = check(&if asks { self.answers(at) } else { Vec::new() });
+        let flag = if is_forced { " with --force" } else { "" };
+        match &result {
+            Ok(()) => self.note_at(at, &format!("{what}{flag}")),
+            Err(refusal) => self.note_at(at, &format!("{what}{flag}, which is refused: {refusal}")),
+        }
+        if let Some(leader) =
+            self.current_leaders(at).first().filter(|_| result.is_ok() && !is_forced)
+        {
+            let leader = self.hosts[*leader].name.host();
+            REPLACEMENT.violated(format!("the command succeeds although {leader} leads"))?;
+        }
+        Ok(result.is_ok())
+    }
+
+    pub fn restore_everywhere(&mut self, backup: &Backup) -> PropertyResult {
         self.reconnect();
-        self.all().for_each(|at| drop(self.restore(at, backup)));
+        self.all().for_each(|at| drop(self.replace_log(at, None)));
+        self.all().try_for_each(|at| self.restore(at, backup, false))?;
         self.expect_healthy("a restore on every host").map(drop)
     }
 

@@ -10,13 +10,17 @@ use super::world::World;
 use crate::SimulatedCore;
 use crate::properties::PropertyResult;
 use kvraft_consensus::types::RequestId;
-use kvraft_protocol::AdminRequest;
+use kvraft_kv::{Command, Operation, SessionId, SessionStamp};
+use kvraft_protocol::{AdminRequest, Request, Response};
 use kvraft_replica::Event;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+const LARGE_BYTES: usize = 1_000_000;
+
 impl<C: SimulatedCore> World<C> {
-    /// Lets a follower catch up from the log or a snapshot, and then writes one large value.
+    /// Lets a follower catch up from the log or a snapshot, and then writes one large value
+    /// through the leader and one through the follower.
     pub fn test_slow_link(&mut self) -> PropertyResult {
         let megabits = [1, 1, 2, 3, 5, 10, 30, 100][self.random.below(8) as usize];
         let delay = Duration::from_millis([5, 25, 50, 100][self.random.below(4) as usize]);
@@ -45,8 +49,62 @@ impl<C: SimulatedCore> World<C> {
         self.expect_transfer((leader, follower), count * value_bytes, (rate, delay))?;
         self.run(SECOND, |_| false)?;
         self.links[leader][follower].sent_bytes = 0;
-        self.put(leader, "large".into(), vec![7; 1_000_000].into())?;
-        self.expect_transfer((leader, follower), 1_000_000, (rate, delay))
+        self.put(leader, "large".into(), vec![7; LARGE_BYTES].into())?;
+        self.expect_transfer((leader, follower), LARGE_BYTES, (rate, delay))?;
+        self.run(SECOND, |_| false)?;
+        self.write_through((leader, follower), (rate, delay))
+    }
+
+    /// Writes a large value through `follower` as a client does that retries often. A small write
+    /// follows at once.
+    fn write_through(
+        &mut self,
+        (leader, follower): (usize, usize),
+        (rate, delay): (u64, Duration),
+    ) -> PropertyResult {
+        let put = |session, value| {
+            let operation = Operation::Put { key: "relayed".into(), value };
+            Request::Write { command: Command { session, operation }.encode() }
+        };
+        let replica = self.hosts[follower].replica.as_ref().expect("the follower runs");
+        let opened_at = replica.machine().applied_index();
+        let stamp = SessionStamp { id: SessionId(1), sequence: 1, acknowledged: 0, opened_at };
+        let large = put(Some(stamp), vec![7; LARGE_BYTES].into());
+        let attempt = self.random.duration(SECOND / 4..3 * SECOND);
+        let both_ways = Duration::from_secs_f64(2.0 * LARGE_BYTES as f64 / (0.8 * rate as f64));
+        let mut deadline = self.now + both_ways + 12 * delay + SECOND;
+        let is_written =
+            |world: &Self, ticket| matches!(world.response(ticket), Some(Response::Written(_)));
+
+        self.note_at(follower, "gets a large write and a small one");
+        self.links[follower][leader].sent_bytes = 0;
+        let mut ticket = self.ask(follower, large.clone(), attempt)?;
+        let small = self.ask(follower, put(None, "small".into()), SECOND)?;
+        self.run(Duration::from_millis(200) + 6 * delay, |world| is_written(world, small))?;
+        // On a fast link, the large write may be in the log before the small one is answered.
+        if !is_written(self, small) && both_ways > 4 * SECOND {
+            return LINK_USE.violated("a small write waits for a large one to reach the leader");
+        }
+        let breaks = self.random.chance(0.25);
+        if breaks {
+            self.note_at(follower, "loses its connection to the leader");
+            self.links[follower][leader].close();
+            deadline = deadline + 3 * SECOND;
+        }
+        while !is_written(self, ticket) {
+            if self.now >= deadline {
+                return LINK_USE.violated("a large write through a follower is not answered");
+            }
+            if self.response(ticket).is_some() {
+                ticket = self.ask(follower, large.clone(), attempt)?;
+            }
+            self.run(SECOND, |world| world.response(ticket).is_some())?;
+        }
+        let (sent, copies) = (self.links[follower][leader].sent_bytes, 1 + usize::from(breaks));
+        match sent * 10 > copies * LARGE_BYTES * 12 {
+            true => LINK_USE.violated(format!("{sent} bytes were relayed for {LARGE_BYTES} bytes")),
+            false => Ok(()),
+        }
     }
 
     /// Runs until `follower` has applied the leader's log, of which it lacks `bytes`.

@@ -1,13 +1,13 @@
 //! The hosts, their links and clients, and the checks after each tick.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::ONE_HISTORY;
-use super::host::Host;
+use super::host::{Host, Log};
 use super::link::Link;
+use super::{ONE_HISTORY, REPLACEMENT};
 use crate::properties::{PropertyResult, freshness, progress, soundness};
 use crate::trace::Trace;
 use crate::{PropertyViolation, Schedule, SimulatedCore};
@@ -30,6 +30,11 @@ struct History {
     states: BTreeMap<LogIndex, u128>,
     /// Highest revision that was acknowledged anywhere before this generation began.
     floor: Revision,
+    /// True if another generation has started since this one was created.
+    is_outdated: bool,
+    /// Hosts that it has reached while it waited, which led a current generation and still have
+    /// that log.
+    leaders_seen: BTreeSet<usize>,
 }
 
 pub struct World<C: SimulatedCore> {
@@ -45,6 +50,8 @@ pub struct World<C: SimulatedCore> {
     /// Pairs of hosts that serve different histories, with the time at which that began.
     overlaps: BTreeMap<(usize, usize), Instant>,
     pub has_clients: bool,
+    /// Responses to the requests that a test waits for.
+    pub awaited: BTreeMap<RequestId, Option<Response>>,
     pub story: Trace,
     pub steps: u64,
     pub acknowledged: u64,
@@ -63,6 +70,7 @@ impl<C: SimulatedCore> World<C> {
             revision: Revision(0),
             overlaps: BTreeMap::new(),
             has_clients: false,
+            awaited: BTreeMap::new(),
             story: Trace::new(tracing),
             steps: 0,
             acknowledged: 0,
@@ -93,6 +101,40 @@ impl<C: SimulatedCore> World<C> {
     pub fn begin_history(&mut self) -> usize {
         self.histories.push(History { floor: self.revision, ..History::default() });
         self.histories.len() - 1
+    }
+
+    /// Returns the other hosts in reach of `at` that lead a generation which nothing has replaced.
+    pub fn current_leaders(&self, at: usize) -> Vec<usize> {
+        let leads = |other: &usize| {
+            let host = &self.hosts[*other];
+            let is_current = |log: &Log| !self.histories[log.history].is_outdated;
+            host.leads() && host.log.as_ref().is_some_and(is_current)
+        };
+        self.all().filter(|other| *other != at && self.reaches(at, *other)).filter(leads).collect()
+    }
+
+    /// Notes the leaders that the waiting `history` on the host `at` can see.
+    pub fn see_leaders(&mut self, at: usize, history: usize) {
+        let leaders = self.current_leaders(at);
+        self.histories[history].leaders_seen.extend(leaders);
+    }
+
+    /// Notes that the host `at` has given up its log.
+    pub fn forget_leader(&mut self, at: usize) {
+        self.histories.iter_mut().for_each(|history| _ = history.leaders_seen.remove(&at));
+    }
+
+    /// Checks that a restored or recovered `history` may start, and outdates all others.
+    pub fn start_history(&mut self, history: usize, is_forced: bool) -> PropertyResult {
+        if let Some(leader) = self.histories[history].leaders_seen.first().filter(|_| !is_forced) {
+            let leader = self.hosts[*leader].name.host();
+            return REPLACEMENT
+                .violated(format!("a new generation replaces the one that {leader} led"));
+        }
+        for (number, other) in self.histories.iter_mut().enumerate() {
+            other.is_outdated |= number != history;
+        }
+        Ok(())
     }
 
     pub fn committed(&self, history: usize) -> LogIndex {
@@ -150,6 +192,22 @@ impl<C: SimulatedCore> World<C> {
         self.turn(at, Event::Client { ticket, request, timeout, trace: None })
     }
 
+    /// Sends a request whose response appears in `awaited`.
+    pub fn ask(
+        &mut self,
+        at: usize,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<RequestId, PropertyViolation> {
+        let ticket = RequestId(self.steps);
+        self.awaited.insert(ticket, None);
+        self.turn(at, Event::Client { ticket, request, timeout, trace: None }).map(|()| ticket)
+    }
+
+    pub fn response(&self, ticket: RequestId) -> Option<&Response> {
+        self.awaited.get(&ticket)?.as_ref()
+    }
+
     fn tick(&mut self, at: usize) -> PropertyResult {
         if self.hosts[at].is_up && self.hosts[at].next_survey <= self.now {
             self.survey(at)?;
@@ -196,6 +254,11 @@ impl<C: SimulatedCore> World<C> {
         history: usize,
         output: Output<C::Message>,
     ) -> PropertyResult {
+        if let Output::Reply { ticket, response } = &output
+            && let Some(slot) = self.awaited.get_mut(ticket)
+        {
+            *slot = Some(response.clone());
+        }
         match output {
             Output::Send { to, message } => {
                 let to = Identity { node: to, ..own };

@@ -1,8 +1,10 @@
 //! Recovery from the data of one standalone node.
 //!
 //! The survivor's state begins a new [generation](kvraft_hosts::generation). The other
-//! hosts give up their logs when they find it, and join it.
+//! hosts give up their logs when they find it, and join it. So it starts only after its host has
+//! [asked them](kvraft_hosts::replacement).
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,8 +17,11 @@ use super::{
 use crate::core_choice::hard_state_format;
 use crate::offline_log;
 use kvraft_config::{HostPort, PeerUrls, json_file, new_cluster_id};
+use kvraft_consensus::types::NodeId;
 use kvraft_consensus::{Algorithm, SnapshotMetadata};
+use kvraft_hosts::Answer;
 use kvraft_hosts::generation::GenerationRecord;
+use kvraft_hosts::replacement::{Refusal, check_command, check_quorum_is_lost};
 use kvraft_storage::{Identity, LogOptions};
 use kvraft_text::unix_millis;
 
@@ -28,35 +33,108 @@ pub struct HostRecovery {
     identity: Identity,
     mark: SnapshotMetadata,
     bump: u64,
+    /// Record of the new log.
+    record: GenerationRecord,
+    /// Addresses of the other members in the survivor's log.
+    others: BTreeMap<NodeId, String>,
+    /// True if the node gets another address.
+    moves: bool,
 }
 
-/// Same as [`HostRecovery::plan`], with a new `host` and a jump of the revision by `bump`.
+/// Changes that a recovery makes besides those of the members.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HostChanges<'a> {
+    /// New entry of the node in its peers.
+    pub host: Option<&'a HostPort>,
+    /// Jump of the revision.
+    pub bump: u64,
+    /// True if the recovery may replace the data of hosts that answer.
+    pub is_forced: bool,
+}
+
+/// Same as [`HostRecovery::plan`], with further changes.
 pub fn plan_host(
     log: &Path,
     identity: Identity,
-    host: Option<&HostPort>,
-    bump: u64,
+    HostChanges { host, bump, is_forced }: HostChanges<'_>,
 ) -> Result<HostRecovery, RecoverError> {
     let summary = offline_log::inspect(log, identity, hard_state_format())?;
     let (node, mut nodes) = (identity.node, summary.configuration.addresses.clone());
     if !nodes.contains_key(&node) {
         return refused(format!("node {node} is no member in its own log: use another host"));
     }
+    let path = log.join(GenerationRecord::FILE);
+    let record: GenerationRecord =
+        json_file::read(&path).map_err(|error| io_error("read", &path, error))?;
     let before = &summary.configuration;
-    if before.voters == [node].into() && before.outgoing.is_empty() && host.is_none() && bump == 0 {
+    let is_alone = before.voters == [node].into() && before.outgoing.is_empty();
+    if is_alone && host.is_none() && bump == 0 && !is_forced {
         return refused(format!("node {node} is the only voter already: just start it"));
+    }
+    let old_host = HostPort::of_member(&nodes[&node]);
+    let moves = host.is_some_and(|host| Some(host) != old_host.as_ref());
+    let mut others = nodes.clone();
+    others.remove(&node);
+    let mut record = record.recovered(identity.cluster, host.cloned().or(old_host));
+    record.is_forced = is_forced;
+    // No former member asks a host at another address, such as one with a copy of the log.
+    match moves {
+        true => record.former_hosts.clear(),
+        false => {
+            record.former_hosts.extend(others.values().filter_map(|it| HostPort::of_member(it)))
+        }
     }
     nodes.extend(host.map(|host| (node, PeerUrls::from(host).to_string())));
     let model = Algorithm::default().fault_model();
     let (plan, configuration) = derive_plan(&[(node, Ok(summary))], &nodes, (false, true), model)?;
     let mark = SnapshotMetadata { index: plan.index, term: plan.term, configuration };
-    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, bump })
+    Ok(HostRecovery { plan, log: log.to_owned(), identity, mark, bump, record, others, moves })
+}
+
+/// Nodes that a command must ask before it carries out a recovery.
+#[derive(Debug)]
+pub enum Neighbours {
+    /// The node runs on the host `own`, and its log names the `others`.
+    Hosts { own: HostPort, others: Vec<HostPort> },
+    /// The node runs with `--config`. Such nodes describe nothing, so these are the addresses of
+    /// the other voters.
+    Voters(Vec<(NodeId, PeerUrls)>),
+}
+
+pub fn neighbours(recovery: &HostRecovery) -> Neighbours {
+    let HostRecovery { plan, record, others, .. } = recovery;
+    match record.host.clone().filter(|_| !recovery.has_fixed_cluster()) {
+        Some(own) => {
+            let members = others.values().filter_map(|it| HostPort::of_member(it));
+            Neighbours::Hosts { own, others: members.chain(record.former_hosts.clone()).collect() }
+        }
+        None => {
+            let voter = |id: &NodeId| Some((*id, others.get(id)?.parse().ok()?));
+            Neighbours::Voters(plan.voters_before.iter().filter_map(voter).collect())
+        }
+    }
+}
+
+/// Checks a recovery against the `answers` of the other hosts. Nodes that answer are not missing.
+pub fn check_hosts(recovery: &mut HostRecovery, answers: &[Answer]) -> Result<(), Refusal> {
+    let HostRecovery { plan, record, identity: Identity { cluster, node }, moves, .. } = recovery;
+    let Some(host) = record.host.clone() else { return Ok(()) };
+    check_command(&host, record, answers)?;
+    if !record.is_forced && !*moves {
+        let voters = plan.voters_before.iter().copied().collect();
+        check_quorum_is_lost(&host, (*cluster, *node), &voters, answers)?;
+    }
+    let members = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()?.member());
+    for member in members.filter(|member| member.cluster == *cluster) {
+        plan.missing.retain(|missing| *missing != member.node);
+    }
+    Ok(())
 }
 
 impl HostRecovery {
     /// Inspects the `log` of `identity` and plans to make that node the only voter.
     pub fn plan(log: &Path, identity: Identity) -> Result<HostRecovery, RecoverError> {
-        plan_host(log, identity, None, 0)
+        plan_host(log, identity, HostChanges::default())
     }
 
     /// Carries out the plan. The former log stays in a directory beside the new one.
@@ -65,9 +143,8 @@ impl HostRecovery {
         let log = self.log.canonicalize().map_err(|error| io_error("find", &self.log, error))?;
         let backup = log.with_file_name(format!("recovery-{}", unix_millis()));
         fs::create_dir(&backup).map_err(|error| io_error("create", &backup, error))?;
-        let (index, has) = (self.mark.index, |name| self.log.with_file_name(name).exists());
-        if has("node.toml") && !has("host.json") {
-            // This node runs with --config, which fixes its cluster id.
+        let index = self.mark.index;
+        if self.has_fixed_cluster() {
             let failed = |error| io_error("read", &log, error);
             for entry in fs::read_dir(&log).map_err(failed)? {
                 copy_into(&entry.map_err(failed)?.path(), &backup)?;
@@ -84,20 +161,22 @@ impl HostRecovery {
         Ok(RecoveryResult { backup, index })
     }
 
+    /// True if the node runs with `--config`, which fixes its cluster id.
+    fn has_fixed_cluster(&self) -> bool {
+        let has = |name| self.log.with_file_name(name).exists();
+        has("node.toml") && !has("host.json")
+    }
+
     fn write_next_generation(&self, to: &Path) -> Result<(), RecoverError> {
-        let HostRecovery { log, identity, mark, bump, .. } = self;
+        let HostRecovery { log, identity, mark, bump, record, .. } = self;
         let permitted = fs::metadata(log).and_then(|it| fs::set_permissions(to, it.permissions()));
         permitted.map_err(|error| io_error("protect", to, error))?;
         let mut parts = offline_log::recovered_state(log, *identity, mark, *bump)?.snapshot();
         let next = Identity { cluster: new_cluster_id(), ..*identity };
         let (format, segment_bytes) = (hard_state_format(), LogOptions::default().segment_bytes);
         offline_log::seed(to, next, format, segment_bytes, mark, &mut || Ok(parts.next()))?;
-        let [old, new] = [log, to].map(|directory| directory.join(GenerationRecord::FILE));
-        let record: GenerationRecord =
-            json_file::read(&old).map_err(|error| io_error("read", &old, error))?;
-        let host = mark.configuration.addresses.values().find_map(|it| HostPort::of_member(it));
-        json_file::write(&new, &record.recovered(identity.cluster, host))
-            .map_err(|error| io_error("write", &new, error))
+        let path = to.join(GenerationRecord::FILE);
+        json_file::write(&path, record).map_err(|error| io_error("write", &path, error))
     }
 }
 

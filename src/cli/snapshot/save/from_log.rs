@@ -1,0 +1,41 @@
+//! The backup of a node on this machine, from its log.
+
+use std::fs::File;
+use std::path::Path;
+
+use super::{Fetched, unwritable};
+use crate::failure::Failure;
+use crate::snapshot::encryption::Sink;
+use crate::snapshot::with_progress;
+use kvraft_control::SnapshotDescription;
+use kvraft_node::standalone::DataDirectory;
+use kvraft_supervisor::backup::from_log::LogState;
+
+/// Writes the state after all entries of the node in `directory`, which may run.
+pub async fn fetch(
+    directory: &Path,
+    file: &File,
+    passphrase: Option<&str>,
+) -> Result<Fetched, Failure> {
+    let data = DataDirectory::at(directory)?;
+    let identity = data.identity()?.ok_or_else(|| {
+        Failure::failed(format!("{} has no log", directory.display()))
+            .next("run this on a survivor")
+    })?;
+    let scratch = tempfile::Builder::new().prefix("kvctl-").tempdir().map_err(|error| {
+        Failure::failed(format!("cannot create a directory for a copy of the log: {error}"))
+            .next("name another place in TMPDIR")
+    })?;
+    let copy = scratch.path().to_owned();
+    let read = move || LogState::read(&data.log(), identity, &copy);
+    let state = with_progress("reading the log", read).await?.map_err(|error| {
+        Failure::from(error)
+            .with_context(format!("cannot use the log in {}", directory.display()))
+            .next("if its node is busy, stop it first; if the log is damaged, use another node")
+    })?;
+    let mut sink = Sink::new(file, passphrase).map_err(unwritable)?;
+    let bytes = state.encode(|bytes| sink.push(&bytes)).map_err(unwritable)?;
+    sink.finish().map_err(unwritable)?;
+    let snapshot = SnapshotDescription { index: state.mark.index, term: state.mark.term, bytes };
+    Ok(Fetched { node: identity.node, revision: state.machine.revision(), snapshot })
+}
