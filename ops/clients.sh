@@ -21,3 +21,11 @@ say "the clients' examples"
 run "$place/python/bin/python" "$examples/python/grpc_examples.py"
 run "$place/python/bin/python" "$examples/python/json_examples.py"
 run node "$examples/node/examples.js"
+
+say "gRPC's C core with several endpoints: at the nodes and through the relay"
+for tls in "" --tls; do
+    # shellcheck disable=SC2016
+    "$bin/kvctl" --name clients cluster run -n 3 $tls -- timeout 120 bash -ec \
+        '"$@"; eval "$("$0" env --client app)"; "$@"' \
+        "$bin/kvctl" "$place/python/bin/python" "$examples/python/several_endpoints.py"
+done

@@ -1,76 +1,143 @@
-//! Frames are parsed correctly wherever a read splits them.
+//! Header blocks lose their authority, and mean the same otherwise.
 
-use super::*;
+use std::rc::Rc;
+
+use futures::FutureExt;
+use http::{HeaderMap, HeaderName, Request, Response};
+use hyper_util::rt::TokioIo;
+use tokio::task::{LocalSet, spawn_local};
+use tonic::body::Body;
+
+use super::parser::*;
+use crate::proxy::{Handler, LocalExecutor, serve_grpc};
+use kvraft_consensus::types::Random;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-
-/// `http://127.0.0.1:2379` in Huffman code.
-const CODED: &[u8] =
-    &[0x9d, 0x29, 0xae, 0xe3, 0x0c, 0x04, 0x4e, 0xae, 0x05, 0xc0, 0xb8, 0x6e, 0x09, 0x97, 0x5f];
+const DATA: u8 = 0;
 
 fn frame(kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
     let length = (payload.len() as u32).to_be_bytes();
     [&length[1..], &[kind, flags], &1_u32.to_be_bytes(), payload].concat()
 }
 
-/// Creates the head of a call: a few indexed fields, one with a literal name, and then the
-/// authority.
-fn fields(authority: &[u8]) -> Vec<u8> {
-    let long = [&[0x00, 3][..], b"abc", &[0x7f, 150 - 0x7f], &[b'x'; 150]].concat();
-    [&[0x83, 0x86, 0x3f, 0xe1, 0x1f][..], &long, &[0x41], authority, &[0xbe]].concat()
-}
-
-fn text(huffman: bool, text: &[u8]) -> Vec<u8> {
-    [&[text.len() as u8 | if huffman { 0x80 } else { 0 }][..], text].concat()
-}
-
-/// Parses `bytes` in pieces of `size`.
-fn parse_in_chunks(bytes: &[u8], size: usize) -> (Vec<u8>, usize) {
-    let (mut parser, mut bytes) = (FrameParser::default(), bytes.to_vec());
-    let begun = bytes.chunks_mut(size).map(|piece| parser.parse(piece)).sum();
-    (bytes, begun)
+/// Parses `frames` in pieces of `size`. Returns the output and the number of frames.
+fn parse_in_chunks(frames: &[u8], size: usize) -> Result<(Vec<u8>, usize), FrameError> {
+    let mut parser = FrameParser::default();
+    let mut output = Vec::new();
+    let mut begun = 0;
+    for piece in [PREFACE, frames].concat().chunks(size) {
+        match parser.skip(piece.len()) {
+            true => output.extend_from_slice(piece),
+            false => begun += parser.parse(piece, &mut output)?,
+        }
+    }
+    Ok((output.strip_prefix(PREFACE).unwrap().to_vec(), begun))
 }
 
 #[test]
-fn the_authority_loses_its_scheme_and_nothing_else_changes() {
-    let plain = |authority: &[u8]| fields(&text(false, authority));
-    let mut coded = CODED.to_vec();
-    (coded[3], coded[4], coded[5]) = (0xeb, 0x2c, 0x84);
-    for (from, to) in [
-        (plain(b"http://127.0.0.1:2379"), plain(b"httpzoo127.0.0.1:2379")),
-        (fields(&text(true, CODED)), fields(&text(true, &coded))),
-        (plain(b"127.0.0.1:2379"), plain(b"127.0.0.1:2379")),
-        (plain(b""), plain(b"")),
+fn a_block_is_rewritten_wherever_reads_and_frames_split_it() {
+    // A new size of the table, a method, a field with a long value, the authority, and a scheme.
+    let before = [&b"\x3f\xe1\x1f\x83\x00\x03abc\x7f\x17"[..], &[b'x'; 150]].concat();
+    let fields = [&before[..], b"\x01\x07a:1,b:2", b"\x86"].concat();
+    let padded = [&[3, 0, 0, 0, 0, 7][..], &fields, b"pad"].concat();
+    let (first, rest) = fields.split_at(fields.len() - 5);
+    let data = frame(DATA, 0, b"\x01\x07a:1,b:2");
+    let sent = [
+        frame(HEADERS, END_HEADERS, &fields),
+        data.clone(),
+        frame(HEADERS, END_HEADERS | PADDED | PRIORITY, &padded),
+        frame(HEADERS, END_STREAM, first),
+        frame(CONTINUATION, 0, b""),
+        frame(CONTINUATION, END_HEADERS, rest),
+        frame(HEADERS, END_HEADERS, b"\x81"),
+    ];
+    let kept = [&before[..], b"\x86"].concat();
+    let expected = [
+        frame(HEADERS, END_HEADERS, &kept),
+        data,
+        frame(HEADERS, END_HEADERS, &kept),
+        frame(HEADERS, END_HEADERS | END_STREAM, &kept),
+        frame(HEADERS, END_HEADERS, b""),
+    ];
+    for size in 1..200 {
+        let parsed = parse_in_chunks(&sent.concat(), size);
+        assert_eq!(parsed, Ok((expected.concat(), sent.len())), "in pieces of {size}");
+    }
+}
+
+#[test]
+fn a_block_of_several_full_frames_passes_unchanged() {
+    let full = [0x83; 16 << 10];
+    let sent = [
+        frame(HEADERS, END_STREAM, &full),
+        frame(CONTINUATION, 0, &full),
+        frame(CONTINUATION, END_HEADERS, b"\x86"),
+    ];
+    assert!(parse_in_chunks(&sent.concat(), 1000) == Ok((sent.concat(), 3)));
+}
+
+#[test]
+fn a_malformed_or_endless_block_ends_the_connection() {
+    let open = frame(HEADERS, 0, b"\x83");
+    let mut of_another_stream = frame(CONTINUATION, END_HEADERS, b"");
+    of_another_stream[8] = 3;
+    let endless = frame(CONTINUATION, 0, b"").repeat(MAX_BLOCK_BYTES / 9);
+    for (frames, error) in [
+        ([open.clone(), frame(DATA, 0, b"")].concat(), FrameError::Interrupted),
+        ([open.clone(), of_another_stream].concat(), FrameError::Interrupted),
+        ([open, endless].concat(), FrameError::TooLarge),
+        (frame(HEADERS, END_HEADERS, &[0x83; (16 << 10) + 1]), FrameError::TooLarge),
+        (frame(HEADERS, END_HEADERS | PADDED, b"\x02\x83"), FrameError::Malformed),
+        (frame(HEADERS, END_HEADERS | PRIORITY, b"\x83"), FrameError::Malformed),
+        (frame(HEADERS, END_HEADERS, b"\x01\x05cut"), FrameError::Malformed),
+        (frame(HEADERS, END_HEADERS, b"\xff\x7f"), FrameError::Malformed),
+        (frame(HEADERS, END_HEADERS, b"\xff\xff\xff\xff\xff\xff\x01"), FrameError::Malformed),
     ] {
-        let stream = |fields: &[u8]| {
-            let padded = [&[3, 0, 0, 0, 0, 7][..], fields, b"://"].concat();
-            let (first, rest) = fields.split_at(fields.len() - 9);
-            [
-                PREFACE,
-                &frame(4, 0, b""),
-                &frame(HEADERS, 4, fields),
-                &frame(0, 1, b"A http://127.0.0.1"),
-                &frame(HEADERS, 4 | PADDED | PRIORITY, &padded),
-                &frame(HEADERS, 0, first),
-                &frame(CONTINUATION, 4, rest),
-                &frame(HEADERS, 4, fields),
-            ]
-            .concat()
-        };
-        for size in 1..200 {
-            let (changed, begun) = parse_in_chunks(&stream(&from), size);
-            assert!(changed == stream(&to), "in pieces of {size}: {}", changed.escape_ascii());
-            assert_eq!(begun, 7);
-        }
+        assert_eq!(parse_in_chunks(&frames, 100).err(), Some(error));
     }
 }
 
 #[test]
 fn random_bytes_never_panic() {
-    let mut random = kvraft_consensus::types::Random::from_seed(3);
-    for _ in 0..2000 {
-        let bytes: Vec<u8> = (0..300).map(|_| random.below(256) as u8).collect();
+    let mut random = Random::from_seed(3);
+    for _ in 0..5000 {
+        let bytes: Vec<u8> = (0..random.below(40)).map(|_| random.below(256) as u8).collect();
         let frame = frame(HEADERS, random.below(256) as u8, &bytes);
-        parse_in_chunks(&[PREFACE, &frame, &bytes].concat(), 1 + random.below(50) as usize);
+        let _ = parse_in_chunks(&[frame, bytes].concat(), 1 + random.below(50) as usize);
     }
+}
+
+/// The library's client stores authorities and other fields in its table, refers to them, and
+/// evicts them. The server sends back the fields that it has decoded.
+#[tokio::test]
+async fn all_other_fields_arrive_while_the_table_of_the_client_changes() {
+    let echo: Handler = Rc::new(|request| {
+        assert_eq!(request.uri().authority(), None);
+        let mut response = Response::new(Body::empty());
+        *response.headers_mut() = request.into_parts().0.headers;
+        std::future::ready(response).boxed_local()
+    });
+    let calls = async {
+        let (near, far) = tokio::io::duplex(100);
+        spawn_local(serve_grpc(far, echo));
+        let handshake = hyper::client::conn::http2::handshake(LocalExecutor, TokioIo::new(near));
+        let (mut client, connection) = handshake.await.unwrap();
+        spawn_local(connection);
+        let mut random = Random::from_seed(7);
+        for call in 0..2000 {
+            // Short fields fill all positions of the table, and long ones evict many at once.
+            let repeats = if call < 1000 { 1 } else { 1 + 100 * random.below(4) as usize };
+            let host = format!("h{}", random.below(30)).repeat(repeats);
+            let mut fields = HeaderMap::new();
+            for _ in 0..random.below(4) {
+                let name: HeaderName = format!("x{}", random.below(20)).parse().unwrap();
+                fields.insert(name, random.below(4).to_string().repeat(repeats).parse().unwrap());
+            }
+            let mut request = Request::get(format!("http://{host}/")).body(Body::empty()).unwrap();
+            *request.headers_mut() = fields.clone();
+            let response = client.send_request(request).await.unwrap();
+            assert_eq!(*response.headers(), fields, "call {call}");
+        }
+    };
+    LocalSet::new().run_until(calls).await;
 }

@@ -6,6 +6,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::*;
 
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
@@ -14,6 +15,11 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
 const HEALTH: &str = "/grpc.health.v1.Health/Check";
+
+/// Encodes a short string of a header block.
+fn string(text: &[u8]) -> Vec<u8> {
+    [&[text.len() as u8][..], text].concat()
+}
 
 /// Bytes that a client is about to send.
 struct FrameBuffer(Vec<u8>);
@@ -34,14 +40,13 @@ impl FrameBuffer {
 
     /// Adds the head of a call. Leaves the table of fields unchanged.
     fn head(&mut self, stream: u32, path: &str, authority: &[u8]) {
-        let text = |text: &[u8]| [&[text.len() as u8][..], text].concat();
         let fields = [
             &[0x83, 0x86, 0x04][..],
-            &text(path.as_bytes()),
+            &string(path.as_bytes()),
             &[0x01],
             authority,
             &[0x0f, 0x10],
-            &text(b"application/grpc"),
+            &string(b"application/grpc"),
         ];
         self.frame(HEADERS, END_HEADERS, stream, &fields.concat());
     }
@@ -56,6 +61,11 @@ impl FrameBuffer {
 /// Reads until the stream is answered or reset, and returns the type of that frame. Panics if the
 /// connection ends.
 async fn outcome(socket: &mut TcpStream, stream: u32) -> u8 {
+    next_frame_of(socket, stream, &[HEADERS, RESET]).await
+}
+
+/// Reads until the stream has a frame of one of the types `kinds`, and returns that type.
+async fn next_frame_of(socket: &mut TcpStream, stream: u32, kinds: &[u8]) -> u8 {
     let mut head = [0; 9];
     loop {
         socket.read_exact(&mut head).await.unwrap();
@@ -65,7 +75,7 @@ async fn outcome(socket: &mut TcpStream, stream: u32) -> u8 {
         let of = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
         match head[3] {
             GO_AWAY => panic!("the server closed the connection: {}", payload.escape_ascii()),
-            kind @ (HEADERS | RESET) if of == stream => return kind,
+            kind if of == stream && kinds.contains(&kind) => return kind,
             _ => {}
         }
     }
@@ -74,17 +84,49 @@ async fn outcome(socket: &mut TcpStream, stream: u32) -> u8 {
 const AUTHORITY: &[u8] = b"\x01x";
 
 #[test]
-fn a_client_may_name_the_server_by_its_url() {
+fn any_authority_is_served_however_it_is_encoded() {
     // `http://127.0.0.1:2379` in Huffman code, after its length.
     const CODED: &[u8] = b"\x8f\x9d\x29\xae\xe3\x0c\x04\x4e\xae\x05\xc0\xb8\x6e\x09\x97\x5f";
+    let texts: [&[u8]; 8] = [
+        b"https://127.0.0.1:2379",
+        b"127.0.0.1:1,127.0.0.1:2",
+        b"127.0.0.1:1%2C127.0.0.1:2",
+        b"[::1]:1,[::1]:2",
+        b"#initially=[127.0.0.1:1;127.0.0.1:2]",
+        b"/run/etcd one.sock",
+        b"\xff\xfe",
+        b"",
+    ];
+    let values = texts.map(string).into_iter().chain([CODED.to_vec()]);
     locally(async {
         let test_server = TestServer::start(GrpcLimits::default()).await;
-        for authority in [AUTHORITY, b"\x15http://127.0.0.1:2379", CODED] {
+        for value in values {
             let mut socket = TcpStream::connect(test_server.address).await.unwrap();
             let mut sent = FrameBuffer::new();
-            sent.call(1, HEALTH, authority);
-            socket.write_all(&sent.0).await.unwrap();
-            assert_eq!(outcome(&mut socket, 1).await, HEADERS, "{}", authority.escape_ascii());
+            let path = [&[0x44][..], &string(HEALTH.as_bytes())].concat();
+            let calls: [&[&[u8]]; 8] = [
+                // Stores the path, and then the authority.
+                &[&path, b"\x41", &value],
+                // Refers to both.
+                &[b"\xbf", b"\xbe"],
+                // Takes the name from the stored authority, and stores a second one.
+                &[b"\xbf", b"\x7e", &value],
+                // Spells the name, plain and in Huffman code.
+                &[b"\xc0", b"\x00\x0a:authority", &value],
+                &[b"\xc0", b"\x40\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f", &value],
+                &[b"\xc1", b"\xbe"],
+                // Uses the empty authority of the static table, or none.
+                &[b"\xc1", b"\x81"],
+                &[b"\xc1"],
+            ];
+            for (stream, fields) in (1..).step_by(2).zip(calls) {
+                let fields = [b"\x83\x86", &fields.concat()[..], b"\x0f\x10\x10application/grpc"];
+                sent.frame(HEADERS, END_HEADERS, stream, &fields.concat());
+                sent.frame(DATA, END_STREAM, stream, &[0; 5]);
+                socket.write_all(&std::mem::take(&mut sent.0)).await.unwrap();
+                let answer = next_frame_of(&mut socket, stream, &[DATA, RESET]).await;
+                assert_eq!(answer, DATA, "stream {stream}: {}", value.escape_ascii());
+            }
         }
     });
 }
