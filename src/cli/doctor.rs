@@ -17,6 +17,7 @@ use kvraft_ca as certificates;
 use kvraft_config::{ClusterDirectory, Home};
 use kvraft_control::SupervisorClient;
 use kvraft_node::sandbox::{self, SANDBOX_VARIABLE, SandboxSupport};
+use kvraft_process::kernel;
 use kvraft_process::spawn::program;
 use kvraft_supervisor::leak_check;
 
@@ -181,15 +182,12 @@ fn check_open_files() -> DoctorCheck {
 
 fn check_pidfd() -> DoctorCheck {
     const NAME: &str = "kernel";
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let release = release.trim();
-    let me = rustix::process::getpid();
-    match rustix::process::pidfd_open(me, rustix::process::PidfdFlags::empty()) {
-        Ok(_) => DoctorCheck::ok(NAME, format!("Linux {release}, with pidfd")),
+    match kernel::check() {
+        Ok(()) => DoctorCheck::ok(NAME, format!("Linux {}, with pidfd", kernel::release())),
         Err(error) => DoctorCheck::fail(
             NAME,
-            format!("Linux {release} has no pidfd ({error})"),
-            "the supervisor needs Linux 5.3 or later, without a filter on pidfd_open",
+            error.to_string(),
+            "upgrade the kernel, or the container runtime whose filter refuses the call",
         ),
     }
 }

@@ -17,8 +17,8 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use super::bolt::Database;
-pub use super::bolt::reader::has_magic;
 use super::bolt::reader::{Reader, damaged};
+pub use super::bolt::reader::{declared_length, has_magic};
 use super::convert::key_value;
 use kvraft_consensus::types::Revision;
 use kvraft_kv::{Query, RangeRequest, SortOrder, SortTarget, StateMachine};

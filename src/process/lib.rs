@@ -24,6 +24,7 @@
 pub mod command_guard;
 mod descendants;
 pub mod guard;
+pub mod kernel;
 pub mod lifecycle;
 mod notifier;
 pub mod port_holder;
@@ -208,7 +209,7 @@ fn open(pid: u32) -> io::Result<OwnedFd> {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or_else(|| {
         io::Error::new(io::ErrorKind::InvalidInput, format!("{pid} is not a valid pid"))
     })?;
-    Ok(pidfd_open(pid, PidfdFlags::empty())?)
+    pidfd_open(pid, PidfdFlags::empty()).map_err(|it| kernel::explain("pidfd_open", it.into()))
 }
 
 /// Returns the living processes of this user, except this one, that run `program` (compared by file

@@ -12,6 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use crate::kernel;
 use kvraft_observe::log::to_text;
 
 /// Size above which a file for standard error is emptied when a program starts.
@@ -70,7 +71,21 @@ pub fn open_stderr_file(path: &Path) -> io::Result<File> {
 /// Starts `command` in its own session. Its standard error is appended to the file `output`;
 /// standard input and output are `/dev/null`.
 pub fn detached(mut command: Command, output: &Path) -> io::Result<Child> {
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(open_stderr_file(output)?);
+    command.stdout(Stdio::null()).stderr(open_stderr_file(output)?);
+    spawn_in_session(command)
+}
+
+/// Like [`detached`], but standard output is appended to `output` too.
+pub fn detached_with_stdout(mut command: Command, output: &Path) -> io::Result<Child> {
+    let file = open_stderr_file(output)?;
+    command.stdout(file.try_clone()?).stderr(file);
+    spawn_in_session(command)
+}
+
+fn spawn_in_session(mut command: Command) -> io::Result<Child> {
+    // A program that cannot be watched must not start, because nothing could stop it.
+    kernel::check()?;
+    command.stdin(Stdio::null());
     // SAFETY: between fork and exec only async-signal-safe calls are allowed; setsid is one, and
     // nothing is allocated.
     unsafe {

@@ -10,7 +10,8 @@ use std::process::Command;
 use std::{env, io};
 
 use super::contents::Contents;
-use super::source::{Source, in_memory};
+use super::memory_copy::memory_file;
+use super::source::Source;
 use crate::failure::Failure;
 use crate::units::short_size;
 use kvraft_config::etcd::{EtcdSettings, data_directory};
@@ -47,8 +48,8 @@ impl EtcdSeed {
         source: &Source,
     ) -> Result<EtcdSeed, Failure> {
         let failed = |error| Failure::failed(format!("cannot convert the snapshot: {error}"));
-        let snapshot = in_memory(|file| contents.write_for_etcd(source, file).map(drop));
-        let snapshot = snapshot.map_err(failed)?;
+        let mut snapshot = memory_file().map_err(failed)?;
+        contents.write_for_etcd(source, &mut snapshot).map_err(failed)?;
         let bytes = snapshot.metadata().map_err(failed)?.len();
         let quota = settings.number("quota-backend-bytes").filter(|quota| *quota > 0);
         let quota = quota.unwrap_or(DEFAULT_BYTES);

@@ -1,16 +1,19 @@
 //! `kvctl snapshot`: the whole state as of one log entry, in one file.
 
+mod archive;
 mod contents;
 mod convert;
 mod encryption;
 mod etcd;
 mod etcd_seed;
 mod inspect;
+mod memory_copy;
 mod now;
 mod restore;
 mod retention;
 pub(super) mod save;
 mod source;
+mod stream;
 
 use super::Global;
 use super::failure::{CommandResult, Failure};

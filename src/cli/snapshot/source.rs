@@ -1,13 +1,14 @@
 //! Backup that a command reads, and the passphrase of an encrypted one.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use nix::sys::memfd::{MFdFlags, memfd_create};
-
+use super::archive::ArchiveSearch;
 use super::encryption::{MAGIC, decrypt};
+use super::memory_copy::MemoryCopy;
+use super::stream::{FileFormat, Stream};
 use crate::failure::Failure;
 use crate::output::{self, Progress};
 use kvraft_supervisor::backup::BackupError;
@@ -36,44 +37,36 @@ pub struct Decryption {
     pub passphrase_file: Option<PathBuf>,
 }
 
-/// Snapshot that can be read without a passphrase.
+/// Snapshot that can be read as a plain file.
 pub struct Source {
     given: PathBuf,
-    /// Decrypted or piped copy. It is only in memory, where the state must fit anyway.
+    /// Copy in memory, unless the given file is a plain snapshot.
     copy: Option<File>,
 }
 
 impl Source {
+    /// Opens the file at `path`, or standard input for `-`. Unpacks and decrypts it if necessary.
     pub fn open(path: &Path, decryption: &Decryption) -> Result<Source, Failure> {
-        let (given, name) = (path.to_owned(), path.display());
-        let piped = (path == Path::new("-"))
-            .then(|| in_memory(|copy| std::io::copy(&mut std::io::stdin(), copy).map(drop)));
-        let unreadable = |error| Failure::failed(format!("cannot read standard input: {error}"));
-        let piped = piped.transpose().map_err(unreadable)?;
-        let path = &piped.as_ref().map_or(given.clone(), path_of);
+        let name = path.display().to_string();
         if ["member/snap", "snap/db", "db"].iter().any(|inside| path.join(inside).exists()) {
             let what = format!("{name} is a data directory of etcd, not a snapshot");
             return Err(Failure::failed(what)
                 .next("start that etcd, and run: kvctl snapshot save etcd.db --endpoints HOST")
                 .next("or: etcdctl snapshot save etcd.db"));
         }
-        let (file, passphrase) = match (open_encrypted(path), &decryption.passphrase_file) {
-            (Some(file), Some(passphrase)) => (file, read_passphrase(passphrase)?),
-            (Some(_), None) => {
-                let failure = Failure::usage(format!("{name} is encrypted"));
-                return Err(failure.next("name the file with its passphrase: --passphrase-file"));
-            }
-            (None, passphrase) => {
-                if passphrase.is_some() && path.is_file() {
-                    output::warn(format!("{name} is not encrypted"));
-                }
-                return Ok(Source { given, copy: piped });
-            }
+        let mut unpacker = Unpacker { name: &name, decryption, has_decrypted: false };
+        let copy = if path == Path::new("-") {
+            unpacker.unpack(io::stdin(), None)?
+        } else if let Some(file) = File::open(path).ok().filter(|_| !path.is_dir()) {
+            unpacker.unpack(&file, path.is_file().then_some(&file))?
+        } else {
+            // The reader of the snapshot reports this error.
+            return Ok(Source { given: path.to_owned(), copy: None });
         };
-        let _progress = Progress::spinner("decrypting");
-        let copy = in_memory(|copy| decrypt(&passphrase, file, copy));
-        let failed = |error| Failure::failed(format!("cannot decrypt {name}: {error}"));
-        Ok(Source { given, copy: Some(copy.map_err(failed)?) })
+        if decryption.passphrase_file.is_some() && !unpacker.has_decrypted {
+            output::warn(format!("{name} is not encrypted"));
+        }
+        Ok(Source { given: path.to_owned(), copy })
     }
 
     /// Returns a path at which this process can read the snapshot.
@@ -95,9 +88,80 @@ impl Source {
     }
 }
 
-pub fn in_memory(fill: impl FnOnce(&mut File) -> std::io::Result<()>) -> std::io::Result<File> {
-    let mut file = File::from(memfd_create("snapshot", MFdFlags::MFD_CLOEXEC)?);
-    fill(&mut file).map(|()| file)
+/// Turns what the user gave into a plain snapshot.
+struct Unpacker<'a> {
+    name: &'a str,
+    decryption: &'a Decryption,
+    has_decrypted: bool,
+}
+
+impl Unpacker<'_> {
+    /// Returns a copy of the snapshot in `input`, or `None` if it needs none. `file` is the same as
+    /// `input`, unless that is a pipe.
+    fn unpack(&mut self, input: impl Read, file: Option<&File>) -> Result<Option<File>, Failure> {
+        let name = self.name;
+        let mut stream = Stream::open(input).map_err(cannot("read", name))?;
+        let mut extract = |stream: Stream<'_>| self.copy(stream, "unpack");
+        let copy = match (stream.format, stream.is_unpacked) {
+            (FileFormat::Kvraft | FileFormat::Etcd | FileFormat::Unknown, false) => match file {
+                Some(_) => return Ok(None),
+                None => self.copy(stream, "read"),
+            },
+            (FileFormat::Kvraft | FileFormat::Etcd | FileFormat::Encrypted, _) => extract(stream),
+            (FileFormat::Tar, _) => ArchiveSearch::new(name, &mut extract).in_tar(stream),
+            (FileFormat::Zip, false) => {
+                // The list of a zip archive's files is at its end.
+                let archive = file.map_or_else(|| copy_whole(&mut stream), File::try_clone);
+                let archive = archive.map_err(cannot("read", name))?;
+                ArchiveSearch::new(name, &mut extract).in_zip(archive)
+            }
+            (FileFormat::Unsupported(program), false) => Err(unpack_first(name, program)),
+            (FileFormat::Unsupported(_) | FileFormat::Zip | FileFormat::Gzip, _) => {
+                let what = format!("{name} is compressed twice");
+                Err(Failure::failed(what).next("unpack it once with gzip -d, and name the result"))
+            }
+            (FileFormat::Unknown, true) => Err(Failure::failed(format!(
+                "{name} is compressed with gzip, but contains no snapshot of kvraft or etcd"
+            ))),
+        };
+        copy.map(Some)
+    }
+
+    /// Copies one snapshot into memory, and decrypts it. `action` is the verb for an error.
+    fn copy(&mut self, mut stream: Stream<'_>, action: &str) -> Result<File, Failure> {
+        let name = self.name;
+        let mut copy = MemoryCopy::new().map_err(cannot(action, name))?;
+        if stream.format != FileFormat::Encrypted {
+            let _progress = Progress::spinner("reading the snapshot");
+            copy.fill(stream).map_err(cannot(action, name))?;
+            return Ok(copy.into_file());
+        }
+        let Some(passphrase_file) = &self.decryption.passphrase_file else {
+            let failure = Failure::usage(format!("{name} is encrypted"));
+            return Err(failure.next("name the file with its passphrase: --passphrase-file"));
+        };
+        let passphrase = read_passphrase(passphrase_file)?;
+        let _progress = Progress::spinner("decrypting");
+        stream.read_exact(&mut [0; MAGIC.len()]).map_err(cannot("decrypt", name))?;
+        decrypt(&passphrase, stream, &mut copy).map_err(cannot("decrypt", name))?;
+        self.has_decrypted = true;
+        Ok(copy.into_file())
+    }
+}
+
+fn cannot(action: &str, name: &str) -> impl Fn(io::Error) -> Failure {
+    move |error| Failure::failed(format!("cannot {action} {name}: {error}"))
+}
+
+fn unpack_first(name: &str, program: &str) -> Failure {
+    Failure::failed(format!("{name} is compressed with {program}, but kvctl reads gzip and zip"))
+        .next(format!("pipe it through `{program} -dc`, and give - as the file"))
+}
+
+fn copy_whole(input: &mut impl Read) -> io::Result<File> {
+    let mut copy = MemoryCopy::new()?;
+    io::copy(input, &mut copy)?;
+    Ok(copy.into_file())
 }
 
 fn path_of(file: &File) -> PathBuf {

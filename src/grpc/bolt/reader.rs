@@ -28,6 +28,12 @@ pub fn has_magic(mut file: impl Read) -> bool {
     file.read_exact(&mut head).is_ok() && head.ends_with(&MAGIC.to_le_bytes())
 }
 
+/// Returns the number of bytes that a database uses. `head` is its beginning, with both headers.
+pub fn declared_length(head: &[u8]) -> io::Result<u64> {
+    let meta = Meta::read_newest(&mut io::Cursor::new(head), head.len() as u64)?;
+    Ok(meta.pages.saturating_mul(meta.page_bytes))
+}
+
 /// Contents of page 0 or 1.
 struct Meta {
     page_bytes: u64,
@@ -37,6 +43,13 @@ struct Meta {
 }
 
 impl Meta {
+    fn read_newest(file: &mut (impl Read + Seek), length: u64) -> io::Result<Meta> {
+        // bbolt itself needs only one intact header, but that may be the one of an older state.
+        let first = Meta::read(file, 0, length)?;
+        let second = Meta::read(file, first.page_bytes, length)?;
+        Ok(std::cmp::max_by_key(first, second, |meta| meta.transaction))
+    }
+
     fn read(file: &mut (impl Read + Seek), offset: u64, length: u64) -> io::Result<Meta> {
         let mut page = [0; PAGE_HEADER_BYTES + META_BYTES + 8];
         if length < offset + page.len() as u64 {
@@ -68,11 +81,7 @@ pub struct Reader<F> {
 impl<F: Read + Seek> Reader<F> {
     /// Opens the database in the first `length` bytes of `file`.
     pub fn open(mut file: F, length: u64) -> io::Result<Reader<F>> {
-        // bbolt itself needs only one intact header, but that may be the one of an older state.
-        let first = Meta::read(&mut file, 0, length)?;
-        let second = Meta::read(&mut file, first.page_bytes, length)?;
-        let Meta { page_bytes, root, pages, .. } =
-            std::cmp::max_by_key(first, second, |meta| meta.transaction);
+        let Meta { page_bytes, root, pages, .. } = Meta::read_newest(&mut file, length)?;
         if pages > length / page_bytes || !length.is_multiple_of(page_bytes) {
             return Err(damaged(format!(
                 "it is cut off: {length} bytes are not {pages} pages of {page_bytes}"
