@@ -11,5 +11,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
+    if cfg!(target_feature = "crt-static") {
+        kvraft_net::resolver::avoid_nss_modules();
+    }
     kvraft::cli::main()
 }

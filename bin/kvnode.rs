@@ -197,6 +197,9 @@ enum Failure {
 
 fn main() -> ExitCode {
     build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
+    if cfg!(target_feature = "crt-static") {
+        kvraft_net::resolver::avoid_nss_modules();
+    }
     let Err(failure) = execute(Arguments::parse().command) else { return ExitCode::SUCCESS };
     eprintln!("error: {failure}");
     match failure {

@@ -11,7 +11,7 @@ use kvraft::config::{ClusterConfig, ClusterDirectory, ClusterName, Home};
 use kvraft::observe::log;
 use kvraft::supervisor::{Options, SupervisorExit, guard, launch, run};
 use kvraft_observe::build_info;
-use kvraft_process::{command_guard, reaper};
+use kvraft_process::{command_guard, kernel, reaper};
 
 const EXAMPLES: &str = "\
 `kvctl cluster up` starts it for you. To run it manually:
@@ -74,6 +74,9 @@ struct Arguments {
 
 fn main() -> ExitCode {
     build_info::init(env!("KVRAFT_PROFILE"), kvraft::observe::COMMIT);
+    if cfg!(target_feature = "crt-static") {
+        kvraft_net::resolver::avoid_nss_modules();
+    }
     let arguments = Arguments::parse();
     match supervise(arguments) {
         Ok(()) => ExitCode::SUCCESS,
@@ -86,6 +89,7 @@ fn main() -> ExitCode {
 }
 
 fn supervise(arguments: Arguments) -> anyhow::Result<()> {
+    kernel::check()?;
     if let Some(process) = &arguments.guard {
         return Ok(guard(process, arguments.until, arguments.share)?);
     }

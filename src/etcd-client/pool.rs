@@ -5,15 +5,19 @@
 
 use std::cell::Cell;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
 
 use kvraft_consensus::types::ClusterId;
+use kvraft_net::resolver::resolve;
 use kvraft_net::tls::{Credentials, MaybeTlsStream, Protocol};
 
 /// Time limit for connecting.
@@ -68,7 +72,12 @@ impl EndpointChannel {
             .http2_keep_alive_interval(PING_INTERVAL)
             .keep_alive_timeout(PING_TIMEOUT);
         let channel = match tls.cloned() {
-            None => endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy(),
+            None => {
+                let mut connector = HttpConnector::new_with_resolver(tower::service_fn(look_up));
+                connector.set_nodelay(true);
+                connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+                endpoint.connect_with_connector_lazy(connector)
+            }
             Some(tls) => {
                 let host = host.trim_matches(['[', ']']).to_owned();
                 let connect = move |_| connect_with_tls(tls.clone(), host.clone(), port);
@@ -94,13 +103,18 @@ impl EndpointChannel {
     }
 }
 
+/// Returns the addresses of a host. The connector sets their port.
+async fn look_up(host: Name) -> io::Result<std::vec::IntoIter<SocketAddr>> {
+    resolve(host.as_str(), 0).await.map(Vec::into_iter)
+}
+
 async fn connect_with_tls(
     tls: Credentials,
     host: String,
     port: u16,
 ) -> io::Result<TokioIo<MaybeTlsStream>> {
     let connect = async {
-        let socket = TcpStream::connect((host.as_str(), port)).await?;
+        let socket = TcpStream::connect(&resolve(&host, port).await?[..]).await?;
         socket.set_nodelay(true)?;
         let mut stream = tls.connect(socket, &host, Protocol::Grpc).await?;
         stream.confirm().await?;

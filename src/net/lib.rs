@@ -4,5 +4,6 @@ pub mod carry;
 pub mod connection_limit;
 pub mod login;
 pub mod rate_limit;
+pub mod resolver;
 pub mod tls;
 pub mod trace;

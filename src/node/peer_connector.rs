@@ -12,7 +12,7 @@
 //! So a node that only this machine can reach connects only to this machine. A remote
 //! peer could not answer it anyway.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::time::Duration;
 use std::{io, thread};
 
@@ -181,9 +181,9 @@ pub fn is_local(address: &Address) -> bool {
 fn resolve(name: String, port: u16) -> io::Result<oneshot::Receiver<io::Result<Vec<SocketAddr>>>> {
     let (answer, receiver) = oneshot::channel();
     thread::Builder::new().name("look-up".into()).spawn(move || {
-        let found = (name.as_str(), port).to_socket_addrs();
+        let found = kvraft_net::resolver::resolve_blocking(&name, port);
         // The receiver is gone if the member has left.
-        let _ = answer.send(found.map(Iterator::collect));
+        let _ = answer.send(found);
     })?;
     Ok(receiver)
 }

@@ -2,6 +2,7 @@
 
 use super::{Socket, connect};
 use kvraft_config::{Address, PeerEndpoint};
+use kvraft_net::resolver;
 use kvraft_net::tls::Credentials;
 
 /// Returns the current addresses of `place`; there is at least one.
@@ -10,9 +11,9 @@ pub async fn resolve(place: &PeerEndpoint) -> Result<Vec<Address>, String> {
         PeerEndpoint::Address(address) => return Ok(vec![address.clone()]),
         PeerEndpoint::Host { name, port } => (name.as_str(), *port),
     };
-    let found = tokio::net::lookup_host((name, port)).await;
+    let found = resolver::resolve(name, port).await;
     let found = found.map_err(|error| format!("cannot look up {name}: {error}"))?;
-    let found: Vec<Address> = found.map(Address::Tcp).collect();
+    let found: Vec<Address> = found.into_iter().map(Address::Tcp).collect();
     if found.is_empty() { Err(format!("{name} has no address")) } else { Ok(found) }
 }
 
