@@ -1,5 +1,8 @@
 //! `kvctl env`: environment variables through which other programs find the cluster.
 
+use std::time::Duration;
+
+use futures::future::join_all;
 use serde::Serialize;
 
 use super::Global;
@@ -7,15 +10,21 @@ use super::connection::{CLIENT_VARIABLE, is_named_client, local_etcd};
 use super::failure::{CommandResult, Exit, Failure};
 use super::output::{self, Format};
 use super::variables::{
-    TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for,
+    TLS_VARIABLES, Variable, client_variables, endpoints, tls_files, urls, variables_for, voters,
 };
 use kvraft_chaos::client::check_client_name;
 use kvraft_control::named_clients;
+use kvraft_etcd_client::{Client, Options};
+use kvraft_net::tls::Credentials;
+
+/// Time limit for an endpoint to say whether it is a learner.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Print the environment variables that point etcd's tools to this cluster
 ///
 /// etcdctl and most clients read ETCDCTL_ENDPOINTS, the addresses at which the nodes serve etcd's
 /// API. With TLS, they also get the authority, and the certificate and key of the client `root`.
+/// Learners are left out, because they refuse most requests.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -45,8 +54,10 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
             ));
         }
         let supervisor = super::cluster::supervisor(global).await?;
-        let ports = named_clients::add(&supervisor, name).await?;
-        let tls = tls_files(&supervisor.status().await?)?;
+        let ports = named_clients::add_by_node(&supervisor, name).await?;
+        let status = supervisor.status().await?;
+        let ports: Vec<_> = voters(&status).filter_map(|it| ports.get(&it.node).copied()).collect();
+        let tls = tls_files(&status)?;
         native = client_variables(name, &ports, tls.as_ref());
         if local_etcd::is_named(global) {
             // The endpoints alone would make kvctl use the native protocol.
@@ -57,7 +68,8 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
         let tls = global.tls.credentials(None)?;
         global.remote.check_schemes(tls.as_ref())?;
         let hosts = global.remote.endpoints.iter().filter_map(|endpoint| endpoint.host());
-        (urls(hosts, tls.is_some()), tls.map(|it| it.files()))
+        let endpoints = without_learners(urls(hosts, tls.is_some()), tls.as_ref()).await;
+        (endpoints, tls.map(|it| it.files()))
     } else {
         let status = super::cluster::status(global).await?;
         let tls = tls_files(&status)?;
@@ -81,6 +93,23 @@ pub async fn run(global: &Global, command: Env) -> CommandResult {
         Format::Table => variables.iter().try_for_each(|it| output::line(export(it)))?,
     }
     Ok(0)
+}
+
+/// Removes the endpoints that say that they are learners, unless no other remains. An endpoint that
+/// does not answer stays, because the variables may be meant for a cluster that is still starting.
+async fn without_learners(endpoints: Vec<String>, tls: Option<&Credentials>) -> Vec<String> {
+    let is_learner = async |endpoint: &String| {
+        let options = Options { timeout: STATUS_TIMEOUT, attempt_timeout: STATUS_TIMEOUT };
+        let Ok(client) = Client::with_tls([endpoint], options, tls) else { return false };
+        client.status().await.is_ok_and(|status| status.is_learner)
+    };
+    let are_learners = join_all(endpoints.iter().map(is_learner)).await;
+    if !endpoints.is_empty() && !are_learners.contains(&false) {
+        output::warn("every endpoint is a learner, which refuses most requests: name a voter");
+        return endpoints;
+    }
+    let endpoints = endpoints.into_iter().zip(are_learners);
+    endpoints.filter_map(|(endpoint, is_learner)| (!is_learner).then_some(endpoint)).collect()
 }
 
 /// Returns the shell command that sets a variable. Only paths can contain special characters.

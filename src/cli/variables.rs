@@ -8,7 +8,7 @@ use crate::connection::CLIENT_VARIABLE;
 use crate::failure::Failure;
 use crate::tls_options::{CA_VARIABLE, CERTIFICATE_VARIABLE, KEY_VARIABLE};
 use kvraft_config::{Address, ClusterDirectory};
-use kvraft_control::ClusterStatus;
+use kvraft_control::{ClusterStatus, MembershipIntent, NodeState};
 use kvraft_net::tls::{TlsFiles, cluster_credentials};
 
 /// Environment variable of a process.
@@ -89,7 +89,20 @@ pub fn file_variables(tls: Option<&TlsFiles>, names: [&'static str; 3]) -> Vec<V
 }
 
 pub(super) fn endpoints(status: &ClusterStatus, has_tls: bool) -> Vec<String> {
-    urls(status.nodes.iter().filter_map(|node| node.grpc), has_tls)
+    urls(voters(status).filter_map(|node| node.grpc), has_tls)
+}
+
+/// Returns the nodes that clients should use. A learner refuses most calls of etcd's API, and not
+/// every client then tries another endpoint.
+pub(super) fn voters(status: &ClusterStatus) -> impl Iterator<Item = &NodeState> {
+    let reports = status.nodes.iter().filter_map(|node| node.report.as_ref());
+    let newest = reports
+        .filter(|report| !report.voters.is_empty())
+        .max_by_key(|report| (Some(report.node) == status.leader, report.commit_index));
+    status.nodes.iter().filter(move |node| match newest {
+        Some(report) => report.voters.contains(&node.node) || report.outgoing.contains(&node.node),
+        None => node.standing != MembershipIntent::Joining,
+    })
 }
 
 pub(super) fn urls(

@@ -95,8 +95,12 @@ pub async fn add(
     supervisor: &SupervisorClient,
     name: &str,
 ) -> Result<Vec<SocketAddr>, ControlError> {
-    let ports: Ports = call(supervisor, ClientsRequest::Add(name.to_owned())).await?;
-    Ok(ports.into_values().collect())
+    Ok(add_by_node(supervisor, name).await?.into_values().collect())
+}
+
+/// Same as [`add`], but with the node of each address.
+pub async fn add_by_node(supervisor: &SupervisorClient, name: &str) -> Result<Ports, ControlError> {
+    call(supervisor, ClientsRequest::Add(name.to_owned())).await
 }
 
 /// Records the calls of all named clients from now on. [`status`] flushes the file.

@@ -7,6 +7,7 @@
 mod client;
 mod commands;
 mod engine;
+mod env;
 mod known_faults;
 mod native;
 mod process;

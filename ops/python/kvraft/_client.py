@@ -35,7 +35,7 @@ class Calls(Counted, total=False):
 class Client:
     """Endpoints that belong to one program, and the faults that can happen to it.
 
-    `endpoints` has one entry for each node. `host` and `port` are those of the first. `env` has
+    `endpoints` has one entry for each voter. `host` and `port` are those of the first. `env` has
     the variables for a subprocess, including the files for TLS.
     """
 
