@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use super::alert_windows::shortened;
+use super::grafana::GrafanaSettings;
 use super::{MonitoringSettings, Sidecar};
 use kvraft_config::{ClusterConfig, ClusterDirectory, replace_file};
 use kvraft_control::AlertWindows;
@@ -33,12 +34,15 @@ use kvraft_observe::MetricsToken;
 const RULES: &str = include_str!("assets/rules.yml");
 const ALERTS: &str = include_str!("assets/alerts.yml");
 const DASHBOARDS: [(&str, &str); 5] = [
-    ("overview.json", include_str!("assets/overview.json")),
+    (HOME_DASHBOARD, include_str!("assets/overview.json")),
     ("raft.json", include_str!("assets/raft.json")),
     ("storage.json", include_str!("assets/storage.json")),
     ("clients.json", include_str!("assets/clients.json")),
     ("chaos.json", include_str!("assets/chaos.json")),
 ];
+
+/// Dashboard that Grafana shows first.
+const HOME_DASHBOARD: &str = "overview.json";
 
 /// Configuration of Prometheus. It has the same two jobs as the example in `ops/prometheus`, but
 /// scrapes more often: all targets are on one machine, and injected faults may last only seconds.
@@ -135,6 +139,10 @@ impl MonitoringPaths {
             prometheus.join("targets"),
             provisioning.join("datasources"),
             provisioning.join("dashboards"),
+            // Grafana logs an error for each of these that is missing.
+            provisioning.join("alerting"),
+            provisioning.join("notifiers"),
+            provisioning.join("plugins"),
             self.dashboards(),
         ];
         directories.iter().try_for_each(|it| create(it))?;
@@ -179,27 +187,14 @@ impl MonitoringPaths {
         replace_file(&provisioning.join("datasources/kvraft.yaml"), source.as_bytes())?;
         replace_file(&provisioning.join("dashboards/kvraft.yaml"), dashboards.as_bytes())?;
         let Some(grafana) = &ops.grafana else { return Ok(()) };
-        let data = self.data(Sidecar::Grafana);
-        // Any user of this machine may view the dashboards. Basic authentication would accept
-        // Grafana's default account, admin:admin. The fixed domain prevents DNS rebinding.
-        let ini = format!(
-            "[paths]\ndata = {data}\nlogs = {logs}\nplugins = {plugins}\n\
-             provisioning = {provisioning}\n\
-             [server]\nhttp_addr = {ip}\nhttp_port = {port}\ndomain = {ip}\nenforce_domain = true\n\
-             [auth.anonymous]\nenabled = true\norg_role = Viewer\n\
-             [auth.basic]\nenabled = false\n\
-             [auth]\ndisable_login_form = true\n\
-             [analytics]\nreporting_enabled = false\ncheck_for_updates = false\n\
-             check_for_plugin_updates = false\n\
-             [log]\nmode = console\nlevel = warn\n",
-            data = ini_text(&data)?,
-            logs = ini_text(&data.join("log"))?,
-            plugins = ini_text(&data.join("plugins"))?,
-            provisioning = ini_text(provisioning)?,
-            ip = grafana.at.ip(),
-            port = grafana.at.port(),
-        );
-        replace_file(&self.config(Sidecar::Grafana), ini.as_bytes())
+        let settings = GrafanaSettings {
+            program: &grafana.program,
+            address: grafana.at,
+            data: &self.data(Sidecar::Grafana),
+            provisioning,
+            home_dashboard: &self.dashboards().join(HOME_DASHBOARD),
+        };
+        replace_file(&self.config(Sidecar::Grafana), settings.to_ini()?.as_bytes())
     }
 
     /// Writes the targets.
@@ -229,15 +224,6 @@ fn yaml_text(path: &Path) -> io::Result<String> {
     Ok(serde_json::to_string(&path.display().to_string().replace('$', "$$"))?)
 }
 
-/// Quotes a path for `grafana.ini`. Between quotation marks that the path does not contain, `#`,
-/// `;` and other quotes have no special meaning.
-fn ini_text(path: &Path) -> io::Result<String> {
-    let path = path.display().to_string();
-    let mark = ["`", "\"\"\""].into_iter().find(|mark| !path.contains(mark));
-    let mark = mark.ok_or_else(|| io::Error::other("cannot quote the path for Grafana"))?;
-    Ok(format!("{mark}{path}{mark}"))
-}
-
 /// Creates a directory and its missing parents. Only its owner may enter them.
 fn create(directory: &Path) -> io::Result<()> {
     use std::os::unix::fs::DirBuilderExt;
@@ -249,13 +235,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_quoted_for_the_program_that_reads_them() {
+    fn a_path_is_quoted_for_the_yaml_files_of_grafana() {
         let yaml = |path: &str| yaml_text(Path::new(path)).unwrap();
         assert_eq!(yaml("/a b: [c] 'd' \"e\" $HOME"), r#""/a b: [c] 'd' \"e\" $$HOME""#);
-        let ini = |path: &str| ini_text(Path::new(path)).unwrap();
-        assert_eq!(ini("/a #b;c \"d\""), "`/a #b;c \"d\"`");
-        assert_eq!(ini("/a`b"), "\"\"\"/a`b\"\"\"");
-        assert!(ini_text(Path::new("/`\"\"\"")).is_err());
     }
 
     #[test]

@@ -21,6 +21,7 @@
 pub mod alert_windows;
 mod alerts;
 pub mod files;
+mod grafana;
 mod load_check;
 mod probe;
 mod sidecars;

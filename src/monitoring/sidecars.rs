@@ -16,7 +16,7 @@ use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,12 +25,12 @@ use futures::future::{LocalBoxFuture, join_all};
 
 use super::alerts::{self, Firing, firing};
 use super::files::{MonitoringPaths, Targets};
-use super::{MonitoringSettings, Sidecar, SidecarRecord, load_check, probe};
+use super::{MonitoringSettings, Sidecar, SidecarRecord, grafana, load_check, probe};
 use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
-use kvraft_process::spawn::{detached, last_lines_from};
+use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
 use kvraft_process::{self as process, Notifier, Process, Signal};
 
 const LOG_TARGET: &str = "kvraft::supervisor::ops::keep";
@@ -304,9 +304,10 @@ impl Monitoring {
             };
             let began = tokio::time::Instant::now();
             // Taken before the start, so that the output of a program that exits at once is
-            // included.
+            // included. Opening the log may empty it.
             let log = MonitoringPaths::of(&self.directory).log(sidecar);
-            let logged = std::fs::metadata(log).map_or(0, |it| it.len());
+            let logged =
+                open_stderr_file(&log).and_then(|it| it.metadata()).map_or(0, |it| it.len());
             let over = match self.adopt_or_start(sidecar) {
                 Ok(process) => self.watch_sidecar(sidecar, version, &process, logged).await,
                 Err(error) => WatchOutcome::Exited(format!("cannot be started: {error}")),
@@ -399,12 +400,13 @@ impl Monitoring {
                     command.arg("server");
                 }
                 command.arg("--config").arg(paths.config(sidecar));
-                if let Some(home) = grafana_home(&record.program) {
+                if let Some(home) = grafana::home(&record.program) {
                     command.arg("--homepath").arg(home);
                 }
             }
         }
-        detached(command, &paths.log(sidecar))
+        // Grafana writes its log and its fatal errors to standard output.
+        detached_with_stdout(command, &paths.log(sidecar))
     }
 
     /// Watches the program until it exits, or stops it when it is unwanted or its settings change.
@@ -480,15 +482,6 @@ impl Monitoring {
             known = Some(now);
         }
     }
-}
-
-/// Returns the directory with Grafana's defaults and web pages: beside the `bin` of an unpacked
-/// archive, or where packages and containers install it.
-fn grafana_home(program: &Path) -> Option<PathBuf> {
-    let above = program.parent().and_then(Path::parent);
-    let beside = above.into_iter().flat_map(|above| [above.into(), above.join("share/grafana")]);
-    let usual = ["/usr/share/grafana", "/usr/local/share/grafana"].map(PathBuf::from);
-    beside.chain(usual).find(|home| home.join("conf/defaults.ini").is_file())
 }
 
 fn free_port() -> io::Result<SocketAddr> {

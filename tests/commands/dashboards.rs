@@ -89,6 +89,22 @@ fn dashboards_are_portable_and_consistent() {
     assert!(uids.len() >= 5, "{uids:?}");
 }
 
+/// Grafana 10 and 11 read `expr` and `step`, and later versions read `target`.
+#[test]
+fn every_annotation_has_its_query_in_both_forms() {
+    for (file, dashboard) in dashboards() {
+        for annotation in dashboard["annotations"]["list"].as_array().unwrap() {
+            let target = &annotation["target"];
+            assert_eq!(text(&annotation["expr"], &file), text(&target["expr"], &file), "{file}");
+            assert_eq!(
+                text(&annotation["step"], &file),
+                text(&target["interval"], &file),
+                "{file}"
+            );
+        }
+    }
+}
+
 /// Process that is killed when dropped.
 struct KillOnDrop(Child);
 

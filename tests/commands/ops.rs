@@ -202,6 +202,50 @@ fn visitors_cannot_edit_dashboards_and_other_sites_cannot_query_prometheus() {
     assert!(!response.contains("access-control-allow-origin"), "{response}");
 }
 
+#[test]
+#[ignore = "needs Prometheus"]
+fn what_grafana_writes_to_standard_output_explains_its_failure() {
+    let home = Home::with(1);
+    let program = home.path().join("grafana-server");
+    fs::write(&program, "#!/bin/sh\necho 'Error: the database is locked'\nexit 1\n").unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    // The start empties a log of this size.
+    let log = home.path().join("default/ops/grafana.log");
+    fs::create_dir_all(log.parent().unwrap()).unwrap();
+    fs::write(&log, "earlier output\n".repeat(30_000)).unwrap();
+    let ended = home.run(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    assert_eq!(ended.code, 1, "{}{}", ended.out, ended.err);
+    assert!(ended.err.contains("exit code 1: Error: the database is locked"), "{}", ended.err);
+    assert!(fs::read_to_string(log).unwrap().contains("the database is locked"));
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
+fn grafana_opens_at_the_overview_and_keeps_only_the_plugin_for_prometheus() {
+    let home = Home::with(1);
+    let program = home.path().join("grafana-server");
+    fs::write(&program, FAKE_GRAFANA).unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    home.ok(&["ops", "up", "--grafana", program.to_str().unwrap()]);
+    let ini = fs::read_to_string(home.path().join("default/ops/grafana/grafana.ini")).unwrap();
+    let setting = |section: &str, key: &str| {
+        let lines = ini.lines().skip_while(|line| *line != section).skip(1);
+        let mut lines = lines.take_while(|line| !line.starts_with('['));
+        lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(" = "))
+    };
+
+    let path = setting("[dashboards]", "default_home_dashboard_path").unwrap().trim_matches('`');
+    let dashboard: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
+    assert_eq!(dashboard["uid"], "kvraft-overview");
+
+    let disabled: Vec<_> = setting("[plugins]", "disable_plugins").unwrap().split(',').collect();
+    assert!(disabled.contains(&"grafana-lokiexplore-app"), "{ini}");
+    assert_eq!(setting("[plugins]", "preinstall_auto_update"), Some("false"));
+    // Since Grafana 13.2, either of these can leave it without the data source.
+    assert!(!disabled.contains(&"prometheus"), "{ini}");
+    assert_eq!(setting("[plugins]", "preinstall_disabled"), None);
+}
+
 /// Since version 13, Grafana is one program with subcommands. Its assets are next to its `bin`.
 #[test]
 #[ignore = "needs Prometheus"]

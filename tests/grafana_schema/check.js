@@ -19,6 +19,7 @@ const MISTAKES = [
   ['schemaVersion'],
   ['refresh', 5],
   ['links.0.type', 'dashboard'],
+  ['annotations.list.0.expr'],
   ['annotations.list.0.target.expr'],
   ['templating.list.0.query', 'graphite'],
   ['templating.list.1.type', 'querry'],

@@ -83,11 +83,16 @@ type Chooser = With<Variable, { name: 'datasource'; type: 'datasource'; query: '
 /** Listed individually: with `...Variable[]`, the compiler would not say which part is wrong. */
 type Variables = [Chooser, Variable?, Variable?, Variable?, Variable?];
 
-/** Grafana does not publish the Prometheus-specific fields of an annotation, such as the step. */
+/**
+ * Grafana does not publish the Prometheus-specific fields of an annotation. Versions 10 and 11 read
+ * the query from `expr` and `step`, and later versions from `target`.
+ */
 type Annotation = With<
   grafana.AnnotationQuery,
   {
     datasource: DataSource;
+    expr: string;
+    step: string;
     target: Query & { interval?: string };
     tagKeys?: string;
     textFormat?: string;

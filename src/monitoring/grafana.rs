@@ -1,0 +1,144 @@
+//! Settings of Grafana, and the places in which its packages keep their files.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// Plugins that some version of Grafana up to 13.2 downloads when it starts. The dashboards need
+/// none of them. `preinstall_disabled` would cover later versions too, but also the Prometheus data
+/// source, which is such a plugin since 13.2.
+const UNUSED_PLUGINS: [&str; 18] = [
+    "elasticsearch",
+    "grafana-advisor-app",
+    "grafana-exploretraces-app",
+    "grafana-lokiexplore-app",
+    "grafana-metricsdrilldown-app",
+    "grafana-pathfinder-app",
+    "grafana-postgresql-datasource",
+    "grafana-pyroscope-app",
+    "grafana-pyroscope-datasource",
+    "influxdb",
+    "jaeger",
+    "loki",
+    "mssql",
+    "mysql",
+    "opentsdb",
+    "stackdriver",
+    "tempo",
+    "zipkin",
+];
+
+/// Home directory of Grafana's Debian and RPM packages, and the directory to which they move the
+/// bundled plugins. Only their systemd unit tells Grafana about the latter.
+const PACKAGE_HOME: &str = "/usr/share/grafana";
+const PACKAGE_PLUGINS: &str = "/var/lib/grafana/plugins-bundled";
+
+/// Settings that are the same for every cluster.
+///
+/// Any user of this machine may view the dashboards. Basic authentication would accept Grafana's
+/// default account, admin:admin.
+const FIXED_SETTINGS: &str = "\
+[auth.anonymous]
+enabled = true
+org_role = Viewer
+[auth.basic]
+enabled = false
+[auth]
+disable_login_form = true
+[analytics]
+reporting_enabled = false
+check_for_updates = false
+check_for_plugin_updates = false
+[news]
+news_feed_enabled = false
+[security]
+disable_gravatar = true
+[log]
+mode = console
+level = warn
+";
+
+/// Settings of one cluster's Grafana.
+pub struct GrafanaSettings<'a> {
+    pub program: &'a Path,
+    pub address: SocketAddr,
+    pub data: &'a Path,
+    pub provisioning: &'a Path,
+    pub home_dashboard: &'a Path,
+}
+
+impl GrafanaSettings<'_> {
+    /// Returns the text of `grafana.ini`.
+    pub fn to_ini(&self) -> io::Result<String> {
+        let bundled_plugins = match has_moved_plugins(self.program) {
+            true => format!("bundled_plugins = {PACKAGE_PLUGINS}\n"),
+            false => String::new(),
+        };
+        // The fixed domain prevents DNS rebinding.
+        Ok(format!(
+            "[paths]\n\
+             data = {data}\n\
+             logs = {logs}\n\
+             plugins = {plugins}\n\
+             {bundled_plugins}\
+             provisioning = {provisioning}\n\
+             [server]\n\
+             http_addr = {ip}\n\
+             http_port = {port}\n\
+             domain = {ip}\n\
+             enforce_domain = true\n\
+             [dashboards]\n\
+             default_home_dashboard_path = {home_dashboard}\n\
+             [plugins]\n\
+             disable_plugins = {unused_plugins}\n\
+             preinstall_auto_update = false\n\
+             public_key_retrieval_disabled = true\n\
+             {FIXED_SETTINGS}",
+            data = ini_text(self.data)?,
+            logs = ini_text(&self.data.join("log"))?,
+            plugins = ini_text(&self.data.join("plugins"))?,
+            provisioning = ini_text(self.provisioning)?,
+            ip = self.address.ip(),
+            port = self.address.port(),
+            home_dashboard = ini_text(self.home_dashboard)?,
+            unused_plugins = UNUSED_PLUGINS.join(","),
+        ))
+    }
+}
+
+/// Returns the directory with Grafana's defaults and web pages: beside the `bin` of an unpacked
+/// archive, or where packages and containers install it.
+pub fn home(program: &Path) -> Option<PathBuf> {
+    let above = program.parent().and_then(Path::parent);
+    let beside = above.into_iter().flat_map(|above| [above.into(), above.join("share/grafana")]);
+    let usual = [PACKAGE_HOME, "/usr/local/share/grafana"].map(PathBuf::from);
+    beside.chain(usual).find(|home| home.join("conf/defaults.ini").is_file())
+}
+
+/// True if `program` would download the Prometheus data source although its package has it.
+fn has_moved_plugins(program: &Path) -> bool {
+    home(program).is_some_and(|home| home == Path::new(PACKAGE_HOME))
+        && Path::new(PACKAGE_PLUGINS).join("prometheus").is_dir()
+}
+
+/// Quotes a path for `grafana.ini`. Between quotation marks that the path does not contain, `#`,
+/// `;` and other quotes have no special meaning.
+fn ini_text(path: &Path) -> io::Result<String> {
+    let path = path.display().to_string();
+    let mark = ["`", "\"\"\""].into_iter().find(|mark| !path.contains(mark));
+    let mark = mark.ok_or_else(|| io::Error::other("cannot quote the path for Grafana"))?;
+    Ok(format!("{mark}{path}{mark}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_quoted_with_marks_that_it_does_not_contain() {
+        let ini = |path: &str| ini_text(Path::new(path)).unwrap();
+        assert_eq!(ini("/a #b;c \"d\""), "`/a #b;c \"d\"`");
+        assert_eq!(ini("/a`b"), "\"\"\"/a`b\"\"\"");
+        assert!(ini_text(Path::new("/`\"\"\"")).is_err());
+    }
+}
