@@ -6,6 +6,11 @@
 
 need_build_tools
 have strip || apt_install binutils
+have python3 || apt_install python3
+# src/net/resolver.rs uses the lookups in files and in DNS, which were modules before.
+glibc=$(getconf GNU_LIBC_VERSION)
+dpkg --compare-versions "${glibc#glibc }" ge 2.34 ||
+    die "static programs need glibc 2.34 or later, and this system has $glibc: use Debian 12"
 profile=${PROFILE:-release}
 version=$(cargo pkgid --locked kvraft | sed 's/.*[#@]//')
 name=kvraft-$version-$(uname -m)
@@ -16,6 +21,12 @@ rm -rf "$out"
 mkdir -p "$out"
 umask 022
 
+say "licence notices"
+notices=$stage/THIRD-PARTY-NOTICES
+PYTHONUTF8=1 python3 ops/notices.py >"$notices"
+# Small installations of Debian keep only the file of this name among a package's documents.
+cat LICENSE - "$notices" <<<"" >"$stage/copyright"
+
 say "static programs"
 built_from=$(commit)
 for program in kvctl kvnode kvsupd; do
@@ -24,15 +35,14 @@ for program in kvctl kvnode kvsupd; do
         -- -C target-feature=+crt-static
     install -D -s "$target/${profile/dev/debug}/$program" "$stage/$name/bin/$program"
 done
-install -m 644 LICENSE docs/deploy.md ops/systemd/kvraft.service "$stage/$name"
+install -m 644 LICENSE "$notices" docs/deploy.md ops/systemd/kvraft.service "$stage/$name"
 tar -C "$stage" --owner=0 --group=0 -czf "$out/$name.tar.gz" "$name"
 
 say "Debian package"
 deb=$stage/deb
 install -D -t "$deb/usr/bin" "$stage/$name"/bin/*
 install -D -m 644 -t "$deb/usr/lib/systemd/system" ops/systemd/kvraft.service
-install -D -m 644 -t "$deb/usr/share/doc/kvraft" docs/deploy.md
-install -D -m 644 LICENSE "$deb/usr/share/doc/kvraft/copyright"
+install -D -m 644 -t "$deb/usr/share/doc/kvraft" docs/deploy.md "$stage/copyright"
 install -D -m 644 ops/debian/default "$deb/etc/default/kvraft"
 install -D -m 644 -t "$deb/etc/kvraft" ops/debian/peers
 install -d -m 700 "$deb/etc/kvraft/tls"
@@ -44,10 +54,11 @@ dpkg-deb --root-owner-group -Zgzip --build "$deb" "$out" >/dev/null
 
 say "container image"
 install -D -t "$stage/root/usr/bin" "$stage/$name"/bin/*
+install -D -m 644 -t "$stage/root/usr/share/doc/kvraft" "$stage/copyright"
 bash ops/image.sh "$stage/root" "$version" "$out/$name.oci.tar" kvnode run
 
 say "Python wheel"
-bash ops/wheel.sh "$stage/$name/bin" "$out"
+bash ops/wheel.sh "$stage/$name/bin" "$out" "$notices"
 
 say "crates"
 cargo package --locked --workspace --no-verify --allow-dirty --quiet \
@@ -84,7 +95,12 @@ cargo_install crates --locked --path "$stage/sources/kvraft-$version" "${patches
 say "tests of the packages"
 need_namespaces
 have systemd-analyze || apt_install systemd
+have dnsmasq || apt_install dnsmasq-base
+# Installing the modules would change this machine's nsswitch.conf.
+compgen -G "$target/nss/libnss-*.deb" >/dev/null ||
+    unpack "$target/nss" libnss-myhostname libnss-mymachines libnss-resolve libnss-systemd
+NSS_MODULES=$(dirname "$(find "$target/nss" -name libnss_myhostname.so.2)")
 bin=$stage/$name/bin
-export PACKAGES=$out INSTALLED=$stage/installed
+export PACKAGES=$out INSTALLED=$stage/installed NSS_MODULES PIP=$target/wheel/bin/pip
 # shellcheck disable=SC2086
-test_on_hosts python3 test_packages ${TESTS:-}
+test_on_hosts python3 test_packages test_portability ${TESTS:-}

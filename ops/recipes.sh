@@ -15,6 +15,7 @@ fi
 npm_install "$target/clients/node" tests/clients/node
 pip_install "$place/venv" tests/application/requirements.txt
 "$place/venv/bin/pip" install --quiet --disable-pip-version-check --no-index "$WHEEL"
+cp "$WHEEL" "$place/venv"
 cp -r tests/application/. "$place"
 awk '/^```/ { inside = /python/; next } inside' docs/testing-your-application.md >"$place/recipes.py"
 

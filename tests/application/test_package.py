@@ -1,6 +1,9 @@
 """The parts of the Python package that the recipes do not use."""
 
 import os
+import subprocess
+import sys
+from pathlib import Path
 
 import etcd3gw
 import pytest
@@ -55,3 +58,17 @@ def test_each_method_injects_its_fault():
 def test_a_wrong_setting_is_explained():
     with pytest.raises(KvctlError, match="unknown field `heartbeat`"):
         Cluster(settings={"timings.heartbeat": 20})
+
+
+def test_the_programs_are_found_after_an_installation_into_a_target_directory(tmp_path):
+    [wheel] = Path(sys.prefix).glob("kvraft-*.whl")
+    site = tmp_path / "lib/site"
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-index"]
+    subprocess.run([*pip, "--target", site, wheel], check=True)
+    # pip records the programs two levels above the target, where another version may be.
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/kvctl").symlink_to("/bin/false")
+    # Without `site`, Python does not see the copy in this environment.
+    python = [sys.executable, "-S", "-c", "import kvraft; kvraft.Cluster(1).close()"]
+    variables = os.environ | {"PYTHONPATH": str(site), "PATH": str(tmp_path / "bin")}
+    subprocess.run(python, env=variables, check=True)

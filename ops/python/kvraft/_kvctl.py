@@ -2,8 +2,10 @@
 
 import json
 import os
+import shutil
 import subprocess
 from importlib import metadata
+from pathlib import Path
 from typing import Any
 
 
@@ -19,8 +21,16 @@ def find_program() -> str:
     """Prefers KVRAFT_BIN_DIR, then the program of this wheel, then PATH."""
     if directory := os.environ.get("KVRAFT_BIN_DIR"):
         return os.path.join(directory, "kvctl")
+    # `pip install --target` puts programs beside the package, but records other paths for them.
+    candidates = [Path(__file__).parent.parent / "bin" / "kvctl"]
     files = (file for it in metadata.distributions(name="kvraft") for file in it.files or [])
-    return next((str(file.locate()) for file in files if file.name == "kvctl"), "kvctl")
+    candidates += [Path(str(file.locate())) for file in files if file.name == "kvctl"]
+    if program := next(filter(Path.is_file, candidates), None) or shutil.which("kvctl"):
+        return str(program)
+    raise FileNotFoundError(
+        "cannot find the program kvctl beside the package kvraft or on PATH: install the wheel "
+        "again, or set KVRAFT_BIN_DIR to the directory of the programs"
+    )
 
 
 class Kvctl:
