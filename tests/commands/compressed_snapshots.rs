@@ -1,4 +1,4 @@
-//! Snapshots that arrive compressed or in an archive. gzip, tar and Python's zipfile make the files.
+//! Snapshots that arrive compressed or in an archive. gzip, tar and Python make the files.
 
 use std::fs;
 use std::io::Write;

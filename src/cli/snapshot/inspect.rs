@@ -16,8 +16,8 @@ use kvraft_supervisor::backup::BackupInfo;
 /// Verify a snapshot file and show its contents
 ///
 /// Verifies every checksum, builds the state in memory and computes its hash. Accepts saved
-/// snapshots of kvraft and of etcd, and the `.snap` files in a node's log directory. The file may be
-/// compressed with gzip, or be a zip or tar archive with one snapshot.
+/// snapshots of kvraft and of etcd, and the `.snap` files in a node's log directory. The file may
+/// be compressed with gzip, or be a zip or tar archive with one snapshot.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
