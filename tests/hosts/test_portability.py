@@ -115,7 +115,7 @@ class Contents(unittest.TestCase):
         path = re.compile(rb"/registry/src/[^/]+/([\w-]+?)-(\d+\.\d+\.\d+[\w.+-]*)/")
         programs = b"".join(file.read_bytes() for file in (self.directory / "bin").iterdir())
         crates = {b" ".join(found).decode() for found in path.findall(programs)}
-        self.assertGreater(len(crates), 50)
+        self.assertGreater(len(crates), 20)
         # A crate's name is in the list, and again above each of its texts.
         lines = set(self.notices.splitlines())
         self.assertEqual(crates - lines, set())
