@@ -70,5 +70,5 @@ def test_the_programs_are_found_after_an_installation_into_a_target_directory(tm
     (tmp_path / "bin/kvctl").symlink_to("/bin/false")
     # Without `site`, Python does not see the copy in this environment.
     python = [sys.executable, "-S", "-c", "import kvraft; kvraft.Cluster(1).close()"]
-    variables = os.environ | {"PYTHONPATH": str(site), "PATH": str(tmp_path / "bin")}
+    variables = os.environ | {"PYTHONPATH": str(site), "PATH": f"{tmp_path}/bin:{os.defpath}"}
     subprocess.run(python, env=variables, check=True)
