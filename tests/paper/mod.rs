@@ -5,6 +5,7 @@
 //! test whole groups.
 
 mod server;
+mod sole_voter;
 
 mod dissertation;
 mod s5_1_basics;

@@ -74,6 +74,10 @@
 //! hint is harmless: the servers that hear the leader deny their pre-votes. Leases depend on
 //! loyalty, so with leases the delay begins when the loyalty has run out.
 //!
+//! **A sole voter does not wait.** A timeout gives a leader the time to be heard, and there can be
+//! no other leader for long. So a server whose own vote is a quorum begins its election as soon as
+//! it knows no leader, and never gives that election up.
+//!
 //! **Disk writes are part of an election**: first the candidate's, then the voters'. If they take
 //! longer than an election timeout, no leader can be elected (§5.6).
 //!
@@ -94,9 +98,9 @@ use std::collections::BTreeMap;
 use super::message::Message;
 use super::quorum::quorum;
 use super::state::{HardState, Raft, RoleState};
-use crate::Configuration;
 use crate::known_bugs::Bug;
 use crate::types::{Instant, LogIndex, NodeId, Term};
+use crate::{Configuration, Role};
 
 /// Role changes.
 impl Raft {
@@ -118,6 +122,26 @@ impl Raft {
         let uncommitted = self.log.configuration_index() > self.commit_index;
         has_vote(self.log.configuration())
             || uncommitted && has_vote(self.log.configuration_before())
+    }
+
+    /// Returns true if this server's own vote is a quorum.
+    fn is_sole_voter(&self) -> bool {
+        self.may_campaign() && quorum(self.log.configuration(), |id| id == self.id())
+    }
+
+    /// Ends the election timeout of a sole voter that knows no leader.
+    pub(super) fn hasten_sole_voter(&mut self, now: Instant) {
+        if !matches!(self.role, RoleState::Follower { leader: None, .. }) || !self.is_sole_voter() {
+            return;
+        }
+        // The leader that made this server the sole voter may still hold a lease.
+        let Configuration { voters, outgoing, .. } = self.log.configuration_before();
+        let had_peers = voters.union(outgoing).any(|id| *id != self.id());
+        let is_bound = had_peers && self.config.lease.is_some();
+        let sooner = if is_bound { self.loyal_until.max(now) } else { now };
+        if let RoleState::Follower { deadline, .. } = &mut self.role {
+            *deadline = sooner.min(*deadline);
+        }
     }
 
     /// Becomes a follower, because of a newer term, a leader, or both.
@@ -147,6 +171,7 @@ impl Raft {
             _ => self.election_deadline(now),
         };
         self.become_role(RoleState::Follower { leader, deadline });
+        self.hasten_sole_voter(now);
         if changed {
             self.abandon_forwarded_reads();
         }
@@ -205,7 +230,13 @@ impl Raft {
     /// Tries again after an election without a winner, unless a snapshot that was installed in the
     /// meantime has removed this server's vote.
     pub(super) fn election_timed_out(&mut self, now: Instant) {
-        if self.may_campaign() {
+        if self.is_sole_voter() && self.role() == Role::Candidate {
+            // Only its own disk is late, and another term would need another write.
+            let next = self.election_deadline(now);
+            if let RoleState::Candidate { deadline, .. } = &mut self.role {
+                *deadline = next;
+            }
+        } else if self.may_campaign() {
             self.start_pre_vote(now);
         } else {
             self.become_follower(now, self.term(), None);

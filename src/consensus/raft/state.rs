@@ -171,7 +171,7 @@ impl Consensus for Raft {
         let deadline = now + random.duration(config.election_timeout.clone());
         // Before its restart this server may have granted a lease that is still valid: see `reads`.
         let loyal = config.lease.map_or_else(Default::default, |_| config.election_timeout.start);
-        Raft {
+        let mut raft = Raft {
             random,
             hard_state,
             commit_index: start,
@@ -189,7 +189,9 @@ impl Consensus for Raft {
             draft: None,
             effects: Vec::new(),
             config,
-        }
+        };
+        raft.hasten_sole_voter(now);
+        raft
     }
 
     fn step(&mut self, now: Instant, input: Input<Raft>) -> Vec<Effect<Raft>> {
