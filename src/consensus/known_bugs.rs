@@ -19,6 +19,7 @@ mod access;
 mod byzantine;
 mod descriptions;
 mod hosts;
+mod repair;
 
 use std::fmt;
 use std::str::FromStr;
@@ -27,6 +28,7 @@ pub use access::AccessBug;
 pub use byzantine::ByzantineBug;
 pub use descriptions::{BugDescription, describe};
 pub use hosts::HostBug;
+pub use repair::RepairBug;
 use serde::{Deserialize, Serialize};
 
 /// Declares the known bugs.
@@ -144,12 +146,20 @@ pub struct EnabledBug {
     byzantine_bug: Option<ByzantineBug>,
     #[serde(skip)]
     host_bug: Option<HostBug>,
+    #[serde(skip)]
+    repair_bug: Option<RepairBug>,
 }
 
 impl EnabledBug {
     /// Returns a value without a bug.
     pub const fn none() -> EnabledBug {
-        EnabledBug { bug: None, access_bug: None, byzantine_bug: None, host_bug: None }
+        EnabledBug {
+            bug: None,
+            access_bug: None,
+            byzantine_bug: None,
+            host_bug: None,
+            repair_bug: None,
+        }
     }
 
     /// Returns a value with one enabled bug.
@@ -165,6 +175,16 @@ impl EnabledBug {
     /// Returns true if `bug` is enabled.
     pub fn has_host(self, bug: HostBug) -> bool {
         self.host_bug == Some(bug)
+    }
+
+    /// Returns a value with one enabled bug of repair.
+    pub const fn only_repair(bug: RepairBug) -> EnabledBug {
+        EnabledBug { repair_bug: Some(bug), ..EnabledBug::none() }
+    }
+
+    /// Returns true if `bug` is enabled.
+    pub fn has_repair(self, bug: RepairBug) -> bool {
+        self.repair_bug == Some(bug)
     }
 
     /// Returns a value with one enabled bug of access control.

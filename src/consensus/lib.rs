@@ -212,7 +212,7 @@ pub enum Input<C: Consensus> {
     /// A snapshot of this node's state machine as of `index` is durable, and the log up to there,
     /// too.
     SnapshotSaved { index: LogIndex },
-    /// Answer to [`Effect::ReadSnapshot`]. `None` if the snapshot no longer exists.
+    /// Answer to [`Effect::ReadSnapshot`]. `None` if the snapshot is damaged or no longer exists.
     SnapshotRead { to: NodeId, index: LogIndex, offset: u64, chunk: Option<SnapshotChunk> },
     /// Answer to [`Effect::WriteSnapshot`]: the number of bytes of the snapshot that are written.
     SnapshotWritten { index: LogIndex, bytes: u64 },

@@ -1,4 +1,4 @@
 pub use kvraft_consensus::known_bugs::{
     AccessBug, Bug, BugDescription as Text, BugDescription, ByzantineBug, EnabledBug as Bugs,
-    EnabledBug, HostBug, describe as text, describe,
+    EnabledBug, HostBug, RepairBug, describe as text, describe,
 };

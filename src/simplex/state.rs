@@ -112,7 +112,7 @@ impl Consensus for Simplex {
             }
             Input::SnapshotWritten { index, bytes } => self.snapshot_written(now, index, bytes),
             Input::SnapshotReceived { snapshot } => self.snapshot_received(snapshot),
-            Input::SnapshotRejected { index } => self.snapshot_rejected(index),
+            Input::SnapshotRejected { index } => self.snapshot_rejected(now, index),
         }
         self.act(now);
         self.take_effects()

@@ -146,3 +146,54 @@ fn a_follower_that_catches_up_by_itself_gets_entries_again() {
     server.receive(3, matched(term, 2));
     assert_eq!(server.status().peers[&NodeId(3)].state, "replicate");
 }
+
+/// Lets follower 3 report `bytes` of the snapshot of `index`.
+fn report(server: &mut Server, index: u64, bytes: u64) {
+    let (term, snapshot_index) = (Term(server.term()), LogIndex(index));
+    let result = SnapshotResult::Received { bytes };
+    server.receive(3, Message::InstallSnapshotReply { term, snapshot_index, result });
+}
+
+/// Answers the read of a first chunk, if the leader has requested one. Returns its snapshot.
+fn read_first_chunk(server: &mut Server) -> Option<u64> {
+    let index = server.others.drain(..).find_map(|effect| match effect {
+        Effect::ReadSnapshot { index, offset: 0, .. } => Some(index),
+        _ => None,
+    })?;
+    let chunk = Some(SnapshotChunk { data: Bytes::from_static(b"state"), done: false });
+    server.step(Input::SnapshotRead { to: NodeId(3), index, offset: 0, chunk });
+    Some(index.0)
+}
+
+/// Not in the paper: a follower may reject a snapshot each time, for example for lack of space.
+#[test]
+fn a_rejected_snapshot_is_followed_by_the_newest_after_a_growing_pause() {
+    let mut server = Server::keeping(0, &[]);
+    server.lead_with(2);
+    let term = server.term();
+    server.step(Input::SnapshotSaved { index: LogIndex(2) });
+    server.receive(3, matched(term, 0));
+    let mut sent = read_first_chunk(&mut server).unwrap();
+    server.propose("x=1");
+    server.receive(2, matched(term, 3));
+    server.step(Input::SnapshotSaved { index: LogIndex(3) });
+    let mut pauses = Vec::new();
+    for _ in 0..8 {
+        report(&mut server, sent, 5);
+        report(&mut server, sent, 0);
+        let mut heartbeats = 0;
+        sent = loop {
+            if let Some(index) = read_first_chunk(&mut server) {
+                break index;
+            }
+            server.elapse(50);
+            server.receive(2, matched(term, 3));
+            server.receive(3, matched(term, 0));
+            heartbeats += 1;
+        };
+        assert_eq!(sent, 3);
+        pauses.push(heartbeats);
+    }
+    // An election timeout is six heartbeats.
+    assert_eq!(pauses, [0, 7, 13, 25, 49, 97, 97, 97]);
+}

@@ -100,7 +100,11 @@ impl Leader {
             match &mut progress.state {
                 State::Probe { .. } => {}
                 State::Replicate(in_flight) => in_flight.since = NOW,
-                State::Snapshot(sending) => sending.since = NOW,
+                State::Snapshot(sending) => {
+                    sending.since = NOW;
+                    // Further restarts only lengthen a pause.
+                    sending.restarts = sending.restarts.min(1);
+                }
             }
         }
     }

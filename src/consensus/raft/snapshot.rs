@@ -68,6 +68,10 @@
 //! both cases. It accepts any later position as well, because otherwise a delayed response would
 //! stop the transfer.
 //!
+//! A follower that rejects the file, for example because its disk is full, reports the same. A
+//! transfer that starts over uses the newest snapshot, so that the leader can remove the old one
+//! and the log after it. From the second time on, the leader first waits, and longer each time.
+//!
 //! In figure 13 each chunk carries the configuration. Here it is part of the snapshot.
 //!
 //! # Scripts
@@ -80,13 +84,15 @@
 //! - Durability: the simulator covers the known bugs `compaction-gap` and
 //!   `snapshot-ahead-of-state`, which need a disk and a state machine.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::apply::ApplyProgress;
 use super::message::{Message, SnapshotResult};
 use super::progress::{Progress, State};
 use super::state::{Raft, RoleState};
-use crate::known_bugs::Bug;
+use crate::known_bugs::{Bug, RepairBug};
 use crate::types::{Instant, LogIndex, NodeId, Term, WriteId};
 use crate::{Config, Effect, SnapshotChunk, SnapshotMetadata, SnapshotTransfer};
 
@@ -104,7 +110,12 @@ pub struct SnapshotSend {
     chunk: ChunkStage,
     /// Start of the timeout for the next response.
     pub(super) since: Instant,
+    /// Number of times that the follower has lost or rejected all chunks, up to [`MAX_RESTARTS`].
+    pub(super) restarts: u32,
 }
+
+/// Number of restarts after which the pause stops growing. It is then 16 election timeouts.
+const MAX_RESTARTS: u32 = 6;
 
 /// Maximum number of chunks in flight. With the default size, they fill a link of 100 Mbit/s with a
 /// round trip of 300 ms.
@@ -115,6 +126,8 @@ const MAX_WINDOW: u64 = 16;
 enum ChunkStage {
     /// Waiting for room in the window.
     Waiting,
+    /// Waiting for the end of the pause before a transfer starts over.
+    Paused,
     /// Being read from disk.
     Reading,
     /// There is none, because the last chunk was sent.
@@ -138,6 +151,27 @@ impl SnapshotSend {
             // follower may also have more than was sent, from an earlier attempt of this leader.
             self.resume(now, bytes);
         }
+    }
+
+    /// Handles the follower's report that it has nothing. Each chunk in flight causes such a
+    /// report, so only the loss of acknowledged chunks counts as a further restart.
+    fn start_over(&mut self, now: Instant) {
+        let is_loss = self.bytes > 0;
+        self.restarts = (self.restarts + u32::from(is_loss)).clamp(1, MAX_RESTARTS);
+        self.acknowledge(now, 0);
+        if is_loss && self.restarts > 1 {
+            self.chunk = ChunkStage::Paused;
+        }
+    }
+
+    /// Returns true if a response is overdue, or if the pause is over.
+    fn is_due(&self, now: Instant, response_timeout: Duration) -> bool {
+        let timeouts = match self.chunk {
+            ChunkStage::Reading => return false,
+            ChunkStage::Paused => 1 << self.restarts.saturating_sub(2),
+            ChunkStage::Waiting | ChunkStage::Finished => 1,
+        };
+        now.since(self.since) > response_timeout * timeouts
     }
 }
 
@@ -205,7 +239,16 @@ impl Raft {
             return;
         }
         let chunk = ChunkStage::Waiting;
-        let sending = SnapshotSend { index, term, bytes: 0, next: 0, window: 1, chunk, since: now };
+        let sending = SnapshotSend {
+            index,
+            term,
+            bytes: 0,
+            next: 0,
+            window: 1,
+            chunk,
+            since: now,
+            restarts: 0,
+        };
         progress.state = State::Snapshot(sending);
         self.read_chunk(id);
     }
@@ -213,11 +256,15 @@ impl Raft {
     /// Reads the next chunk for follower `to` from disk, if the window has room.
     fn read_chunk(&mut self, to: NodeId) {
         let Config { snapshot_chunk_bytes: max_bytes, max_in_flight_bytes, .. } = self.config;
+        let newest = (self.log.snapshot().index, self.log.snapshot().term);
         let Some(sending) = self.sending(to) else { return };
         let in_flight = sending.next - sending.bytes;
         let has_room = in_flight.div_ceil(max_bytes.max(1) as u64) < sending.window
             && in_flight < max_in_flight_bytes.max(1) as u64;
         if has_room && sending.chunk == ChunkStage::Waiting {
+            if sending.next == 0 && sending.restarts > 0 {
+                (sending.index, sending.term) = newest;
+            }
             sending.chunk = ChunkStage::Reading;
             let (index, offset) = (sending.index, sending.next);
             self.effect(Effect::ReadSnapshot { to, index, offset, max_bytes });
@@ -245,7 +292,7 @@ impl Raft {
             return;
         }
         let Some(SnapshotChunk { data, done }) = chunk else {
-            // A newer snapshot has replaced it.
+            // The file is damaged, or a newer snapshot has replaced it.
             self.restart_from_probe(to);
             return;
         };
@@ -280,9 +327,7 @@ impl Raft {
             let State::Snapshot(sending) = &mut progress.state else { continue };
             if silent {
                 progress.probe_from(progress.match_index.next());
-            } else if sending.chunk != ChunkStage::Reading
-                && now.since(sending.since) > response_timeout
-            {
+            } else if sending.is_due(now, response_timeout) {
                 sending.resume(now, sending.bytes);
                 again.push(*id);
             }
@@ -310,8 +355,12 @@ impl Raft {
                 self.replicate_to(now, from);
             }
             SnapshotResult::Received { bytes } => {
+                let persists = self.config.bugs.has_repair(RepairBug::RejectedSnapshotResent);
                 if let Some(sending) = self.sending(from).filter(|it| it.index == index) {
-                    sending.acknowledge(now, bytes);
+                    match bytes {
+                        0 if !persists => sending.start_over(now),
+                        _ => sending.acknowledge(now, bytes),
+                    }
                     self.read_chunk(from);
                 }
             }
@@ -394,7 +443,7 @@ impl Raft {
         self.reply_received(from, index, bytes);
     }
 
-    /// Handles a damaged snapshot: the leader must send it again from the beginning.
+    /// Handles a snapshot that is damaged or found no space: the leader must start over.
     pub(super) fn snapshot_rejected(&mut self, index: LogIndex) {
         if let Some(receiving) = self.receiving.take_if(|it| it.transfer.index == index) {
             self.reply_received(receiving.transfer.from, index, 0);

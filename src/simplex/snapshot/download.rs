@@ -3,6 +3,9 @@
 //! A source must deliver a fixed number of chunks in each period, or the next one is asked. The
 //! period doubles only when `f + 1` sources have been too slow, because one of them is honest. So a
 //! slow link gets the time that it needs, and a liar cannot be much slower than an honest node.
+//!
+//! A node that cannot store the file, for example on a full disk, waits before its next download,
+//! and twice as long each time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,9 +34,17 @@ pub(super) struct Pace {
     abandoned: BTreeSet<NodeId>,
     /// Those of them that answered afterwards.
     slow: BTreeSet<NodeId>,
+    /// Number of files that this node has rejected, and the end of the pause after the last.
+    rejections: u32,
+    paused_until: Instant,
 }
 
 impl Pace {
+    fn note_rejection(&mut self, now: Instant, shortest_pause: Duration) {
+        self.paused_until = now + shortest_pause * (1 << self.rejections);
+        self.rejections = (self.rejections + 1).min(MAX_DOUBLINGS);
+    }
+
     fn note_answer(&mut self, from: NodeId, tolerated: usize) {
         self.slow.extend(self.abandoned.take(&from));
         if self.slow.len() > tolerated {
@@ -70,7 +81,7 @@ impl Simplex {
         }
         if self.log_continues(&offer) {
             self.chain.decided = self.chain.decided.max(offer.view);
-        } else if self.needs_snapshot(&offer) {
+        } else if self.needs_snapshot(&offer) && now >= self.snapshots.pace.paused_until {
             self.snapshots.downloads += 1;
             let from = witnesses[self.snapshots.downloads % witnesses.len()];
             self.snapshots.pace.abandoned.remove(&from);
@@ -164,8 +175,10 @@ impl Simplex {
         }
     }
 
-    pub(crate) fn snapshot_rejected(&mut self, index: LogIndex) {
-        self.snapshots.download.take_if(|download| download.offer.index == index);
+    pub(crate) fn snapshot_rejected(&mut self, now: Instant, index: LogIndex) {
+        if self.snapshots.download.take_if(|download| download.offer.index == index).is_some() {
+            self.snapshots.pace.note_rejection(now, self.config.election_timeout.start);
+        }
     }
 
     /// Replaces the log with a snapshot that is complete, verified and durable.
