@@ -269,6 +269,18 @@ groups:
             entries at startup and had to request them from its peers. Its disk is unreliable.
           runbook: ops/runbooks/corruption.md
 
+      # Like the first metric above, this one resets only on a restart.
+      - alert: KvraftSnapshotDamaged
+        expr: max by (cluster, node) (kvraft_snapshots_damaged_total) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: A snapshot of node {{ $labels.node }} of {{ $labels.cluster }} was damaged.
+          description: >-
+            Node {{ $labels.node }} of cluster {{ $labels.cluster }} found a snapshot file damaged
+            or missing, and has to replace it. Its disk is unreliable, or someone changes its files.
+          runbook: ops/runbooks/corruption.md
+
       - alert: KvraftRepairStuck
         expr: max by (cluster, node) (kvraft_log_repair_missing_entries) > 0
         for: 5m

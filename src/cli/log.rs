@@ -266,6 +266,9 @@ fn summary(found: &LogOutput) -> String {
     };
     let state = match (found.is_damaged, found.damage.len()) {
         (false, _) => "is intact".to_owned(),
+        (true, 0) if found.snapshots.iter().any(|it| it.damage.is_some()) => {
+            "is damaged: a snapshot cannot be read".to_owned()
+        }
         (true, 0) => "is damaged, but no entry is missing".to_owned(),
         (true, entries) => format!("is damaged: {entries} entries cannot be read"),
     };

@@ -53,7 +53,7 @@ use kvraft_consensus::types::{Instant, NodeId};
 use kvraft_grpc::watch::Hub;
 use kvraft_net::rate_limit::LogThrottle;
 use kvraft_peer::WireFormat;
-use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica};
+use kvraft_replica::{CorePosition, Event, Fatal, Output, PeerMessage, Replica, SnapshotNotice};
 use kvraft_storage::Disk;
 
 const LOG_TARGET: &str = "kvraft::node::event_loop";
@@ -199,6 +199,7 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
             self.inbox.notifier().notify_one();
         }
         let samples = replica.take_samples();
+        let notices = kvraft_replica::take_snapshot_notices(&mut replica);
         if let Some(machine) = replica.state() {
             self.hub.moved(machine.watchable_revision());
             self.hub.report_rights(machine.auth().generation());
@@ -216,8 +217,24 @@ impl<C: WireFormat, D: Disk> EventLoop<C, D> {
         drop(replica);
         self.chronicle.borrow_mut().turn(position);
         self.metrics.turn(events as u64, &samples, leader);
+        notices.iter().for_each(|notice| self.report_snapshot(notice));
         self.dispatch_outputs(outputs);
         Ok(())
+    }
+
+    fn report_snapshot(&self, notice: &SnapshotNotice) {
+        match notice {
+            SnapshotNotice::Damaged(_) => {
+                self.metrics.found_damaged_snapshot();
+                tracing::warn!(target: LOG_TARGET, "{notice}");
+            }
+            SnapshotNotice::Replaced(_) => tracing::info!(target: LOG_TARGET, "{notice}"),
+            SnapshotNotice::Rejected { .. } => {
+                if let Some(held_back) = self.complaint.allow() {
+                    tracing::warn!(target: LOG_TARGET, held_back, "{notice}");
+                }
+            }
+        }
     }
 
     fn report_exits(&self, replica: &mut Replica<C, D>, now: Instant) {

@@ -109,6 +109,8 @@ metrics! {
             "Snapshots taken here that are durable.");
         failed: IntCounter = counter("kvraft_snapshots_failed_total",
             "Snapshots that could not be taken.");
+        damaged: IntCounter = counter("kvraft_snapshots_damaged_total",
+            "Snapshot files of this node that were found damaged or missing.");
         installed: IntCounter = counter("kvraft_snapshots_installed_total",
             "Snapshots received and installed.");
         sent: IntCounter = counter("kvraft_snapshots_sent_total",
@@ -222,6 +224,11 @@ impl NodeMetrics {
     /// Records the number of entries that were unreadable when the log was opened.
     pub fn found_corrupt(&self, entries: usize) {
         self.node.corrupt.inc_by(entries as u64);
+    }
+
+    /// Records that one of this node's snapshots is damaged or missing.
+    pub fn found_damaged_snapshot(&self) {
+        self.snapshot.damaged.inc();
     }
 
     /// Records a message of the core to a peer.

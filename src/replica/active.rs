@@ -13,11 +13,12 @@ use super::divergence::DivergenceDetector;
 use super::pending::{Origin, PendingRequest};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::router::Router;
-use super::snapshot_install::{Installer, load};
+use super::snapshot_check::SnapshotCheck;
+use super::snapshot_install::Installer;
 use super::snapshots::Snapshots;
 use super::upgrade::Upgrade;
-use super::{Event, Fatal, Observation, Options, Output, PeerMessage, RepairVerdict};
-use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
+use super::{Event, Fatal, Observation, Output, PeerMessage, RepairVerdict};
+use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Config, Consensus, Input, PersistedState, ToBytes};
 use kvraft_protocol::Response;
 use kvraft_storage::{Disk, LogError, Recovered, SegmentLog, next_known_term};
@@ -31,6 +32,7 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
     pub(super) upgrade: Upgrade,
     backlog: Backlog,
     snapshots: Snapshots,
+    snapshot_check: SnapshotCheck,
     installer: Installer,
     responder: RepairResponder,
     divergence: DivergenceDetector,
@@ -44,29 +46,31 @@ pub struct ActiveReplica<C: Consensus, D: Disk> {
 }
 
 impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
-    /// Starts a replica from the data in `log`.
+    /// Starts a replica from the data in `log`. `cx` holds the state of the log's snapshot.
     ///
     /// # Errors
-    /// Fails if the log's snapshot is damaged, or if the hard state belongs to another algorithm.
+    /// Fails if the hard state belongs to another algorithm.
     pub(super) fn start(
-        now: Instant,
-        options: Options,
-        mut log: SegmentLog<D>,
+        mut cx: Context<C>,
+        log: SegmentLog<D>,
         recovered: Recovered,
     ) -> Result<Self, LogError> {
-        let mut cx = Context::new(now, options.clone());
-        load(&mut log, &recovered.snapshot, &mut cx.state)?;
+        let (now, options) = (cx.now, cx.options.clone());
         let core = C::recover(now, options.consensus.clone(), persisted_state(recovered)?);
         (cx.configuration, cx.room) = (core.status().configuration, log.room());
         cx.outputs.push(Output::Configuration(cx.configuration.clone()));
         let Config { seed, heartbeat_interval, .. } = options.consensus;
+        let mut snapshots =
+            Snapshots::starting_from(cx.state.index(), options.snapshot_log_bytes, seed);
+        snapshots.restored(&cx);
         Ok(ActiveReplica {
             driver: CoreDriver::new(&mut cx, core),
             log,
             router: Router::new(now, &options),
             upgrade: Upgrade::starting_at(now, heartbeat_interval),
             backlog: Backlog::new(options.apply_bytes),
-            snapshots: Snapshots::starting_from(cx.state.index(), options.snapshot_log_bytes, seed),
+            snapshots,
+            snapshot_check: SnapshotCheck::default(),
             installer: Installer::default(),
             responder: RepairResponder::new(&options.consensus),
             divergence: DivergenceDetector::at_every(options.hash_every),
@@ -114,7 +118,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 if router.admin.begin(cx, request_id, order, timeout) {
                     snapshots.retry_at = None;
                     if snapshots.newest() >= cx.state.index() && self.installer.index().is_none() {
-                        router.admin.snapshot_ended(cx, snapshots.newest(), None);
+                        self.snapshot_check.request(log, snapshots.newest());
                     }
                 }
             }
@@ -163,6 +167,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
             router.membership.next_deadline(cx),
             self.upgrade.next_deadline(cx),
             self.compactor.next_deadline(),
+            self.snapshot_check.next_deadline(),
             self.publisher.next_deadline(cx),
         ];
         deadlines.into_iter().flatten().min()
@@ -212,9 +217,14 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
         self.snapshots.clean_up_disk(&mut self.cx, &mut self.log, &self.driver.core, in_use);
         self.run_core();
         self.snapshots.finish_if_durable(&mut self.log, &self.driver.core);
+        let Self { cx, router, log, snapshots, snapshot_check, .. } = self;
+        let is_damaged = snapshot_check.maintain(cx, log, snapshots.newest());
+        if let Some(index) = snapshot_check.take_confirmed(log) {
+            router.admin.snapshot_ended(cx, index, None);
+        }
         if self.installer.index().is_none() {
-            let is_requested = self.router.admin.is_snapshot_wanted(self.snapshots.newest());
-            self.snapshots.begin_if_due(&mut self.cx, &mut self.log, is_requested);
+            let is_requested = router.admin.is_snapshot_wanted(snapshots.newest());
+            snapshots.begin_if_due(cx, log, is_requested, is_damaged);
         }
     }
 
@@ -255,6 +265,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 }
             }
             PeerMessage::SnapshotRequest { covers, snapshot, offset } => {
+                if covers <= cx.state.index() {
+                    self.snapshots.cover_for_peer(covers);
+                }
                 responder.snapshots.asked(log, from, (covers, snapshot, offset))
             }
             // The repair that requested this is complete, or the node has restarted since.
@@ -285,9 +298,14 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
     ) {
         let (mut is_committed, applied_term) = (false, self.cx.state.term);
         if let RepairVerdict::Entry(entry) = &mut verdict {
-            // A leader may have replaced the entry since it was read.
-            is_committed = index <= self.cx.state.index().min(self.core().status().durable_index)
-                && next_known_term(&self.log, index) == Some((index, entry.term));
+            // The peer relies on this log keeping the entry, and asks again. A crash may remove one
+            // that is not durable, and a leader may have replaced it since it was read.
+            if index > self.core().status().durable_index
+                || next_known_term(&self.log, index) != Some((index, entry.term))
+            {
+                return;
+            }
+            is_committed = index <= self.cx.state.index();
             self.driver.signer.iter().for_each(|it| *entry = it.repair_entry(entry.clone()));
         }
         self.cx.send(by, PeerMessage::RepairReply { index, verdict, applied_term, is_committed });

@@ -11,12 +11,12 @@
 //! last one was due. All members must have the same setting. A replica starts from and installs
 //! only such snapshots, so it can count from there.
 //!
-//! The replica keeps a clone of that state until the snapshot is durable or a newer one is due. It
-//! must not give up after a full disk, because a node that lags may need it as a witness.
+//! The replica keeps a clone of that state until a newer one is due. It must be able to write the
+//! file after a full disk, and again if it is damaged, because a node that lags may need it as a
+//! witness. The clone shares all data that has not changed since.
 
 use crate::Options;
 use crate::context::Context;
-use kvraft_consensus::types::LogIndex;
 use kvraft_consensus::{Consensus, Entry};
 use kvraft_kv::AppliedState;
 
@@ -28,7 +28,7 @@ const DELETIONS_PER_TURN: usize = 2048;
 pub(super) struct CommonSnapshots {
     /// Bytes of log applied since the last snapshot was due.
     applied_bytes: u64,
-    due: Option<AppliedState>,
+    latest: Option<AppliedState>,
 }
 
 impl CommonSnapshots {
@@ -36,23 +36,25 @@ impl CommonSnapshots {
     pub fn count(&mut self, cx: &Context<impl Consensus>, entry: &Entry) {
         let is_enough = self.applied_bytes >= cx.options.snapshot_log_bytes.max(1);
         if entry.term != cx.state.term && is_enough {
-            self.restart(&cx.options);
-            self.due = Some(cx.state.clone());
+            self.keep(cx);
         }
         self.applied_bytes += entry.size() as u64;
     }
 
-    /// Returns the state of the snapshot that is due, unless the `newest` snapshot covers it.
-    pub fn due(&mut self, options: &Options, newest: LogIndex) -> Option<&AppliedState> {
-        if let Some(saved) = self.due.take_if(|state| state.index() <= newest) {
-            (options.discard)(saved.into_machine());
-        }
-        self.due.as_mut()?.finish_deletions(DELETIONS_PER_TURN);
-        self.due.as_ref()
+    /// Keeps the current state as that of the latest snapshot, and counts from there.
+    pub fn keep(&mut self, cx: &Context<impl Consensus>) {
+        self.restart(&cx.options);
+        self.latest = Some(cx.state.clone());
+    }
+
+    /// Returns the state of the latest snapshot that was due.
+    pub fn latest(&mut self) -> Option<&AppliedState> {
+        self.latest.as_mut()?.finish_deletions(DELETIONS_PER_TURN);
+        self.latest.as_ref()
     }
 
     pub fn restart(&mut self, options: &Options) {
-        if let Some(state) = std::mem::take(self).due {
+        if let Some(state) = std::mem::take(self).latest {
             (options.discard)(state.into_machine());
         }
     }

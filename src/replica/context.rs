@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::latency_samples::Samples;
 use crate::pending::{Origin, PendingRequests, Stage};
+use crate::snapshot_notice::Notices;
 use crate::status::Counters;
 use crate::{Fatal, Options, Output, PeerMessage};
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, RequestId, Term};
@@ -38,6 +39,7 @@ pub struct Context<C: Consensus> {
     pub failure: Option<Fatal>,
     pub counters: Counters,
     pub samples: Samples,
+    pub(crate) notices: Notices,
 }
 
 impl<C: Consensus> Context<C> {
@@ -64,6 +66,7 @@ impl<C: Consensus> Context<C> {
             failure: None,
             counters: Counters::default(),
             samples: Samples::default(),
+            notices: Notices::default(),
         }
     }
 

@@ -56,8 +56,10 @@ pub mod repair;
 mod repair_decision;
 pub mod repair_responder;
 mod router;
+mod snapshot_check;
 pub mod snapshot_fetch;
 pub mod snapshot_install;
+mod snapshot_notice;
 pub mod snapshots;
 pub mod start_barrier;
 mod status;
@@ -73,13 +75,15 @@ pub use observation::Observation;
 pub use options::Options;
 pub use pending::Stage;
 pub use recorder::Recorder;
+pub use snapshot_notice::{Replacement, SnapshotNotice};
 pub use status::*;
 
 use active::ActiveReplica;
+use context::Context;
 use kvraft_consensus::types::{Instant, LeaseId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Configuration, Consensus, GroupCommit, Signer};
 use kvraft_kv::StateMachine;
-use kvraft_storage::{Disk, Identity, LogError, SegmentLog};
+use kvraft_storage::{Disk, Identity, LogError, Recovered, SegmentLog, snapshot_repair};
 use repair::RepairingReplica;
 
 /// One replica of one Raft group.
@@ -97,11 +101,44 @@ pub struct Replica<C: Consensus, D: Disk> {
 
 /// Lifecycle phase of a replica.
 enum ReplicaPhase<C: Consensus, D: Disk> {
-    /// The log is damaged, and the replica takes no part in the cluster.
+    /// The log or its snapshot is damaged, and the replica takes no part in the cluster.
     Repairing(Box<RepairingReplica<C, D>>),
     Running(Box<ActiveReplica<C, D>>),
     /// The replica failed while it switched from repairing to running.
     Failed,
+}
+
+impl<C: Consensus, D: Disk> ReplicaPhase<C, D> {
+    /// Returns the first phase of a replica whose log is intact. Its snapshot may not be.
+    fn start(
+        now: Instant,
+        options: Options,
+        mut log: SegmentLog<D>,
+        recovered: Recovered,
+    ) -> Result<Self, LogError> {
+        let mut cx = Context::new(now, options);
+        match snapshot_install::load(&mut log, &recovered.snapshot, &mut cx.state) {
+            Ok(()) => Ok(Self::Running(Box::new(ActiveReplica::start(cx, log, recovered)?))),
+            Err(_) if snapshot_repair::damage(&log, recovered.snapshot.index).is_some() => {
+                Self::repair(now, cx.options, log, recovered)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the first phase of a replica with damaged data. It may need no peer.
+    fn repair(
+        now: Instant,
+        options: Options,
+        log: SegmentLog<D>,
+        recovered: Recovered,
+    ) -> Result<Self, LogError> {
+        let repairing = RepairingReplica::begin(now, options, log, recovered)?;
+        Ok(match repairing.is_whole() {
+            true => Self::Running(Box::new(repairing.finish(now)?)),
+            false => Self::Repairing(Box::new(repairing)),
+        })
+    }
 }
 
 impl<C: Consensus, D: Disk> Replica<C, D> {
@@ -112,21 +149,13 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
     /// another node, or has damage that peers cannot repair.
     pub fn open(now: Instant, options: Options, disk: D) -> Result<(Self, OpenReport), LogError> {
         let identity = Identity { cluster: options.cluster, node: options.consensus.id };
-        let (mut log, mut recovered, is_damaged) =
+        let (log, recovered, is_damaged) =
             SegmentLog::open_damaged(disk, identity, options.log.clone())?;
         let damaged = log.damaged();
-        // All entries are intact, so the log heals without its peers.
-        if is_damaged && damaged.is_empty() {
-            (log, recovered) = log.heal()?;
-        }
         let (last_index, tear) = (recovered.last_index, recovered.tear.clone());
-        let phase = match damaged.is_empty() {
-            true => {
-                ReplicaPhase::Running(Box::new(ActiveReplica::start(now, options, log, recovered)?))
-            }
-            false => ReplicaPhase::Repairing(Box::new(RepairingReplica::begin(
-                now, options, log, recovered,
-            )?)),
+        let phase = match is_damaged {
+            true => ReplicaPhase::repair(now, options, log, recovered)?,
+            false => ReplicaPhase::start(now, options, log, recovered)?,
         };
         let replica = Replica {
             phase,
@@ -289,7 +318,7 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
         if let ReplicaPhase::Running(running) = &mut self.phase { Some(running) } else { None }
     }
 
-    /// True if the log is damaged. The replica takes no part until the log is repaired.
+    /// True if the log or its snapshot is damaged. The replica takes no part until it is repaired.
     pub fn is_repairing(&self) -> bool {
         matches!(self.phase, ReplicaPhase::Repairing(_))
     }
@@ -364,6 +393,17 @@ impl<C: Consensus, D: Disk> Replica<C, D> {
 /// True if clients may be served from the local state of `replica`.
 pub fn has_passed_barrier<C: Consensus, D: Disk>(replica: &Replica<C, D>) -> bool {
     replica.running().is_some_and(|it| it.router.barrier.is_passed(&it.cx))
+}
+
+/// Returns the reports about damaged snapshots since the last call.
+pub fn take_snapshot_notices(
+    replica: &mut Replica<impl Consensus, impl Disk>,
+) -> Vec<SnapshotNotice> {
+    match &mut replica.phase {
+        ReplicaPhase::Running(running) => running.cx.notices.take(),
+        ReplicaPhase::Repairing(repairing) => repairing.notices.take(),
+        ReplicaPhase::Failed => Vec::new(),
+    }
 }
 
 /// Returns the term of an entry in the log, or zero if it is compacted.

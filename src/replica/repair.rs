@@ -33,27 +33,35 @@
 //! and for restoring one whose term is unknown. If peers may lie,
 //! [other rules](super::witnessed_repair) apply.
 //!
+//! A replica whose snapshot is damaged or missing waits in the same way, until it has the state
+//! from its own log or from peers. `repair/lost_snapshot.rs` has those rules.
+//!
 //! # Caveats
 //! If too many members are damaged at the same place, no decision is possible. The node reports
 //! this and waits. An operator may bring it back without its data, under a new ID.
 
+mod lost_snapshot;
 mod progress;
+mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::active::ActiveReplica;
+use super::context::Context;
 use super::relay::leader_restarted;
 use super::repair_decision::{RepairAction, Replies};
 use super::repair_responder::{EntryRequest, RepairResponder};
 use super::snapshot_fetch::SnapshotFetch;
-use super::{
-    Event, Fatal, Options, Output, PeerMessage, RepairStatus, RepairVerdict, ReplicaStatus,
-};
+use super::snapshot_install::load;
+use super::snapshot_notice::{Notices, Replacement, SnapshotNotice};
+use super::{Event, Fatal, Options, Output, PeerMessage, RepairVerdict};
+use kvraft_consensus::known_bugs::RepairBug;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, Term};
 use kvraft_consensus::{Configuration, Consensus, Entry, Payload, SnapshotMetadata, ToBytes};
-use kvraft_protocol::{AdminResult, RefusalReason, Response};
+use kvraft_protocol::AdminResult;
 use kvraft_storage::{Disk, LogError, LogEvent, Recovered, SegmentLog};
+use lost_snapshot::LostSnapshot;
 
 /// Interval between two rounds of requests to all members.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
@@ -64,7 +72,7 @@ const REQUEST_BATCH: usize = 32;
 /// Index of the founding entry, which no block contains and no repair removes.
 pub(super) const FOUNDING: LogIndex = LogIndex(1);
 
-/// Replica with a damaged log, which takes no part in the cluster.
+/// Replica with a damaged log or snapshot, which takes no part in the cluster.
 pub struct RepairingReplica<C: Consensus, D: Disk> {
     pub(super) id: NodeId,
     options: Options,
@@ -87,6 +95,9 @@ pub struct RepairingReplica<C: Consensus, D: Disk> {
     next_request: Instant,
     responder: RepairResponder,
     pub(super) fetch: SnapshotFetch,
+    /// Set while the log continues from a snapshot that is damaged or missing.
+    pub(super) lost: Option<LostSnapshot>,
+    pub(super) notices: Notices,
     pub(super) outputs: Vec<Output<C::Message>>,
     failure: Option<Fatal>,
 }
@@ -97,13 +108,16 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// Starts to repair `log`.
     ///
     /// # Errors
-    /// Fails if no members are known, because then there is no peer to ask.
+    /// Fails if no members are known, because then there is no peer to ask. Fails too if the
+    /// snapshot is lost, and neither the log nor another member can replace it.
     pub fn begin(
         now: Instant,
         options: Options,
-        log: SegmentLog<D>,
+        mut log: SegmentLog<D>,
         recovered: Recovered,
     ) -> Result<Self, LogError> {
+        let bugs = options.consensus.bugs;
+        let lost = LostSnapshot::find(&mut log, &recovered, bugs)?;
         let Recovered { snapshot, configurations, log_start, term_runs, hard_state, .. } =
             recovered;
         let (term, index) =
@@ -124,12 +138,21 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             known_commit: (term, index.max(FOUNDING)),
             committed: BTreeMap::new(),
             next_request: now,
-
             fetch: SnapshotFetch::default(),
+            lost,
+            notices: Notices::default(),
             outputs: Vec::new(),
             failure: None,
         };
-        if repairing.newest_configuration().voters.is_empty() {
+        if let Some(lost) = &repairing.lost {
+            let can_ask =
+                !repairing.peers().is_empty() && !bugs.has_repair(RepairBug::SnapshotNotFetched);
+            if lost.needs_peers && !can_ask {
+                return Err(lost.unusable.clone().into());
+            }
+            repairing.notices.push(SnapshotNotice::Damaged(lost.unusable.clone()));
+        }
+        if repairing.newest_configuration().voters.is_empty() && !repairing.is_whole() {
             // `heal` reports the missing entries and changes nothing.
             return match repairing.log.heal() {
                 Err(error) => Err(error),
@@ -176,9 +199,17 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         })
     }
 
-    /// True if no entry is damaged.
+    /// True if the replica needs nothing more from its peers.
     pub fn is_whole(&self) -> bool {
-        self.log.damaged().is_empty()
+        match self.gap_end() {
+            Some(_) => !Self::LOG_MATCHING && self.is_backed(),
+            None => self.log.damaged().is_empty(),
+        }
+    }
+
+    /// Returns the last entry whose effect is lost with the snapshot, and not replaced yet.
+    fn gap_end(&self) -> Option<LogIndex> {
+        self.lost.as_ref()?.gap_end()
     }
 
     /// Finishes the repair. The returned replica takes part in the cluster.
@@ -186,8 +217,19 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// # Errors
     /// Fails if the repaired log cannot be written.
     pub fn take_part(self, now: Instant) -> Result<ActiveReplica<C, D>, Fatal> {
-        let (log, recovered) = self.log.heal()?;
-        Ok(ActiveReplica::start(now, self.options, log, recovered)?)
+        Ok(self.finish(now)?)
+    }
+
+    pub(super) fn finish(mut self, now: Instant) -> Result<ActiveReplica<C, D>, LogError> {
+        if let Some(lost) = self.lost {
+            let by = if lost.needs_peers { Replacement::Peers } else { Replacement::OwnLog };
+            self.notices.push(SnapshotNotice::Replaced(by));
+            lost.replace_in(&mut self.log, self.snapshot);
+        }
+        let (mut log, recovered) = self.log.heal()?;
+        let mut cx = Context { notices: self.notices, ..Context::new(now, self.options) };
+        load(&mut log, &recovered.snapshot, &mut cx.state)?;
+        ActiveReplica::start(cx, log, recovered)
     }
 
     pub fn handle(&mut self, now: Instant, event: Event<C::Message>) {
@@ -222,51 +264,6 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         [Some(self.next_request), self.log.next_deadline()].into_iter().flatten().min()
     }
 
-    pub fn status(&self) -> ReplicaStatus {
-        let mut status = ReplicaStatus::nothing();
-        let log = self.log.status();
-        status.consensus.id = self.id;
-        status.consensus.configuration = self.newest_configuration().clone();
-        status.consensus.first_index = log.first_index;
-        status.consensus.last_index = log.last_index;
-        status.consensus.snapshot_index = self.snapshot.index;
-        status.snapshot_index = self.snapshot.index;
-        status.machine_supports = self.options.machine.supports;
-        status.log = log;
-        let damaged = self.log.damaged();
-        status.repair = damaged.first().map(|first| RepairStatus {
-            missing: damaged.len(),
-            first: first.index,
-            waits_for: self.describe(),
-        });
-        status
-    }
-
-    fn refusal(&self) -> Response {
-        Response::Refused { why: RefusalReason::Repairing, message: self.describe() }
-    }
-
-    /// Describes the state of the repair for operators.
-    fn describe(&self) -> String {
-        let damaged = self.log.damaged();
-        let Some(first) = damaged.first() else {
-            return format!("node {} has just repaired its log: try again", self.id);
-        };
-        let (count, index, file, offset) = (damaged.len(), first.index, &first.file, first.offset);
-        let what = format!(
-            "node {} is repairing its log before it takes part again: {count} entries are \
-             damaged, the first at index {index} ({file}, offset {offset})",
-            self.id
-        );
-        match self.fetch.progress() {
-            Some((peer, of, bytes)) => format!(
-                "{what}; its peers have compacted that part of their logs, so it is fetching the \
-                 snapshot of {of} from node {peer}: {bytes} bytes so far"
-            ),
-            None => format!("{what}; it is asking the other members for them: are they up?"),
-        }
-    }
-
     /// Returns the entries to request, each with its term if that is certain. Peers with the right
     /// entry would answer that they lack one with a wrongly assumed term.
     fn requests(&self) -> Vec<(LogIndex, Option<Term>)> {
@@ -284,9 +281,14 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 
     fn send_requests(&mut self, now: Instant) {
         self.next_request = now + REQUEST_INTERVAL;
-        let requests = self.requests();
+        let mut requests = self.requests();
+        if let Some(lost) = self.lost.as_mut().filter(|lost| lost.gap_end().is_some()) {
+            requests.push((lost.anchor.0, Some(lost.anchor.1)));
+            lost.change_source();
+        }
         if Self::LOG_MATCHING {
-            self.fetch_snapshot_if_compacted();
+            self.fetch_snapshot_if_needed();
+            self.fetch_gap();
         }
         for to in self.peers() {
             for (index, term) in &requests {
@@ -355,14 +357,18 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             }
             LogEvent::SnapshotWritten { index, bytes } => self.on_chunk_written(index, bytes),
             LogEvent::SnapshotReceived { snapshot } => self.adopt(snapshot),
-            LogEvent::SnapshotRejected { .. } => self.fetch.over(),
+            LogEvent::SnapshotRejected { index, why } => {
+                self.notices.push(SnapshotNotice::Rejected { index, why });
+                self.fetch.rejected();
+            }
             _ => {}
         }
     }
 
     fn send_verdict(&mut self, (request, verdict): (EntryRequest, RepairVerdict)) {
         let EntryRequest { by, index, .. } = request;
-        let applied_term = self.snapshot.term;
+        // Peers rely on this replica's state if it has applied enough.
+        let applied_term = if self.gap_end().is_some() { Term(0) } else { self.snapshot.term };
         let is_committed = !Self::LOG_MATCHING && index <= self.known_commit.1;
         let message = PeerMessage::RepairReply { index, verdict, applied_term, is_committed };
         self.outputs.push(Output::Send { to: by, message });
@@ -385,6 +391,12 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             let why = format!("the peer sent entry {} instead of entry {index}", entry.index);
             self.outputs.push(Output::PeerRejected { from, why });
             return;
+        }
+        if let (RepairVerdict::Entry(entry), Some(lost)) = (&verdict, &mut self.lost)
+            && Self::LOG_MATCHING
+            && lost.offer_entry(from, entry)
+        {
+            self.fetch_gap();
         }
         if !self.requests().iter().any(|(asked, _)| *asked == index) {
             return;
@@ -455,6 +467,14 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             };
             match action {
                 RepairAction::Repair(entry) => self.repair_entry(entry),
+                RepairAction::RepairAsLast(entry) => {
+                    if let Err(why) = kvraft_storage::cut_after(&mut self.log, index) {
+                        self.outputs.push(Output::PeerRejected { from: self.id, why });
+                        return;
+                    }
+                    self.configurations.retain(|(at, _)| *at < index);
+                    self.repair_entry(entry);
+                }
                 RepairAction::Truncate => {
                     if let Err(why) = self.log.cut_from(index) {
                         self.outputs.push(Output::PeerRejected { from: self.id, why });

@@ -1,6 +1,10 @@
 //! Decision on the first damaged entry of a log, from the answers of the voters.
 //! [`repair`](super::repair) explains the answers.
 //!
+//! Below, half of an even number of voters counts as a majority. What matters is that it shares a
+//! voter with every majority that can commit, and this node cannot answer for itself. A cluster of
+//! two could otherwise decide nothing.
+//!
 //! # Removing an entry
 //! An uncommitted entry can still be committed: a leader may count an acknowledgement that this
 //! node sent before the damage. So the node removes the entry only if no such leader is left.
@@ -18,6 +22,9 @@
 //! - A majority has it, and it has the term of the next known entry. One leader created both.
 //! - A majority has it, no voter has another entry that fits, and a peer has the next known entry
 //!   of this log, if there is one.
+//! - A majority has it, no voter has another entry that fits, and all other voters lack the entry
+//!   right after it in this log. That one was never committed, so the log ends with the restored
+//!   entry. This does not hold for a configuration, after which other voters decide.
 //! - A majority has it, and it is the founding configuration. No log can have a different first
 //!   entry, and it is never removed. The voters of the first legible configuration count.
 //!
@@ -28,8 +35,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use super::RepairVerdict;
-use kvraft_consensus::Entry;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
+use kvraft_consensus::{Entry, Payload};
 
 /// Answers of the members about each requested entry.
 pub(super) type Replies = BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>;
@@ -38,6 +45,8 @@ pub(super) type Replies = BTreeMap<LogIndex, BTreeMap<NodeId, RepairVerdict>>;
 #[derive(Debug, PartialEq, Eq)]
 pub enum RepairAction {
     Repair(Entry),
+    /// Restores the entry, and removes all after it.
+    RepairAsLast(Entry),
     Truncate,
     Wait,
 }
@@ -45,7 +54,7 @@ pub enum RepairAction {
 /// Nodes whose answers count.
 pub(super) struct Peers<'a> {
     pub(super) voters: &'a BTreeSet<NodeId>,
-    /// Number of voters that must agree.
+    /// Number of voters that must agree: so many that one of them is in every majority.
     pub(super) quorum: usize,
     /// Other nodes that may have received an acknowledgement of the entry as leaders.
     pub(super) possible_leaders: BTreeSet<NodeId>,
@@ -102,8 +111,18 @@ impl Gap {
             self.committed_term == Some(entry.term)
                 || is_certain && voters.intersection(holders).count() >= *quorum
         };
-        if let Some(entry) = fitting.into_iter().find(is_safe) {
+        if let Some(entry) = fitting.iter().copied().find(is_safe) {
             return RepairAction::Repair(entry.clone());
+        }
+        let is_last = |entry: &&Entry| {
+            let holders = &holders[&entry.term];
+            possible_leaders.is_subset(&(holders | &lacking))
+                && voters.intersection(holders).count() >= *quorum
+                && !matches!(entry.payload, Payload::Configuration(_))
+                && self.all_lack_the_next(possible_leaders, replies)
+        };
+        if let Some(entry) = fitting.into_iter().find(is_last) {
+            return RepairAction::RepairAsLast(entry.clone());
         }
         let no_leader_has_it = possible_leaders.is_subset(&lacking);
         lacking.retain(|id| voters.contains(id) && (no_leader_has_it || ahead.contains(id)));
@@ -118,6 +137,14 @@ impl Gap {
         let Some(next) = self.next_known else { return true };
         let mut verdicts = peers.iter().filter_map(|peer| replies.get(&next)?.get(peer));
         verdicts.any(|it| matches!(it, RepairVerdict::Entry(it) if it.term == *self.terms.end()))
+    }
+
+    /// True if the entry right after the damaged one is known, and each of `peers` lacks it.
+    fn all_lack_the_next(&self, peers: &BTreeSet<NodeId>, replies: &Replies) -> bool {
+        let next = self.index.next();
+        let lacks =
+            |peer| replies.get(&next).and_then(|it| it.get(peer)) == Some(&RepairVerdict::Lacks);
+        self.next_known == Some(next) && peers.iter().all(lacks)
     }
 
     /// Returns whether a voter's `entry` continues this log, given that voter's answer about the
@@ -144,9 +171,7 @@ impl Gap {
 
 #[cfg(test)]
 mod tests {
-    use kvraft_consensus::Payload;
-
-    use super::RepairAction::{Repair, Truncate, Wait};
+    use super::RepairAction::{Repair, RepairAsLast, Truncate, Wait};
     use super::*;
 
     const COMPACTED: RepairVerdict = RepairVerdict::CannotTell { compacted_to: LogIndex(9) };
@@ -217,6 +242,19 @@ mod tests {
             });
             let peers =
                 Peers { voters: &ids(5), quorum: 3, possible_leaders: ids(4), ahead: &ids(0) };
+            assert_eq!(GAP.decide(&peers, &replies.into()), action);
+        }
+    }
+
+    /// The peer sent both entries as the leader, and lost the second one in a crash.
+    #[test]
+    fn one_of_two_nodes_restores_an_entry_whose_successor_only_it_has() {
+        let peers = Peers { voters: &ids(2), quorum: 1, possible_leaders: ids(1), ahead: &ids(0) };
+        for (next, action) in
+            [(COMPACTED, Wait), (RepairVerdict::Lacks, RepairAsLast(entry(10, 4)))]
+        {
+            let replies = [(10, RepairVerdict::Entry(entry(10, 4))), (11, next)]
+                .map(|(index, verdict)| (LogIndex(index), [(NodeId(1), verdict)].into()));
             assert_eq!(GAP.decide(&peers, &replies.into()), action);
         }
     }

@@ -34,6 +34,10 @@ pub struct SnapshotFetch {
     abandoned: Option<NodeId>,
     /// Number of times that such a peer turned out to be merely slow. Each doubles the retries.
     doublings: u32,
+    /// Number of received snapshots that were rejected, for example for lack of space.
+    rejections: u32,
+    /// Number of requests to leave out before the next transfer.
+    pause: u32,
 }
 
 /// Number of unanswered requests after which another peer is asked. It is high because a change of
@@ -41,6 +45,9 @@ pub struct SnapshotFetch {
 const MAX_RETRIES: u32 = 10;
 
 const MAX_DOUBLINGS: u32 = 4;
+
+/// Number of rejections after which the pause stops doubling.
+const MAX_REJECTIONS: u32 = 7;
 
 impl SnapshotFetch {
     /// Returns the next request for a snapshot that covers the entry `covers`. It goes to the
@@ -51,6 +58,10 @@ impl SnapshotFetch {
         candidates: &[NodeId],
     ) -> Option<(NodeId, PeerMessage<M>)> {
         match &mut self.download {
+            None if self.pause > 0 => {
+                self.pause -= 1;
+                None
+            }
             Some(download) if download.is_complete => None,
             Some(download)
                 if download.index >= covers && self.retries < MAX_RETRIES << self.doublings =>
@@ -115,6 +126,13 @@ impl SnapshotFetch {
         self.download = None;
     }
 
+    /// Ends the transfer of a rejected snapshot. Each rejection doubles the pause that follows.
+    pub(super) fn rejected(&mut self) {
+        self.over();
+        self.pause = (1 << self.rejections) - 1;
+        self.rejections = (self.rejections + 1).min(MAX_REJECTIONS);
+    }
+
     /// Returns the sender, the snapshot's index and the number of bytes received, for operators.
     pub fn progress(&self) -> Option<(NodeId, LogIndex, u64)> {
         self.download.as_ref().map(|it| (it.from, it.index, it.next))
@@ -155,6 +173,15 @@ mod tests {
         assert_eq!(asks(&mut fetch), None, "the log verifies it");
         fetch.over();
         assert!(asks(&mut fetch).is_some());
+    }
+
+    #[test]
+    fn each_rejection_lengthens_the_pause_up_to_a_limit() {
+        let mut fetch = SnapshotFetch::default();
+        for pause in [0, 1, 3, 7, 15, 31, 63, 127, 127] {
+            fetch.rejected();
+            assert_eq!((0..).position(|_| asks(&mut fetch).is_some()), Some(pause));
+        }
     }
 
     #[test]

@@ -22,8 +22,8 @@
 //! # Caveats
 //! If the snapshot turns out to be damaged during the installation, although it was verified a
 //! moment before, the disk or the memory is unreliable. The log may no longer contain anything
-//! before the snapshot. So the node stops and reports the problem. After a crash during the
-//! installation, the next start loads the same snapshot, because its mark is in the log.
+//! before the snapshot. So the node stops and reports the problem. The next start loads the same
+//! snapshot, because its mark is in the log, and [replaces](super::repair) it if it is damaged.
 
 use bytes::Bytes;
 

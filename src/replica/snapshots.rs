@@ -15,6 +15,8 @@
 //!    In that case the last snapshot uses far more disk space than the next one will.
 //!    A large state waits for more: 80 to 100 % of its own size. With a fixed threshold, the bytes
 //!    written to fill a store would grow with the square of its size.
+//!    A snapshot starts at once if the newest one is damaged, or if a peer needs a newer one for
+//!    its [repair](super::repair).
 //! 2. *Content*: a clone of the state machine as of the last applied entry. The clone takes O(1).
 //! 3. *Writing*: one part at a time; the next part follows when the previous one is durable. So the
 //!    disk never gets more than one part besides the log's own groups, and memory holds one part.
@@ -84,6 +86,8 @@ pub struct Snapshots {
     /// State at the last cleanup of the disk: the index that the snapshot's mark covered, and the
     /// snapshots that were still being read.
     last_cleanup: (LogIndex, BTreeSet<LogIndex>),
+    /// Last entry for which a repairing peer has requested a snapshot.
+    needed_by_peer: LogIndex,
     job: Option<SnapshotJob>,
     pub(super) retry_at: Option<Instant>,
     /// State before the last entry, used only to simulate a known bug.
@@ -121,6 +125,7 @@ impl Snapshots {
             newest,
             state_bytes: None,
             last_cleanup: (LogIndex(0), BTreeSet::new()),
+            needed_by_peer: LogIndex(0),
             job: None,
             retry_at: None,
             before_last: None,
@@ -164,6 +169,18 @@ impl Snapshots {
         self.before_last = None;
     }
 
+    /// Records that the state equals that of the newest snapshot, after a start or an installation.
+    pub(super) fn restored(&mut self, cx: &Context<impl Consensus>) {
+        if !cx.capabilities().independent_snapshots {
+            self.common.keep(cx);
+        }
+    }
+
+    /// Makes a snapshot due, unless the newest one covers the applied entry `index`.
+    pub(super) fn cover_for_peer(&mut self, index: LogIndex) {
+        self.needed_by_peer = self.needed_by_peer.max(index);
+    }
+
     /// Counts an entry before it is applied.
     pub(super) fn before_apply(&mut self, cx: &mut Context<impl Consensus>, entry: &Entry) {
         self.count(entry.size());
@@ -190,19 +207,25 @@ impl Snapshots {
         }
     }
 
-    /// Starts a snapshot if one is due, or if an operator has requested one.
+    /// Starts a snapshot if one is due, if an operator has requested one, or if the newest one is
+    /// damaged. Only in the last case may it have the same index.
     pub(super) fn begin_if_due(
         &mut self,
         cx: &mut Context<impl Consensus>,
         log: &mut SegmentLog<impl Disk>,
         is_requested: bool,
+        is_damaged: bool,
     ) {
         self.state_bytes.get_or_insert_with(|| cx.state.usage().size);
-        let is_wanted = is_requested || self.has_log_grown() || self.has_state_shrunk(cx);
+        let is_wanted = is_requested
+            || self.needed_by_peer > self.newest
+            || self.has_log_grown()
+            || self.has_state_shrunk(cx);
         let state = match cx.capabilities().independent_snapshots {
             _ if self.job.is_some() || self.retry_at.is_some_and(|at| at > cx.now) => return,
-            true => Some(&cx.state).filter(|state| is_wanted && state.index() > self.newest),
-            false => self.common.due(&cx.options, self.newest),
+            true => Some(&cx.state)
+                .filter(|state| is_damaged || is_wanted && state.index() > self.newest),
+            false => self.common.latest().filter(|it| is_damaged || it.index() > self.newest),
         };
         let Some((mark, mut parts)) = state.and_then(AppliedState::snapshot) else { return };
         let index = mark.index;

@@ -12,6 +12,7 @@
 //! - A damaged entry up to there is restored if `f + 1` peers have committed the same one.
 //! - If peers have compacted that entry, the node removes its whole log after its snapshot.
 //! - If the damage comes later, the node removes the end that it does not know to be committed.
+//! - If the snapshot is lost and the log cannot replace it, the node keeps only the founding entry.
 //!
 //! The core then fetches what was removed, and checks the certificates as usual. The node removes
 //! nothing before `f + 1` peers have applied all that it knows to be committed, so an honest one
@@ -34,8 +35,7 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
         let witnesses = C::FAULT_MODEL.witnesses(self.newest_configuration().voters.len());
         let replies = || self.replies.get(&index).into_iter().flatten();
         if index > self.known_commit.1 {
-            let is_backed = self.ahead.len() >= witnesses;
-            return if is_backed { RepairAction::Truncate } else { RepairAction::Wait };
+            return if self.is_backed() { RepairAction::Truncate } else { RepairAction::Wait };
         }
         let entries = replies().filter_map(|(_, verdict)| match verdict {
             RepairVerdict::Entry(entry) => Some(entry),
@@ -57,6 +57,11 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             true => RepairAction::Truncate,
             false => RepairAction::Wait,
         }
+    }
+
+    /// True if an honest peer has applied all that this replica knows to be committed.
+    pub(super) fn is_backed(&self) -> bool {
+        self.ahead.len() >= C::FAULT_MODEL.witnesses(self.newest_configuration().voters.len())
     }
 
     /// Returns the first entry to remove because of damage at `index`. It begins a block.

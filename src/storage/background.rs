@@ -16,7 +16,7 @@
 //! A snapshot that is being taken or received is given up: its temporary file is deleted, which
 //! frees its space for the log, and an event reports the failure. Deletions are retried. All other
 //! failures are final for the node, with one exception: a snapshot file that cannot be *read*
-//! counts as missing, because peers have copies.
+//! counts as missing, because it can be [replaced](super::snapshot_repair).
 
 use std::collections::VecDeque;
 
@@ -24,7 +24,7 @@ use super::api::LogEvent;
 use super::disk::{Disk, DiskError, DiskErrorKind, Operation, Outcome};
 use super::error::LogError;
 use super::io_chain::{IoChain, LogIo, Purpose, RETRY_AFTER};
-use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE};
+use super::snapshot_format::{RECEIVING_FILE, TAKING_FILE, parse_snapshot_name};
 use kvraft_consensus::types::LogIndex;
 
 /// Snapshot to which a job belongs: its number among those taken or received, and its index.
@@ -116,6 +116,12 @@ impl BackgroundQueue {
                 (Some(Operation::Read { .. }), _) => None,
                 // The file is missing, which is the purpose of the deletion.
                 (Some(Operation::Delete { .. }), DiskErrorKind::NotFound) => Some(Outcome::Done),
+                // An empty file was to stand in for a snapshot that is damaged and not missing.
+                (Some(Operation::Create { file, .. }), DiskErrorKind::Exists)
+                    if parse_snapshot_name(file).is_some() =>
+                {
+                    Some(Outcome::Done)
+                }
                 (_, DiskErrorKind::NoSpace) if owner == JobOwner::None => {
                     chain.wait(io.now + RETRY_AFTER);
                     self.current = Some((owner, chain));

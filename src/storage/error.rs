@@ -66,18 +66,19 @@ pub enum LogError {
     #[error("{file} is not part of this log: {what}; move it away")]
     UnexpectedFile { file: String, what: String },
 
-    /// The log continues from a snapshot that is missing.
+    /// The log continues from a snapshot that is missing or cannot be read.
     #[error(
-        "the log continues from the snapshot of entry {index}, but {file} is missing: the entries \
-         that it covered are lost; restore the file, or add the node again under a new id"
+        "the log continues from the snapshot of entry {index}, but {file} is missing or \
+         unreadable; a node replaces it from its log or from another member, and if neither has \
+         the data, you must restore this file or a backup"
     )]
     MissingSnapshot { index: LogIndex, file: String },
 
     /// The log continues from a snapshot that is damaged.
     #[error(
-        "{file} is damaged at offset {offset}: {what}; the log continues from this snapshot of \
-         entry {index}, so the node cannot start; replace it with an intact copy (any member's \
-         file of this name will do), or add the node again under a new id"
+        "{file} is damaged at offset {offset}: {what}; a node replaces this snapshot of entry \
+         {index} from its memory, its log or another member, and if none has the data, you must \
+         restore this file or a backup"
     )]
     DamagedSnapshot { index: LogIndex, file: String, offset: u64, what: String },
 

@@ -8,6 +8,7 @@
 //! tail and is reported as one. A segment that was opened or deleted after the files were listed
 //! looks like a missing one; the caller should then try again.
 
+use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::types::{LogIndex, Term};
 
 use super::api::{DamagedEntry, LogOptions, Recovered};
@@ -18,7 +19,7 @@ use super::format::{
 };
 use super::log::SegmentLog;
 use super::segment_reader::SegmentReader;
-use super::snapshot_format::parse_snapshot_name;
+use super::snapshot_format::{parse_snapshot_name, snapshot_name};
 
 /// Result of an inspection.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ pub struct InspectedSegment {
     pub entries: u64,
 }
 
-/// Snapshot file.
+/// Snapshot file. The one from which the log continues is listed even if it is missing.
 #[derive(Debug)]
 pub struct InspectedSnapshot {
     pub file: String,
@@ -105,6 +106,11 @@ pub fn inspect<D: Disk>(
         Err(error) => Err(error),
         Ok((mut log, recovered, found)) => {
             (damaged, is_damaged) = (log.damaged(), found);
+            let SnapshotMetadata { index, term, .. } = recovered.snapshot;
+            let file = snapshot_name(index, term);
+            if index > LogIndex(0) && snapshots.iter().all(|found| found.file != file) {
+                snapshots.push(InspectedSnapshot { file, index, term, bytes: 0, damage: None });
+            }
             for snapshot in snapshots.iter_mut().filter(|s| s.index <= recovered.snapshot.index) {
                 let loaded = log.load_snapshot(snapshot.index, &mut |_| Ok(()));
                 snapshot.damage = loaded.err().map(|error| error.to_string());

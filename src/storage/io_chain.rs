@@ -4,11 +4,13 @@
 //! does if there is no space.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::api::LogEvent;
 use super::disk::{Disk, Operation, OperationId};
 use super::segments::ActiveSegment;
+use super::snapshot_file::{BlockChecksums, SnapshotFile};
 use super::snapshot_format::SnapshotDecoder;
 use kvraft_consensus::SnapshotMetadata;
 use kvraft_consensus::types::{Instant, LogIndex, NodeId, WriteId};
@@ -42,8 +44,7 @@ pub enum Purpose {
     Report(Option<LogEvent>),
     /// Background job that gives a snapshot its name.
     Name {
-        snapshot: SnapshotMetadata,
-        bytes: u64,
+        file: Box<SnapshotFile>,
         event: LogEvent,
     },
     /// Background job that reads a received snapshot back.
@@ -51,11 +52,11 @@ pub enum Purpose {
     /// Background job that reads a chunk of a snapshot for a peer.
     Send {
         to: NodeId,
-        index: LogIndex,
-        offset: u64,
-        /// Length of the whole file in bytes.
-        total: u64,
+        wanted: Range<u64>,
+        read: BlockRead,
     },
+    /// Background job that reads a piece of a snapshot only to verify it.
+    Check(BlockRead),
     /// Background job that reads a part of a snapshot for the state machine.
     Part {
         index: LogIndex,
@@ -63,11 +64,20 @@ pub enum Purpose {
     },
 }
 
+/// Read of whole blocks of a snapshot.
+pub struct BlockRead {
+    pub index: LogIndex,
+    pub blocks: Range<u64>,
+    /// Length of the whole file in bytes.
+    pub total: u64,
+}
+
 /// Verification of a received snapshot.
 pub struct Verification {
     /// Mark that the leader has announced.
     pub announced: SnapshotMetadata,
     pub decoder: SnapshotDecoder,
+    pub checksums: BlockChecksums,
     /// Mark in the file itself; known once the header was read.
     pub found: Option<SnapshotMetadata>,
     /// Number of bytes read so far.

@@ -18,7 +18,8 @@
 //! simulated crash.
 //!
 //! A damaged log is refused. If it is known which entries are damaged, the damage is localised
-//! instead (`damage`) and repaired with the help of peers (`repair`).
+//! instead (`damage`) and repaired with the help of peers (`repair`). A damaged snapshot is
+//! replaced ([`snapshot_repair`]).
 //!
 //! Other modules decide *when* to truncate or compact the log (the core), and fetch damaged entries
 //! from peers (the replica).
@@ -46,8 +47,10 @@ mod segment_discovery;
 mod segment_reader;
 mod segments;
 mod snapshot_discovery;
+mod snapshot_file;
 pub mod snapshot_format;
 mod snapshot_receiver;
+pub mod snapshot_repair;
 mod snapshots;
 mod startup;
 mod tail;
@@ -68,4 +71,4 @@ pub use file_disk::{DiskFaultInjector, FileDisk, ReadOnlyDisk};
 pub use format::{Identity, record_len};
 pub use log::SegmentLog;
 pub use memory_disk::{Crash, MemoryDisk};
-pub use repair::{next_known_term, possible_terms};
+pub use repair::{cut_after, next_known_term, possible_terms};

@@ -51,9 +51,9 @@ pub struct SegmentLog<D: Disk> {
     pub(super) io: LogIo<D>,
     pub(super) writer: LogWriter,
     reader: EntryReader,
-    snapshots: SnapshotFiles,
+    pub(super) snapshots: SnapshotFiles,
     /// True if the log is open only to be healed.
-    is_damaged: bool,
+    pub(super) is_damaged: bool,
     /// Entries that peers supplied for damaged ones.
     pub(super) repaired: BTreeMap<LogIndex, Entry>,
     timings: Vec<WriteTimings>,
@@ -90,7 +90,8 @@ impl<D: Disk> SegmentLog<D> {
     /// Recovers the log even if entries are damaged, provided that it can identify them. Returns
     /// `true` if anything is damaged, even if no entry is. In that case nothing on disk was
     /// changed, and the log can only be read until it has [healed](Self::repair). The result omits
-    /// the configurations and terms of damaged entries.
+    /// the configurations and terms of damaged entries. A marked snapshot that is missing, or
+    /// damaged at either end, counts as damage too.
     ///
     /// # Errors
     /// Fails like [`open`](Self::open) if the damaged entries cannot be identified, or if the hard
@@ -128,9 +129,9 @@ impl<D: Disk> SegmentLog<D> {
         let contents = LogContents { identity, metadata, segments, current, tail, durable_mark };
         let log = SegmentLog {
             io: LogIo { disk, now: Instant::default(), events: Vec::new() },
+            snapshots: SnapshotFiles::new(identity.cluster, snapshots, options.bugs),
             writer: LogWriter::new(options, contents),
             reader: EntryReader::default(),
-            snapshots: SnapshotFiles::new(identity.cluster, snapshots),
             is_damaged,
             repaired: BTreeMap::new(),
             timings: Vec::new(),
@@ -228,7 +229,7 @@ impl<D: Disk> SegmentLog<D> {
         [ready, writer, background].into_iter().flatten().min()
     }
 
-    fn start_background(&mut self) {
+    pub(super) fn start_background(&mut self) {
         while self.failure.is_none()
             && let Some(job) = self.snapshots.background.start(&mut self.io.disk)
         {
@@ -257,7 +258,7 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     pub fn status(&self) -> LogStatus {
-        let snapshot_bytes = self.snapshots.files.values().map(|(_, bytes)| bytes).sum();
+        let snapshot_bytes = self.snapshots.files.values().map(|file| file.bytes).sum();
         LogStatus { snapshot_bytes, ..self.writer.status() }
     }
 
@@ -344,7 +345,7 @@ impl<D: Disk> SegmentLog<D> {
     }
 
     /// Reads up to `max_bytes` of the snapshot file of `index` from `offset` on, to send them to a
-    /// peer. Answered by [`LogEvent::SnapshotBytes`].
+    /// peer. Answered by [`LogEvent::SnapshotBytes`], which has no bytes that are damaged.
     pub fn read_snapshot(&mut self, to: NodeId, index: LogIndex, offset: u64, max_bytes: usize) {
         self.snapshots.read_chunk(to, index, offset, max_bytes);
         self.start_background();
@@ -375,12 +376,14 @@ impl<D: Disk> SegmentLog<D> {
 
     /// Returns the term of the last entry covered by the snapshot of `index`, if it exists.
     pub fn snapshot_term(&self, index: LogIndex) -> Option<Term> {
-        self.snapshots.files.get(&index).map(|(term, _)| *term)
+        self.snapshots.files.get(&index).map(|file| file.term)
     }
 
-    /// Returns index and length of each snapshot that is durable under its name.
+    /// Returns index and length of each snapshot that is durable under its name, unless it was
+    /// found to be damaged.
     pub fn snapshots(&self) -> Vec<(LogIndex, u64)> {
-        self.snapshots.files.iter().map(|(index, (_, bytes))| (*index, *bytes)).collect()
+        let usable = self.snapshots.files.values().filter(|file| file.is_usable());
+        usable.map(|file| (file.index, file.bytes)).collect()
     }
 
     /// Receives a chunk of the snapshot of entry `index`, which has `term`. Offset 0 begins a new

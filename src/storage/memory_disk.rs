@@ -28,9 +28,11 @@ use kvraft_consensus::types::Random;
 
 mod content;
 mod directory;
+mod replace;
 
 use content::Content;
 use directory::DirectoryChange;
+pub use replace::replace_file;
 
 use super::disk::{
     Completion, Disk, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome,

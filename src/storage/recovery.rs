@@ -26,6 +26,7 @@ use super::segment_discovery::{FoundSegment, SegmentDiscovery, read_headers};
 use super::segment_reader::{Group, GroupError, Record, SegmentReader};
 use super::segments::{ActiveSegment, SegmentFile};
 use super::snapshot_discovery::{SnapshotDiscovery, newest_beyond};
+use super::snapshot_file::SnapshotFile;
 use super::startup::{delete_durably, delete_temporary, grow, list, sync_recovered};
 use super::torn_tail::{SegmentEnd, truncate_torn_tail_and_sync};
 use kvraft_consensus::known_bugs::Bug;
@@ -37,7 +38,7 @@ use kvraft_protocol::codec;
 pub struct RecoveredLog {
     pub metadata: LogMetadata,
     pub segments: BTreeMap<u64, SegmentFile>,
-    pub snapshots: BTreeMap<LogIndex, (Term, u64)>,
+    pub snapshots: BTreeMap<LogIndex, SnapshotFile>,
     pub current: ActiveSegment,
     pub torn_tail: Option<TornTail>,
     /// True if anything was damaged, even if no entry was. In that case nothing was changed, and
@@ -112,21 +113,27 @@ pub fn open<D: Disk>(
     };
     damage.finish(&metadata)?;
     metadata.forget_covered_damage();
-    let gap = check_beginning(&metadata, oldest);
-    let discovery =
-        gap.and_then(|()| SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot));
-    let discovery = discovery.map_err(|error| match newest_beyond(&files, &metadata.snapshot) {
-        Some(snapshot) if is_missing_file(&error) => LogError::Corrupt {
-            file: last.file.clone(),
-            offset: end.offset,
-            index: metadata.last_index.next(),
-            what: format!(
-                "the record that names {snapshot} is missing; it was durable, because the data \
-                 before that snapshot is already deleted"
-            ),
-        },
-        _ => error,
-    })?;
+    // The log deletes the marked snapshot, and segments before its end, only after the mark of a
+    // newer snapshot. So if one of them is missing and a newer snapshot exists, its mark was lost,
+    // in a last group that would otherwise look torn.
+    let lost_mark = newest_beyond(&files, &metadata.snapshot).map(|snapshot| LogError::Corrupt {
+        file: last.file.clone(),
+        offset: end.offset,
+        index: metadata.last_index.next(),
+        what: format!(
+            "the record that names {snapshot} is missing; it was durable, because the data before \
+             that snapshot is already deleted"
+        ),
+    });
+    if let Err(gap) = check_beginning(&metadata, oldest) {
+        return Err(lost_mark.unwrap_or(gap));
+    }
+    let discovery = SnapshotDiscovery::scan(disk, identity, &files, &metadata.snapshot)?;
+    match (discovery.unusable(), lost_mark) {
+        (_, Some(lost_mark)) if discovery.is_missing => return Err(lost_mark),
+        (Some(unusable), _) if !tolerate => return Err(unusable.into()),
+        (unusable, _) => damage.found |= unusable.is_some(),
+    }
     let (mut torn_tail, mut capacity) = (None, last.length);
     if damage.found {
         sync_recovered(disk, last)?;
@@ -161,13 +168,6 @@ fn check_beginning(metadata: &LogMetadata, oldest: &FoundSegment) -> Result<(), 
         index: wanted,
         evidence: format!("the oldest is {}, and no snapshot covers earlier entries", oldest.file),
     })
-}
-
-/// Returns true if the error means that the marked snapshot, or a segment before its end, is
-/// missing. The log deletes those only after the mark of a newer snapshot. So if a newer snapshot
-/// exists, its mark was lost, in a last group that would otherwise look torn.
-fn is_missing_file(error: &LogError) -> bool {
-    matches!(error, LogError::MissingSegment { .. } | LogError::MissingSnapshot { .. })
 }
 
 /// Returns the files of all segments. The last one has been extended to `capacity`.

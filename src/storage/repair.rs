@@ -36,6 +36,7 @@ use super::format::{
 use super::log::SegmentLog;
 use super::metadata::LogMetadata;
 use super::records::{PendingWrite, encode, encode_opening};
+use super::snapshot_repair;
 use kvraft_consensus::types::{LogIndex, Term};
 use kvraft_consensus::{Entry, SnapshotMetadata};
 
@@ -80,6 +81,10 @@ impl<D: Disk> SegmentLog<D> {
         if !self.metadata().damaged.keys().any(|damaged| *damaged >= index) {
             return Err(format!("no entry from {index} on is damaged"));
         }
+        self.cut(index)
+    }
+
+    fn cut(&mut self, index: LogIndex) -> Result<(), String> {
         self.writer.contents.metadata.truncate(index)?;
         self.writer.contents.tail.last_index = self.metadata().last_index;
         self.repaired.split_off(&index);
@@ -143,9 +148,9 @@ impl<D: Disk> SegmentLog<D> {
     /// Rewrites the whole log and opens it. All repairs and cuts are then durable.
     ///
     /// # Errors
-    /// Fails if entries are still missing, if the supplied entries do not fit together, or if the
-    /// disk fails or is full. Unless the healed log already has its name, the damaged log is
-    /// unchanged.
+    /// Fails if entries or the snapshot are still missing, if the supplied entries do not fit
+    /// together, or if the disk fails or is full. Unless the healed log already has its name, the
+    /// damaged log is unchanged.
     pub fn heal(mut self) -> Result<(SegmentLog<D>, Recovered), LogError> {
         if let Some(damaged) = self.damaged().into_iter().next() {
             return Err(corrupt(
@@ -154,6 +159,9 @@ impl<D: Disk> SegmentLog<D> {
                 damaged.index,
                 "the entry is still missing",
             ));
+        }
+        if let Some(unusable) = snapshot_repair::damage(&self, self.metadata().snapshot.index) {
+            return Err(unusable.clone().into());
         }
         let old: Vec<String> =
             self.writer.contents.segments.values().map(|segment| segment.name.clone()).collect();
@@ -177,8 +185,7 @@ impl<D: Disk> SegmentLog<D> {
         self.io.disk.execute(Operation::Create { file: file.clone(), size: 0 })?;
         // Entries covered by the snapshot are not needed. They were kept for followers that are
         // slightly behind.
-        let covered = self.metadata().snapshot.index;
-        let first_index = self.metadata().first_index().max(covered.next());
+        let first_index = self.metadata().snapshot.index.next();
         let sequence = self.writer.contents.current.sequence + 1;
         let mut healed = LogMetadata::empty(first_index, u64::MAX);
         healed.hard_state = self.metadata().hard_state.clone();
@@ -259,6 +266,15 @@ fn append_entry(
 
 fn corrupt(file: &str, offset: u64, index: LogIndex, what: &str) -> LogError {
     LogError::Corrupt { file: file.to_owned(), offset, index, what: what.to_owned() }
+}
+
+/// Removes the entries after the damaged entry `index`, which were never committed. Returns an
+/// error if that is impossible.
+pub fn cut_after(log: &mut SegmentLog<impl Disk>, index: LogIndex) -> Result<(), String> {
+    match log.is_damaged(index) {
+        true => log.cut(index.next()),
+        false => Err(format!("entry {index} is not damaged")),
+    }
 }
 
 /// Returns the terms that the entry at `index` can have, given the entries around it.

@@ -3,24 +3,25 @@
 //! The snapshot mark in the log decides. A newer snapshot is an orphan: the node crashed after the
 //! snapshot got its name and before its mark was durable. It is deleted. Nothing relies on it, and
 //! the log still has the entries that it covers, because a log is compacted only after the mark.
-//! The snapshot that the mark names must exist; without it the log has a gap. Older snapshots stay
-//! until the node decides which ones to keep.
+//! Without the snapshot that the mark names, the log needs a [repair](super::snapshot_repair).
+//! Older snapshots stay until the node decides which ones to keep.
 //!
 //! Only both ends of the marked snapshot are read here: its header, and its last bytes, which
 //! reveal a file that was cut short. The whole file is verified when the state machine
 //! [loads](super::SegmentLog::load_snapshot) it, before anything relies on it.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
 use kvraft_consensus::SnapshotMetadata;
-use kvraft_consensus::types::{LogIndex, Term};
+use kvraft_consensus::types::LogIndex;
 
-use super::disk::{Disk, Operation};
+use super::disk::{Disk, Operation, Outcome};
 use super::error::LogError;
 use super::format::Identity;
+use super::snapshot_file::{SnapshotFile, UnusableSnapshot};
 use super::snapshot_format::{
-    END_LEN, MAX_SNAPSHOT_HEADER, Piece, SnapshotSalt, decode_piece, decode_snapshot_header,
-    parse_snapshot_name, snapshot_name,
+    END_LEN, MAX_SNAPSHOT_HEADER, Piece, SnapshotDamage, SnapshotSalt, decode_piece,
+    decode_snapshot_header, parse_snapshot_name,
 };
 
 /// Returns the file name of the newest snapshot beyond the mark.
@@ -33,8 +34,10 @@ pub fn newest_beyond(files: &[(String, u64)], mark: &SnapshotMetadata) -> Option
 /// Snapshots of a log.
 #[derive(Default)]
 pub struct SnapshotDiscovery {
-    /// Term and length in bytes of each snapshot that counts.
-    pub snapshots: BTreeMap<LogIndex, (Term, u64)>,
+    /// Snapshots that count. The marked one is among them even if it is missing.
+    pub snapshots: BTreeMap<LogIndex, SnapshotFile>,
+    /// True if the marked snapshot has no file.
+    pub is_missing: bool,
     /// File names of orphans.
     pub orphans: Vec<String>,
 }
@@ -57,49 +60,52 @@ impl SnapshotDiscovery {
             if index > mark.index || (index == mark.index && term != mark.term) {
                 discovery.orphans.push(file.clone());
             } else {
-                discovery.snapshots.insert(index, (term, *length));
+                discovery.snapshots.insert(index, SnapshotFile::new(index, term, *length));
             }
         }
         if mark.index > LogIndex(0) {
-            let file = snapshot_name(mark.index, mark.term);
-            match discovery.snapshots.get(&mark.index) {
-                Some((_, length)) => check_ends(disk, identity, mark, &file, *length)?,
-                None => return Err(LogError::MissingSnapshot { index: mark.index, file }),
+            match discovery.snapshots.entry(mark.index) {
+                Entry::Occupied(entry) => {
+                    let file = entry.into_mut();
+                    if let Err(damage) = check_ends(disk, identity, file) {
+                        file.give_up(damage);
+                    }
+                }
+                Entry::Vacant(entry) => {
+                    entry.insert(SnapshotFile::new(mark.index, mark.term, 0)).give_up(None);
+                    discovery.is_missing = true;
+                }
             }
         }
         Ok(discovery)
     }
+
+    /// Returns the damage of the marked snapshot.
+    pub fn unusable(&self) -> Option<UnusableSnapshot> {
+        self.snapshots.values().find_map(|file| file.unusable.clone())
+    }
 }
 
+/// Fails with the damage at either end of the file, or with `None` if it cannot be read.
 fn check_ends<D: Disk>(
     disk: &mut D,
     identity: Identity,
-    mark: &SnapshotMetadata,
-    file: &str,
-    length: u64,
-) -> Result<(), LogError> {
-    let damaged = |offset, what: String| LogError::DamagedSnapshot {
-        index: mark.index,
-        file: file.to_owned(),
-        offset,
-        what,
-    };
+    file: &SnapshotFile,
+) -> Result<(), Option<SnapshotDamage>> {
+    let damaged = |offset, what: &str| Err(Some(SnapshotDamage { offset, what: what.to_owned() }));
     let mut read = |offset, length| {
-        disk.execute(Operation::Read { file: file.to_owned(), offset, length })
-            .map(super::disk::Outcome::into_bytes)
+        let read = disk.execute(Operation::Read { file: file.name(), offset, length });
+        read.map(Outcome::into_bytes).map_err(|_| None)
     };
-    let begin = read(0, MAX_SNAPSHOT_HEADER)?;
-    match decode_snapshot_header(&begin, identity.cluster) {
-        Ok(Some((found, _))) if (found.index, found.term) == (mark.index, mark.term) => {}
-        Ok(Some(_)) => return Err(damaged(0, "the snapshot is for another entry".to_owned())),
-        Ok(None) => return Err(damaged(0, "the file ends within its header".to_owned())),
-        Err(damage) => return Err(damaged(damage.offset, damage.what)),
+    match decode_snapshot_header(&read(0, MAX_SNAPSHOT_HEADER)?, identity.cluster)? {
+        Some((found, _)) if (found.index, found.term) == (file.index, file.term) => {}
+        Some(_) => return damaged(0, "the snapshot is for another entry"),
+        None => return damaged(0, "the file ends within its header"),
     }
-    let at = length.saturating_sub(END_LEN as u64);
-    let salt = SnapshotSalt::new(identity.cluster, mark.index, mark.term);
-    match decode_piece(&read(at, END_LEN)?, at, salt) {
-        Ok(Some(Piece::End { .. })) => Ok(()),
-        Err(damage) => Err(damaged(damage.offset, damage.what)),
-        _ => Err(damaged(at, "the end marker is missing".to_owned())),
+    let at = file.bytes.saturating_sub(END_LEN as u64);
+    let salt = SnapshotSalt::new(identity.cluster, file.index, file.term);
+    match decode_piece(&read(at, END_LEN)?, at, salt)? {
+        Some(Piece::End { .. }) => Ok(()),
+        _ => damaged(at, "the end marker is missing"),
     }
 }

@@ -20,6 +20,7 @@ use super::api::LogEvent;
 use super::background::{BackgroundQueue, JobOwner};
 use super::disk::Operation;
 use super::io_chain::{Purpose, Verification};
+use super::snapshot_file::BlockChecksums;
 use super::snapshot_format::{Item, RECEIVING_FILE, SnapshotDecoder};
 use kvraft_consensus::types::{ClusterId, LogIndex, Term};
 use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
@@ -74,6 +75,7 @@ impl SnapshotReceiver {
             Some(_) => Purpose::Verify(Box::new(Verification {
                 announced: SnapshotMetadata { index, term, ..SnapshotMetadata::default() },
                 decoder: SnapshotDecoder::new(cluster),
+                checksums: BlockChecksums::default(),
                 found: None,
                 offset: 0,
                 total: bytes,
@@ -90,6 +92,7 @@ impl Verification {
             return Err(format!("only {} of {} bytes are on disk", self.offset, self.total));
         }
         self.decoder.push(bytes);
+        self.checksums.push(bytes);
         self.offset += bytes.len() as u64;
         while let Some(item) = self.decoder.item().map_err(|damage| damage.to_string())? {
             if let Item::Mark(mark) = item {

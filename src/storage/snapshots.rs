@@ -21,7 +21,10 @@
 //! syncs, a group waits for one part only.
 //!
 //! A snapshot of an index that already has one does not overwrite it: the file may be in use, and
-//! both have the same meaning.
+//! both have the same meaning. The exception is a file that was found to be
+//! [unusable](super::snapshot_repair).
+
+mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,17 +32,18 @@ use bytes::Bytes;
 
 use super::api::LogEvent;
 use super::background::{BackgroundQueue, FinishedJob, JobOwner};
-use super::disk::{Disk, Operation, Outcome};
-use super::error::LogError;
+use super::disk::{Operation, Outcome};
 use super::io_chain::{Purpose, Verification};
+use super::snapshot_file::{BlockChecksums, SnapshotFile};
 use super::snapshot_format::{
-    END_LEN, Item, MAX_PART, MAX_SNAPSHOT_HEADER, PART_HEADER_LEN, Piece, RECEIVING_FILE,
-    SnapshotDecoder, SnapshotEncoder, SnapshotSalt, TAKING_FILE, decode_piece,
-    decode_snapshot_header, snapshot_name,
+    END_LEN, MAX_PART, MAX_SNAPSHOT_HEADER, PART_HEADER_LEN, Piece, RECEIVING_FILE,
+    SnapshotEncoder, SnapshotSalt, TAKING_FILE, decode_piece, decode_snapshot_header,
 };
 use super::snapshot_receiver::SnapshotReceiver;
-use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Term};
-use kvraft_consensus::{SnapshotChunk, SnapshotMetadata};
+use kvraft_consensus::SnapshotMetadata;
+use kvraft_consensus::known_bugs::EnabledBug;
+use kvraft_consensus::types::{ClusterId, LogIndex};
+use reads::CheckCursor;
 
 /// Maximum number of background jobs at which a read is still accepted.
 const MAX_JOBS: usize = 1024;
@@ -52,24 +56,30 @@ struct SnapshotInProgress {
     owner: JobOwner,
     mark: SnapshotMetadata,
     encoder: SnapshotEncoder,
+    checksums: BlockChecksums,
 }
 
 /// Snapshots on the disk, and the background work for them.
 pub struct SnapshotFiles {
     pub cluster: ClusterId,
-    /// Term and length in bytes of every snapshot that is durable under its name.
-    pub files: BTreeMap<LogIndex, (Term, u64)>,
+    pub files: BTreeMap<LogIndex, SnapshotFile>,
+    pub check: CheckCursor,
     pub background: BackgroundQueue,
     pub receiver: SnapshotReceiver,
     taking: Option<SnapshotInProgress>,
     /// Number of snapshots that this node has begun to take since the start.
     takes: u64,
+    bugs: EnabledBug,
 }
 
 impl SnapshotFiles {
-    pub fn new(cluster: ClusterId, files: BTreeMap<LogIndex, (Term, u64)>) -> SnapshotFiles {
-        let (background, receiver) = Default::default();
-        SnapshotFiles { cluster, files, background, receiver, taking: None, takes: 0 }
+    pub fn new(
+        cluster: ClusterId,
+        files: BTreeMap<LogIndex, SnapshotFile>,
+        bugs: EnabledBug,
+    ) -> SnapshotFiles {
+        let (check, background, receiver) = Default::default();
+        SnapshotFiles { cluster, files, check, background, receiver, taking: None, takes: 0, bugs }
     }
 
     /// Returns the snapshot that is being taken, unless a full disk has ended it.
@@ -83,19 +93,22 @@ impl SnapshotFiles {
         let bytes = outcome.map(Outcome::into_bytes);
         match purpose {
             Purpose::Report(event) => event,
-            Purpose::Name { snapshot, bytes, event } => {
-                self.files.insert(snapshot.index, (snapshot.term, bytes));
+            Purpose::Name { file, event } => {
+                self.files.insert(file.index, *file);
                 Some(event)
             }
             Purpose::Verify(verification) => {
                 self.verify(owner, verification, bytes);
                 None
             }
-            Purpose::Send { to, index, offset, total } => {
-                let chunk = bytes
-                    .filter(|data| !data.is_empty())
-                    .map(|data| SnapshotChunk { done: offset + data.len() as u64 >= total, data });
-                Some(LogEvent::SnapshotBytes { to, index, offset, chunk })
+            Purpose::Send { to, wanted, read } => {
+                let offset = wanted.start;
+                let chunk = self.chunk_read(&read, wanted, bytes);
+                Some(LogEvent::SnapshotBytes { to, index: read.index, offset, chunk })
+            }
+            Purpose::Check(read) => {
+                self.piece_checked(&read, bytes);
+                None
             }
             Purpose::Part { index, at } => {
                 let (part, next) = bytes.and_then(|bytes| self.part_at(index, at, &bytes)).unzip();
@@ -125,9 +138,9 @@ impl SnapshotFiles {
                 self.background.push_front(owner, read, Purpose::Verify(verification));
             }
             Ok(Some(snapshot)) => {
-                let event = LogEvent::SnapshotReceived { snapshot: snapshot.clone() };
-                let total = verification.total;
-                self.name_snapshot(owner, None, RECEIVING_FILE, snapshot, total, event);
+                let file = verification.checksums.into_file(snapshot.index, snapshot.term);
+                let event = LogEvent::SnapshotReceived { snapshot };
+                self.name_snapshot(owner, None, RECEIVING_FILE, file, event);
             }
         }
     }
@@ -139,6 +152,8 @@ impl SnapshotFiles {
         self.takes += 1;
         let owner = JobOwner::Taking(self.takes, mark.index);
         let (encoder, header) = SnapshotEncoder::begin(self.cluster, &mark);
+        let mut checksums = BlockChecksums::default();
+        checksums.push(&header);
         let file = TAKING_FILE.to_owned();
         let operations = vec![
             Operation::Delete { file: file.clone() },
@@ -146,7 +161,7 @@ impl SnapshotFiles {
             Operation::Write { file, offset: 0, bytes: header, sync: false },
         ];
         self.background.push(owner, operations, Purpose::Report(None));
-        self.taking = Some(SnapshotInProgress { owner, mark, encoder });
+        self.taking = Some(SnapshotInProgress { owner, mark, encoder, checksums });
     }
 
     pub fn write(&mut self, part: &Bytes) {
@@ -154,6 +169,7 @@ impl SnapshotFiles {
         let (owner, file) = (taking.owner, TAKING_FILE.to_owned());
         let offset = taking.encoder.offset();
         let bytes = taking.encoder.part(part);
+        taking.checksums.push(&bytes);
         let operations = vec![Operation::Write { file, offset, bytes, sync: true }];
         let done = Purpose::Report(Some(LogEvent::SnapshotPartWritten));
         self.background.push(owner, operations, done);
@@ -163,10 +179,11 @@ impl SnapshotFiles {
         let Some(mut taking) = self.taking().take() else { return };
         let offset = taking.encoder.offset();
         let bytes = taking.encoder.end();
+        taking.checksums.push(&bytes);
         let write = Operation::Write { file: TAKING_FILE.to_owned(), offset, bytes, sync: true };
         let event = LogEvent::SnapshotSaved { index: taking.mark.index };
-        let total = taking.encoder.offset();
-        self.name_snapshot(taking.owner, Some(write), TAKING_FILE, taking.mark, total, event);
+        let file = taking.checksums.into_file(taking.mark.index, taking.mark.term);
+        self.name_snapshot(taking.owner, Some(write), TAKING_FILE, file, event);
     }
 
     pub fn abort(&mut self) {
@@ -174,26 +191,31 @@ impl SnapshotFiles {
         self.background.abort(taking.owner, "it was aborted".to_owned());
     }
 
-    /// Gives the file `from` the name of `snapshot`, once the file is durable.
+    /// Gives the file `from` the name of the snapshot `file`, once it is durable.
     fn name_snapshot(
         &mut self,
         owner: JobOwner,
         first: Option<Operation>,
         from: &str,
-        snapshot: SnapshotMetadata,
-        bytes: u64,
+        file: SnapshotFile,
         event: LogEvent,
     ) {
         let from = from.to_owned();
         let mut operations = Vec::from_iter(first);
-        let existing = self.files.get(&snapshot.index);
-        let purpose = if existing.is_some_and(|(term, _)| *term == snapshot.term) {
+        let existing = self.files.get(&file.index);
+        let purpose = if existing.is_some_and(|it| it.term == file.term && it.is_usable()) {
             operations.push(Operation::Delete { file: from });
             Purpose::Report(Some(event))
         } else {
-            let to = snapshot_name(snapshot.index, snapshot.term);
-            operations.extend([Operation::Rename { from, to }, Operation::SyncDirectory]);
-            Purpose::Name { snapshot, bytes, event }
+            // Recovery takes a newer snapshot beside a missing one for proof that the log has lost
+            // a mark. An empty file in place of the missing one prevents that.
+            for lost in self.files.values().filter(|it| !it.is_usable() && it.index < file.index) {
+                let create = Operation::Create { file: lost.name(), size: 0 };
+                operations.extend([create, Operation::SyncDirectory]);
+            }
+            let rename = Operation::Rename { from, to: file.name() };
+            operations.extend([rename, Operation::SyncDirectory]);
+            Purpose::Name { file: Box::new(file), event }
         };
         // A snapshot taken here must wait for its parts in the queue. A received one has just been
         // verified, and continues first.
@@ -205,33 +227,15 @@ impl SnapshotFiles {
         }
     }
 
-    /// Returns name and length of the snapshot of `index`, if it exists.
-    fn snapshot_file(&self, index: LogIndex) -> Option<(String, u64)> {
-        let (term, bytes) = self.files.get(&index)?;
-        Some((snapshot_name(index, *term), *bytes))
-    }
-
     pub fn retain(&mut self, mark: LogIndex, keep: &BTreeSet<LogIndex>) {
-        for (index, (term, _)) in self.files.extract_if(..mark, |index, _| !keep.contains(index)) {
-            self.background.delete(snapshot_name(index, term));
+        for (_, file) in self.files.extract_if(..mark, |index, _| !keep.contains(index)) {
+            self.background.delete(file.name());
         }
     }
 
-    pub fn read_chunk(&mut self, to: NodeId, index: LogIndex, offset: u64, max_bytes: usize) {
-        let found = self.snapshot_file(index).filter(|(_, total)| offset < *total);
-        let Some((file, total)) = found.filter(|_| self.background.len() < MAX_JOBS) else {
-            let event = LogEvent::SnapshotBytes { to, index, offset, chunk: None };
-            return self.background.report(event);
-        };
-        let length = max_bytes.clamp(1, READ_CHUNK);
-        let read = vec![Operation::Read { file, offset, length }];
-        self.background.push(JobOwner::None, read, Purpose::Send { to, index, offset, total });
-    }
-
     pub fn read_part(&mut self, index: LogIndex, at: u64) {
-        let Some((file, _)) =
-            self.snapshot_file(index).filter(|_| self.background.len() < MAX_JOBS)
-        else {
+        let file = self.files.get(&index).map(SnapshotFile::name);
+        let Some(file) = file.filter(|_| self.background.len() < MAX_JOBS) else {
             let event = LogEvent::SnapshotPart { index, at, part: None, next: None };
             return self.background.report(event);
         };
@@ -243,7 +247,7 @@ impl SnapshotFiles {
 
     /// Returns the part that begins in `bytes`, and the position of the next one, if there is one.
     fn part_at(&self, index: LogIndex, at: u64, bytes: &Bytes) -> Option<(Bytes, Option<u64>)> {
-        let (term, total) = *self.files.get(&index)?;
+        let SnapshotFile { term, bytes: total, .. } = *self.files.get(&index)?;
         let cluster = self.cluster;
         let mut begin = 0;
         if at == 0 {
@@ -269,53 +273,6 @@ impl SnapshotFiles {
         match piece(end)? {
             Piece::End { .. } => Some((part, None)),
             Piece::Part { .. } => Some((part, Some(next))),
-        }
-    }
-
-    pub fn load(
-        &self,
-        disk: &mut impl Disk,
-        index: LogIndex,
-        sink: &mut dyn FnMut(&[u8]) -> Result<(), String>,
-    ) -> Result<SnapshotMetadata, LogError> {
-        let Some((file, total)) = self.snapshot_file(index) else {
-            return Err(LogError::MissingSnapshot {
-                index,
-                file: format!("{:020}-*.snap", index.0),
-            });
-        };
-        let damaged = |offset, what: String| LogError::DamagedSnapshot {
-            index,
-            file: file.clone(),
-            offset,
-            what,
-        };
-        let mut decoder = SnapshotDecoder::new(self.cluster);
-        let (mut offset, mut found) = (0, None);
-        while offset < total {
-            let read = Operation::Read { file: file.clone(), offset, length: READ_CHUNK };
-            let bytes = disk.execute(read)?.into_bytes();
-            if bytes.is_empty() {
-                break;
-            }
-            decoder.push(&bytes);
-            while let Some(item) = decoder.item().map_err(|d| damaged(d.offset, d.what))? {
-                match item {
-                    Item::Mark(mark) => found = Some(mark),
-                    Item::Part(part) => sink(&part).map_err(|what| damaged(offset, what))?,
-                }
-            }
-            offset += bytes.len() as u64;
-        }
-        decoder.finish().map_err(|d| damaged(d.offset, d.what))?;
-        match found {
-            Some(mark)
-                if self.files.get(&index).is_some_and(|(t, _)| *t == mark.term)
-                    && mark.index == index =>
-            {
-                Ok(mark)
-            }
-            _ => Err(damaged(0, "the snapshot is for another entry".to_owned())),
         }
     }
 }

@@ -429,6 +429,7 @@ impl LogWriter {
             | Purpose::Name { .. }
             | Purpose::Verify(_)
             | Purpose::Send { .. }
+            | Purpose::Check(_)
             | Purpose::Part { .. } => {}
         }
     }

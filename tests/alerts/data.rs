@@ -22,6 +22,20 @@ fn a_corrupt_log_fires_alerts() {
 
 #[test]
 #[ignore = "needs Prometheus"]
+fn a_deleted_snapshot_fires_an_alert() {
+    let it = MonitoredCluster::of(3);
+    let victim = it.follower();
+    it.ok(&format!("snapshot now --node {victim}"));
+    let log = it.home.json(&["log", "inspect", &victim.to_string()]);
+    let directory = std::path::Path::new(log["directory"].as_str().unwrap());
+    std::fs::remove_file(directory.join(log["snapshots"][0]["file"].as_str().unwrap())).unwrap();
+    it.wait_for_alerts(&["SnapshotDamaged"]);
+    it.ok(&format!("node restart {victim}"));
+    it.wait_until_clear();
+}
+
+#[test]
+#[ignore = "needs Prometheus"]
 fn a_violation_in_a_trial_fires_an_alert() {
     let it = MonitoredCluster::of(3);
     let tried = (1..=5).any(|seed| {

@@ -27,6 +27,7 @@ mod scenario;
 mod scenario_lint;
 mod sim;
 mod survivor;
+mod snapshot_damage;
 mod top;
 mod verify;
 mod verify_can_fail;

@@ -51,6 +51,27 @@ tests:
                 serve requests until it has them.
               runbook: ops/runbooks/corruption.md
 
+  - name: a damaged snapshot and an intact one
+    interval: 1m
+    input_series:
+      - series: 'kvraft_snapshots_damaged_total{job="kvraft-node", instance="n1", cluster="demo", node="1"}'
+        values: '0x10'
+      - series: 'kvraft_snapshots_damaged_total{job="kvraft-node", instance="n2", cluster="demo", node="2"}'
+        values: '0x4 1x5'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: KvraftSnapshotDamaged
+      - eval_time: 6m
+        alertname: KvraftSnapshotDamaged
+        exp_alerts:
+          - exp_labels: {severity: ticket, cluster: demo, node: "2"}
+            exp_annotations:
+              summary: A snapshot of node 2 of demo was damaged.
+              description: >-
+                Node 2 of cluster demo found a snapshot file damaged or missing, and has to replace
+                it. Its disk is unreliable, or someone changes its files.
+              runbook: ops/runbooks/corruption.md
+
   - name: replicas that differ
     interval: 1m
     input_series:

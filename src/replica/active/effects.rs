@@ -2,6 +2,7 @@
 
 use super::ActiveReplica;
 use crate::repair_responder::ReadRecipient;
+use crate::snapshot_notice::SnapshotNotice;
 use crate::{Fatal, Observation, Output};
 use kvraft_consensus::{Consensus, Effect, Entry, Input, Payload, Persist};
 use kvraft_kv::auth::EntryResult;
@@ -174,8 +175,9 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                 self.installer.received = Some(snapshot.clone());
                 self.step(Input::SnapshotReceived { snapshot });
             }
-            LogEvent::SnapshotRejected { index, .. } => {
+            LogEvent::SnapshotRejected { index, why } => {
                 cx.counters.snapshots_failed += 1;
+                cx.notices.push(SnapshotNotice::Rejected { index, why });
                 self.step(Input::SnapshotRejected { index });
             }
             LogEvent::SnapshotPart { index, at, part, next } => {
@@ -183,6 +185,7 @@ impl<C: Consensus, D: Disk> ActiveReplica<C, D> {
                     Ok(false) => {}
                     Ok(true) => {
                         snapshots.installed(index);
+                        snapshots.restored(cx);
                         router.installed(cx);
                         self.note(Observation::Installed { index });
                         self.apply();

@@ -2,7 +2,9 @@
 
 use super::RepairingReplica;
 use crate::repair_decision::{Gap, Peers, RepairAction};
-use crate::{Output, RepairVerdict};
+use crate::snapshot_notice::{Replacement, SnapshotNotice};
+use crate::{Output, PeerMessage, RepairVerdict};
+use kvraft_consensus::known_bugs::RepairBug;
 use kvraft_consensus::types::{LogIndex, NodeId, Term};
 use kvraft_consensus::{Consensus, SnapshotChunk, SnapshotMetadata};
 use kvraft_storage::Disk;
@@ -48,15 +50,22 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
             .flat_map(|it| &it.members() - &it.learners)
             .filter(|id| *id != self.id)
             .collect();
-        let quorum = C::FAULT_MODEL.quorum(voters.len());
+        let majority = C::FAULT_MODEL.quorum(voters.len());
+        let quorum = match self.options.consensus.bugs.has_repair(RepairBug::RepairNeedsMajority) {
+            true => majority,
+            false => voters.len().saturating_sub(majority) + 1,
+        };
         let peers = Peers { voters, quorum, possible_leaders, ahead: &self.ahead };
         gap.decide(&peers, &self.replies)
     }
 
-    /// Returns the entry that a snapshot must cover to advance the repair: the first damaged one.
-    /// If its term is unknown, the entry before it is enough, because this log and the peers' logs
-    /// then agree up to the damage.
+    /// Returns the entry that a snapshot must cover to advance the repair: the end of the gap that
+    /// a lost snapshot has left, or else the first damaged entry. If its term is unknown, the entry
+    /// before it is enough, because this log and the peers' logs then agree up to the damage.
     fn snapshot_target(&self) -> Option<LogIndex> {
+        if let Some(end) = self.gap_end() {
+            return Some(end);
+        }
         let first = self.log.damaged().into_iter().next()?;
         let previous = first.index.previous();
         let needs_previous = first.term.is_none() && previous > self.snapshot.index;
@@ -71,11 +80,27 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
 })
     }
 
-    /// Requests a snapshot if a peer has compacted an entry that the repair needs.
-    pub(super) fn fetch_snapshot_if_compacted(&mut self) {
-        let Some(target) = self.snapshot_target().filter(|at| self.is_compacted(*at)) else {
+    /// Requests entries from the gap that a lost snapshot has left, unless a snapshot is arriving.
+    pub(super) fn fetch_gap(&mut self) {
+        if self.fetch.progress().is_some()
+            || self.options.consensus.bugs.has_repair(RepairBug::EntriesNotFetched)
+        {
+            return;
+        }
+        let Some((to, batch)) = self.lost.as_mut().and_then(|lost| lost.next_batch()) else {
             return;
         };
+        for index in batch {
+            let message = PeerMessage::RepairRequest { index, term: None };
+            self.outputs.push(Output::Send { to, message });
+        }
+    }
+
+    /// Requests a snapshot if this replica's own is lost, or if a peer has compacted an entry that
+    /// the repair needs.
+    pub(super) fn fetch_snapshot_if_needed(&mut self) {
+        let is_needed = |target: &LogIndex| self.gap_end().is_some() || self.is_compacted(*target);
+        let Some(target) = self.snapshot_target().filter(is_needed) else { return };
         // Other peers may have a snapshot as well, possibly a newer one.
         let candidates: Vec<NodeId> = self.peers().into_iter().collect();
         if let Some((to, message)) = self.fetch.ask(target, &candidates) {
@@ -110,7 +135,12 @@ impl<C: Consensus, D: Disk> RepairingReplica<C, D> {
     /// unusable, a newer one may work, or another member may return.
     pub(super) fn adopt(&mut self, mark: SnapshotMetadata) {
         self.fetch.over();
-        if self.log.adopt_snapshot(&mark).is_ok() {
+        if let Some(lost) = self.lost.as_mut().filter(|_| mark.index < self.snapshot.index) {
+            lost.offer_base(mark);
+        } else if self.log.adopt_snapshot(&mark).is_ok() {
+            if self.lost.take().is_some() {
+                self.notices.push(SnapshotNotice::Replaced(Replacement::Peers));
+            }
             (self.log_start, self.term_runs) = self.log.terms();
             let kept = mark.index.next()..=self.log.status().last_index;
             self.configurations.retain(|(at, _)| kept.contains(at));

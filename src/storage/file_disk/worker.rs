@@ -13,6 +13,7 @@ use rustix::fs::{FallocateFlags, SeekFrom};
 use super::super::disk::{
     Completion, DiskError, DiskErrorKind, FileName, Operation, OperationId, Outcome, WriteTimings,
 };
+use super::super::snapshot_format::parse_snapshot_name;
 use super::reclaimer::Reclaimer;
 use super::{DiskFaultInjector, describe, list_files};
 use kvraft_config::Durability;
@@ -91,7 +92,12 @@ impl Worker {
         match operation {
             Operation::List => return Ok(Outcome::Files(list_files(&self.directory)?)),
             Operation::Read { file, offset, length } => {
-                return Ok(Outcome::Bytes(self.read(file, *offset, *length)?.into()));
+                let bytes = self.read(file, *offset, *length);
+                // An open handle would hide that someone has deleted or replaced the snapshot.
+                if parse_snapshot_name(file).is_some() {
+                    self.open.retain(|(name, _)| name != file);
+                }
+                return Ok(Outcome::Bytes(bytes?.into()));
             }
             Operation::FindData { file, offset } => {
                 return Ok(Outcome::Offset(self.find_data(file, *offset)?));

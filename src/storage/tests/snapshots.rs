@@ -51,7 +51,7 @@ pub(super) fn load(
 
 /// Returns a log of entries 1–25 in several segments, with a marked snapshot of entry 20, not
 /// compacted.
-fn with_snapshot() -> (MemoryDisk, SegmentLog<MemoryDisk>) {
+pub(super) fn with_snapshot() -> (MemoryDisk, SegmentLog<MemoryDisk>) {
     let disk = filled(24);
     let (mut log, _) = opened(&disk);
     let event = take(&mut log, &mark(20, 1));
