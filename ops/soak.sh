@@ -12,7 +12,7 @@ say "build"
 cargo build --locked --release --bin kvctl
 kvctl=${CARGO_TARGET_DIR:-target}/release/kvctl
 say "${SEEDS:-20000} seeds from ${FROM:-0} on"
-"$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 3..7
+"$kvctl" sim --seeds "${SEEDS:-20000}" --from "${FROM:-0}" --nodes 1..7
 say "${SEEDS:-20000} seeds with an operator or slow links"
 "$kvctl" sim --hosts --seeds "${SEEDS:-20000}" --from "${FROM:-0}"
 say "every known bug"

@@ -3,11 +3,12 @@
 //!
 //! `kvctl sim --seed 7 --trace` prints the trace of one run.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug};
+use kvraft::known_bugs::{AccessBug, Bug, ByzantineBug, EnabledBug, RepairBug};
 use kvraft::sim::bug_search::{search_for, search_for_access};
 use kvraft::sim::saved_run::SavedRun;
 use kvraft::sim::swarm::FaultCategory;
@@ -54,13 +55,16 @@ fn hundred_runs() -> Vec<Report> {
 fn runs_with_random_faults_violate_no_property() {
     let mut coverage = Coverage::default();
     let mut runs_with = [0; COMBINATIONS.len()];
+    let mut sizes = BTreeSet::new();
     for report in hundred_runs() {
         assert_no_violation(&report);
+        sizes.insert(report.nodes);
         for (runs, kinds) in runs_with.iter_mut().zip(COMBINATIONS) {
             *runs += u32::from(kinds.iter().all(|kind| report.coverage.of(*kind) > 0));
         }
         coverage += &report.coverage;
     }
+    assert!(sizes.into_iter().eq(1..=7));
     let is_rare = runs_with.iter().any(|runs| *runs < 3);
     assert!(!is_rare, "of 100 runs, {runs_with:?} have {COMBINATIONS:?}");
     // Short runs rarely produce a torn tail or keep a disk full for long enough. `make soak` covers
@@ -162,6 +166,46 @@ fn known_bugs_are_caught() {
         // Without the bug, the biased search must find nothing.
         let honest = SimulationOptions { bugs: EnabledBug::none(), ..steering.plan };
         (0..2).for_each(|seed| assert_no_violation(&sim::run(seed, &honest)));
+    }
+}
+
+/// The manual recommends this search. It depends on the timing of elections, so a change there can
+/// blind it gradually: the test requires many catches, and not just one.
+#[test]
+fn figure_8_is_caught_from_any_first_seed() {
+    let search = search_for(Bug::CommitOldTerm);
+    for from in (0..5).map(|start| start * 1000) {
+        let mut seeds = from..from + search.seeds / 4;
+        let caught = seeds.find_map(|seed| sim::run(seed, &search.plan).broken);
+        assert!(caught.is_some(), "a quarter of the seeds from {from} on did not detect it");
+    }
+}
+
+#[test]
+fn each_repair_that_is_switched_off_is_missed() {
+    for bug in RepairBug::ALL {
+        let search = kvraft_sim::bug_search::search_for_repair(*bug);
+        let caught = (0..search.seeds).find(|seed| sim::run(*seed, &search.plan).broken.is_some());
+        let seed = caught.unwrap_or_else(|| panic!("{bug:?} is not caught"));
+        let honest = SimulationOptions { bugs: EnabledBug::none(), ..search.plan };
+        assert_no_violation(&sim::run(seed, &honest));
+    }
+}
+
+#[test]
+fn clusters_of_one_and_two_nodes_survive_damaged_disks() {
+    for nodes in [1, 2] {
+        let (plan, mut coverage) =
+            (SimulationOptions { nodes: (nodes, nodes), ..short() }, Coverage::default());
+        for seed in 0..60 {
+            let report = sim::run(seed, &plan);
+            assert_eq!(report.broken, None, "seed {seed} with {nodes} nodes");
+            coverage += &report.coverage;
+        }
+        let mut rows = kvraft_sim::coverage::rows(&coverage);
+        assert!(rows.any(|(words, count)| words.contains("snapshots replaced") && count > 0));
+        assert!(coverage.of(CoverageEvent::FullDisk) > 0);
+        assert_eq!(coverage.of(CoverageEvent::Repaired) > 0, nodes == 2);
     }
 }
 

@@ -5,12 +5,10 @@ use std::time::Duration;
 
 use super::SimulatedCore;
 use super::coverage::CoverageEvent;
-use super::node::Node;
 use super::properties::PropertyResult;
 use super::properties::soundness::unsound;
 use super::schedule::{CrashLoss, OperatorRequest, Target};
 use super::simulation::{ScheduledEvent, Simulation};
-use kvraft_consensus::known_bugs::Bug;
 use kvraft_consensus::types::{LogIndex, NodeId, RequestId};
 use kvraft_consensus::{Configuration, MembershipChange, Payload};
 use kvraft_protocol::{AdminRequest, AdminResult};
@@ -61,13 +59,13 @@ impl<C: SimulatedCore> Simulation<C> {
             current.learners.iter().nth((nth % count) as usize).copied()
         };
         let promote = |nth| learner(nth).map(|node| MembershipChange::Promote { node });
-        // At least two voters must remain, and a quorum of them must have an intact disk. A crashed
-        // node comes back, but a damaged one may not.
+        // A quorum of the remaining voters must have an intact disk. A crashed node comes back, but
+        // a damaged one may not.
         let voter = |target: Target| {
             let id = self.nodes[self.find(target)].id;
             let rest = current.voters.iter().filter(|other| **other != id);
             let sound = rest.clone().filter(|id| self.has_intact_disk(**id)).count();
-            let enough = current.voters.len() > 2 && C::FAULT_MODEL.is_quorum(sound, rest.count());
+            let enough = C::FAULT_MODEL.is_quorum(sound, rest.count());
             (current.voters.contains(&id) && enough).then_some(id)
         };
         Ok(match request {
@@ -97,22 +95,8 @@ impl<C: SimulatedCore> Simulation<C> {
         })
     }
 
-    fn has_intact_disk(&self, id: NodeId) -> bool {
+    pub(crate) fn has_intact_disk(&self, id: NodeId) -> bool {
         self.nodes.iter().any(|node| node.id == id && !node.damaged)
-    }
-
-    /// Returns true if the cluster keeps a quorum without `id`, in every configuration that a
-    /// node knows.
-    fn can_spare(&self, id: NodeId) -> bool {
-        let cores = self.nodes.iter().filter_map(Node::core);
-        let known = cores.map(|core| core.status().configuration);
-        let is_left = |other: &&NodeId| **other != id && self.has_intact_disk(**other);
-        known.chain([self.members.1.clone()]).all(|configuration| {
-            [&configuration.voters, &configuration.outgoing].iter().all(|voters| {
-                let left = voters.iter().filter(is_left).count();
-                voters.is_empty() || C::FAULT_MODEL.is_quorum(left, voters.len())
-            })
-        })
     }
 
     /// Returns a running node that is not a member and never was. Creates its empty log if needed.
@@ -164,31 +148,6 @@ impl<C: SimulatedCore> Simulation<C> {
     pub fn retire(&mut self, node_index: usize) {
         self.crash(node_index, CrashLoss::Nothing);
         self.nodes[node_index].retired = true;
-    }
-
-    /// Crashes a node and corrupts or empties its disk. If its peers cannot repair it, the cluster
-    /// loses it permanently, so only one node may be damaged at a time.
-    pub fn damage(&mut self, node_index: usize, corrupt_at: Option<f64>) {
-        let bug = self.schedule.setting.bugs.has(Bug::WipedNodeReturns);
-        let once = self.nodes.iter().all(|node| !node.damaged) || bug;
-        if !once || !self.nodes[node_index].born || !self.can_spare(self.nodes[node_index].id) {
-            return;
-        }
-        self.crash(node_index, CrashLoss::Nothing);
-        let node = &mut self.nodes[node_index];
-        match corrupt_at {
-            Some(share) => node.damaged = node.flip_bit(share),
-            None => {
-                node.wipe();
-                node.disk.set_ignore_syncs(self.schedule.setting.lying_disks);
-                node.damaged = true;
-                self.coverage.count(CoverageEvent::Wiped);
-                if bug && self.nodes[node_index].create_log(None).is_ok() {
-                    self.nodes[node_index].damaged = false;
-                    self.properties.wiped(self.nodes[node_index].id);
-                }
-            }
-        }
     }
 
     /// Counts what an observation shows. Returns true if the state machine applied something.

@@ -13,7 +13,10 @@
 use std::time::Duration;
 
 use super::swarm::{Bias, FaultCategory, SimulationOptions};
-use kvraft_consensus::known_bugs::{AccessBug, EnabledBug};
+use kvraft_consensus::known_bugs::{AccessBug, EnabledBug, RepairBug};
+
+/// Sizes of the clusters that can continue without one of their nodes. Most bugs need one.
+pub const WITH_MINORITY: (u64, u64) = (3, 7);
 
 /// Faults under which snapshots are taken and sent.
 pub(crate) const SNAPSHOTS: &[FaultCategory] = &[
@@ -43,6 +46,37 @@ pub fn search_for_access(bug: AccessBug) -> BugSearch {
         ),
         _ => (Bias::default(), ""),
     };
-    let plan = SimulationOptions { duration, bugs, bias, ..SimulationOptions::default() };
+    let nodes = WITH_MINORITY;
+    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
     BugSearch { plan, seeds: 100, bias: description }
+}
+
+/// Returns the search plan for a bug of repair.
+pub fn search_for_repair(bug: RepairBug) -> BugSearch {
+    use FaultCategory::{Crash, FullDisk, Partition, Rot};
+    let only = |kinds, rate| Bias { kinds, rate: Some(rate), ..Bias::default() };
+    let damaged_snapshots = Bias { snapshots: true, ..only(&[Rot, Crash], 0.2) };
+    let (nodes, bias, description) = match bug {
+        RepairBug::LogNotReplayed => {
+            (1, damaged_snapshots, "one node, whose snapshots are damaged")
+        }
+        RepairBug::EntriesNotFetched => {
+            (2, damaged_snapshots, "two nodes, whose snapshots are damaged, and power cuts")
+        }
+        RepairBug::RejectedSnapshotResent => (
+            3,
+            Bias { snapshots: true, ..only(&[FullDisk, Partition], 1.0) },
+            "snapshots all the time, nodes that fall behind, and full disks",
+        ),
+        RepairBug::RepairNeedsMajority => (
+            2,
+            only(&[Rot, Partition], 3.0),
+            "two nodes, whose logs are corrupted while they are cut off",
+        ),
+        _ => (3, damaged_snapshots, "three nodes, whose snapshots are damaged"),
+    };
+    let (bugs, duration) = (EnabledBug::only_repair(bug), Duration::from_secs(10));
+    let nodes = (nodes, nodes);
+    let plan = SimulationOptions { nodes, duration, bugs, bias, ..SimulationOptions::default() };
+    BugSearch { plan, seeds: 2_000, bias: description }
 }

@@ -86,13 +86,54 @@ kinds! {
     LogRead "entries read back from the disk",
 }
 
+/// Further kinds of event. [`CoverageEvent`] is released and cannot grow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum FurtherEvent {
+    SnapshotDamaged,
+    SnapshotFoundDamaged,
+    SnapshotRewritten,
+    LogReplayed,
+    SnapshotFetched,
+    SnapshotRestored,
+    SnapshotRejected,
+    ExitNoticed,
+    ConnectionReset,
+}
+
+const FURTHER_EVENTS: [(FurtherEvent, &str); 9] = [
+    (FurtherEvent::SnapshotDamaged, "snapshots damaged, cut short or deleted"),
+    (FurtherEvent::SnapshotFoundDamaged, "nodes that find their snapshot damaged"),
+    (FurtherEvent::SnapshotRewritten, "damaged snapshots replaced by a running node"),
+    (FurtherEvent::LogReplayed, "damaged snapshots replaced from the log"),
+    (FurtherEvent::SnapshotFetched, "damaged snapshots replaced from peers"),
+    (FurtherEvent::SnapshotRestored, "damaged snapshots restored by an operator"),
+    (FurtherEvent::SnapshotRejected, "received snapshots rejected"),
+    (FurtherEvent::ExitNoticed, "connections closed by a leader's exit"),
+    (FurtherEvent::ConnectionReset, "connections to a running leader broken"),
+];
+
+const KINDS: usize = CoverageEvent::ALL.len() + FURTHER_EVENTS.len();
+
 /// Number of events by kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Coverage([u64; CoverageEvent::ALL.len()]);
+pub struct Coverage([u64; KINDS]);
+
+/// Returns the description and the count of every kind of event, also of those that
+/// [`CoverageEvent`] does not name.
+pub fn rows(coverage: &Coverage) -> impl Iterator<Item = (&'static str, u64)> + '_ {
+    let further = FURTHER_EVENTS.into_iter().map(|(kind, words)| (words, coverage.0[kind.slot()]));
+    coverage.iter().map(|(kind, count)| (kind.words(), count)).chain(further)
+}
+
+impl FurtherEvent {
+    fn slot(self) -> usize {
+        CoverageEvent::ALL.len() + self as usize
+    }
+}
 
 impl Default for Coverage {
     fn default() -> Coverage {
-        Coverage([0; CoverageEvent::ALL.len()])
+        Coverage([0; KINDS])
     }
 }
 
@@ -100,6 +141,10 @@ impl Coverage {
     /// Counts one event.
     pub fn count(&mut self, kind: CoverageEvent) {
         self.add(kind, 1);
+    }
+
+    pub(crate) fn count_further(&mut self, kind: FurtherEvent) {
+        self.0[kind.slot()] += 1;
     }
 
     /// Counts several events of one kind.

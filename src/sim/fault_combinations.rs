@@ -12,7 +12,10 @@
 
 use std::time::Duration;
 
-use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFaultKind, Target};
+use super::schedule::{
+    CrashLoss, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
+};
+use super::snapshot_fault::SnapshotFault;
 use kvraft_consensus::types::{NodeId, Random};
 
 /// Adds fault combinations to a schedule, each with a certain probability.
@@ -22,7 +25,7 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
         retry_large_entries(random, schedule);
     }
     // As for random corruption, no other node may be missing permanently.
-    if schedule.nodes >= 3 && schedule.spares == 0 && random.chance(0.3) {
+    if schedule.spares == 0 && random.chance(0.3) {
         let at = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
         let place = random.below(1000) as f64 / 1000.0;
         let what = SimFaultKind::Rot { target: Target::Leader, place };
@@ -38,6 +41,57 @@ pub fn combine(random: &mut Random, schedule: &mut Schedule) {
     if random.chance(0.25) {
         corrupt_recent_writes(random, schedule);
     }
+    if schedule.spares == 0 && random.chance(0.4) {
+        damage_snapshots(random, schedule);
+    }
+}
+
+/// Adds damage to snapshots, with the circumstances that decide how a node repairs it: whether its
+/// log still has the first entry, whether its peers have recent snapshots or can take one, and
+/// whether a follower needs the file just then.
+pub(crate) fn damage_snapshots(random: &mut Random, schedule: &mut Schedule) {
+    let setting = &mut schedule.setting;
+    setting.snapshot_log_bytes = [1_000, 10_000, 64 << 20][random.below(3) as usize];
+    // Only whole segments are compacted, and small values rarely fill one.
+    if random.chance(0.7) {
+        setting.keep_entries = 0;
+        use_large_values(setting);
+    }
+    for _ in 0..1 + random.below(4) {
+        let node = Target::Node(NodeId(1 + random.below(schedule.nodes)));
+        let target = if random.chance(0.5) { node } else { Target::Leader };
+        let taken = random.duration(schedule.duration / 4..schedule.duration * 3 / 4);
+        let damaged = taken + random.duration(ms(10)..ms(500));
+        let mut add = |at, lasts, what| {
+            schedule.faults.push(Fault { when: FaultTrigger::At(at), lasts, what });
+        };
+        add(taken, ms(0), SimFaultKind::Operator(OperatorRequest::Snapshot { target }));
+        let lasts = random.duration(ms(1)..ms(300));
+        add(damaged, lasts, SimFaultKind::Rot { target, place: SnapshotFault::draw_place(random) });
+        if random.chance(0.3) {
+            let left = random.duration(ms(0)..taken);
+            let target = Target::Follower(random.below(schedule.nodes));
+            add(left, damaged - left, SimFaultKind::Isolate { target });
+        }
+        let mut begins = damaged + random.duration(ms(0)..lasts * 2);
+        for _ in 0..random.below(3) {
+            let loss = loss(random);
+            let what = match random.chance(0.5) {
+                true => SimFaultKind::PowerCut { loss },
+                false => SimFaultKind::Crash { target, loss },
+            };
+            let lasts = random.duration(ms(1)..ms(100));
+            add(begins, lasts, what);
+            begins += lasts + random.duration(ms(0)..ms(50));
+        }
+    }
+}
+
+/// Makes values as large as the segments allow, with messages and chunks that fit them.
+fn use_large_values(setting: &mut RunSettings) {
+    (setting.value_bytes, setting.max_message_bytes) = (2_500, 10_000);
+    setting.segment_bytes = 24 << 10;
+    setting.snapshot_chunk_bytes = setting.snapshot_chunk_bytes.max(5_000);
 }
 
 /// Moves corruption towards the ends of segments, where the newest votes and entries are, and makes
@@ -61,10 +115,8 @@ fn corrupt_recent_writes(random: &mut Random, schedule: &mut Schedule) {
 
 /// Makes clients time out and retry before slow disks have stored their large entries.
 fn retry_large_entries(random: &mut Random, schedule: &mut Schedule) {
-    let setting = &mut schedule.setting;
-    (setting.value_bytes, setting.max_message_bytes) = (2_500, 10_000);
-    (setting.disk, setting.segment_bytes) = (ms(1)..ms(25), 24 << 10);
-    setting.snapshot_chunk_bytes = setting.snapshot_chunk_bytes.max(5_000);
+    use_large_values(&mut schedule.setting);
+    schedule.setting.disk = ms(1)..ms(25);
     for client in &mut schedule.clients {
         client.session = true;
         client.timeout = ms([20, 50, 100, 200][random.below(4) as usize]);

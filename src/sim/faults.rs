@@ -9,6 +9,7 @@ use super::properties::{PropertyResult, PropertyViolation};
 use super::schedule::{CrashLoss, Fault, FaultTrigger, Schedule, SimFaultKind, Target};
 use super::script::Script;
 use super::simulation::{ActiveFault, ScheduledEvent, Simulation};
+use super::snapshot_fault::SnapshotFault;
 use super::{SimulatedCore, format};
 use kvraft_chaos::link::Policy;
 use kvraft_kv::version::LATEST_VERSION;
@@ -96,10 +97,13 @@ impl<C: SimulatedCore> Simulation<C> {
                     self.nodes[*index].supports = LATEST_VERSION;
                 }
             }
-            SimFaultKind::Rot { place: share, .. } => {
+            SimFaultKind::Rot { place, .. } => {
                 for index in nodes {
-                    self.nodes[*index].held_down += 1;
-                    self.damage(*index, Some(*share));
+                    self.nodes[*index].held_down += u32::from(what.lasts());
+                    match SnapshotFault::at(*place) {
+                        Some(fault) => self.damage_snapshot(*index, fault),
+                        None => self.damage(*index, Some(*place)),
+                    }
                 }
             }
             SimFaultKind::Wipe { .. } => {
@@ -109,6 +113,10 @@ impl<C: SimulatedCore> Simulation<C> {
                 }
             }
             SimFaultKind::Operator(errand) => self.send_admin_request(*errand)?,
+            SimFaultKind::Cut { .. } | SimFaultKind::Noise { .. } if self.script.is_none() => {
+                self.apply_policies();
+                self.reset_connections();
+            }
             _ => self.apply_policies(),
         }
         Ok(())
@@ -117,9 +125,10 @@ impl<C: SimulatedCore> Simulation<C> {
     /// Ends a fault, unless it has already ended.
     pub fn fault_ends(&mut self, fault: usize) -> PropertyResult {
         let Some(ActiveFault { what, nodes }) = self.in_force.remove(&fault) else { return Ok(()) };
-        if what.lasts() {
-            self.story.record(self.now, || format!("— fault ends: {what}"));
+        if !what.lasts() {
+            return Ok(());
         }
+        self.story.record(self.now, || format!("— fault ends: {what}"));
         match what {
             SimFaultKind::Crash { .. }
             | SimFaultKind::PowerCut { .. }
@@ -144,9 +153,6 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.apply_disks();
             }
             SimFaultKind::Drift { .. } => self.set_clocks(&nodes, 1.0),
-            SimFaultKind::Jump { .. }
-            | SimFaultKind::Campaign { .. }
-            | SimFaultKind::Operator(_) => {}
             _ => self.apply_policies(),
         }
         Ok(())

@@ -53,14 +53,21 @@ impl<C: SimulatedCore> Simulation<C> {
         for node_index in 0..self.nodes.len() {
             self.start(node_index)?;
         }
+        // A node that has lost its state or its votes counts towards `f`, which the liars have used
+        // up.
+        let liars = &self.properties.liars;
+        let is_faulty = |node: &Node<C>| !liars.contains(&node.id) && node.has_snapshot_damage();
+        if !liars.is_empty() && self.nodes.iter().any(is_faulty) {
+            return Ok(());
+        }
         self.run_until("every damaged log is repaired", |simulation| {
             simulation.nodes.iter().all(|node| !node.repairing)
         })?;
-        // A node that has lost its votes counts towards `f`, which the liars have used up.
         let is_lost = |node: &Node<C>| node.retired && !self.properties.liars.contains(&node.id);
         if !self.properties.liars.is_empty() && self.nodes.iter().any(is_lost) {
             return Ok(());
         }
+        self.await_intact_snapshots()?;
         let down = self.minority();
         let ids: Vec<_> =
             down.iter().map(|node_index| self.nodes[*node_index].id.to_string()).collect();

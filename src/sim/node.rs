@@ -14,7 +14,8 @@ use kvraft_consensus::{Config, Configuration, Lease};
 use kvraft_kv::StateMachineOptions;
 use kvraft_kv::version::{FIRST_VERSION, LATEST_VERSION};
 use kvraft_replica::{Event, OpenReport, Options, Output, Replica};
-use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, SegmentLog};
+use kvraft_storage::inspect::{Inspection, inspect};
+use kvraft_storage::{Crash, Identity, LogError, LogOptions, MemoryDisk, Recovered, SegmentLog};
 
 /// Arbitrary cluster id.
 pub const CLUSTER: ClusterId = ClusterId(7);
@@ -25,6 +26,16 @@ const MAX_INBOX: usize = 4096;
 
 /// Small, so that every run compacts its history many times.
 const RETENTION: Retention = Retention::Revisions(50);
+
+type OpenedLog = Result<(SegmentLog<MemoryDisk>, Recovered, bool), LogError>;
+
+/// Snapshot that a fault has damaged.
+pub(crate) struct DamagedSnapshot {
+    pub index: LogIndex,
+    pub file: String,
+    /// Content before the damage.
+    pub bytes: Vec<u8>,
+}
 
 /// Node of the simulated cluster.
 pub struct Node<C: SimulatedCore> {
@@ -68,6 +79,10 @@ pub struct Node<C: SimulatedCore> {
     pub superseded: Option<Instant>,
     /// Last entry that was committed when the node started.
     pub(crate) committed_at_start: LogIndex,
+    /// Latest snapshot that a fault has damaged. It may have been replaced since.
+    pub(crate) damaged_snapshot: Option<DamagedSnapshot>,
+    /// Outdated snapshot that the node rejected last, and the number of its rejections.
+    pub(crate) rejected: (LogIndex, u32),
     random: Random,
 }
 
@@ -94,6 +109,8 @@ impl<C: SimulatedCore> Node<C> {
             leads: false,
             superseded: None,
             committed_at_start: LogIndex(0),
+            damaged_snapshot: None,
+            rejected: (LogIndex(0), 0),
             random,
             born: false,
             damaged: false,
@@ -208,6 +225,22 @@ impl<C: SimulatedCore> Node<C> {
     /// Flips one bit in the durable part of the log, at a position given by `share`. Returns false
     /// if there is nothing to flip, or if the log would not detect the damage.
     pub fn flip_bit(&mut self, share: f64) -> bool {
+        self.flip_bit_if(share, |found| !matches!(found, Ok((_, _, false))))
+    }
+
+    /// Like [`Node::flip_bit`], but only if the node can repair the damage. Without peers, it can
+    /// repair no entry.
+    pub(crate) fn flip_repairable_bit(&mut self, share: f64, has_peers: bool) -> bool {
+        self.flip_bit_if(share, |found| {
+            let Ok((log, recovered, true)) = found else { return false };
+            let knows_peers =
+                recovered.snapshot.index > LogIndex(0) || !recovered.configurations.is_empty();
+            has_peers && knows_peers || log.damaged().is_empty()
+        })
+    }
+
+    /// Flips a bit if `accepts` returns true for what a start would then find.
+    fn flip_bit_if(&mut self, share: f64, accepts: impl Fn(OpenedLog) -> bool) -> bool {
         let files = self.disk.files();
         let logs: Vec<_> = files.iter().filter(|(name, _)| name.ends_with(".seg")).collect();
         let index = (share * 997.0) as usize % logs.len().max(1);
@@ -220,8 +253,14 @@ impl<C: SimulatedCore> Node<C> {
         copy.flip_bit(name, offset, bit);
         let identity = Identity { cluster: CLUSTER, node: self.id };
         let found = SegmentLog::open_damaged(copy, identity, LogOptions::default());
-        let detected = !matches!(found, Ok((_, _, false)));
-        detected && self.disk.flip_bit(name, offset, bit)
+        accepts(found) && self.disk.flip_bit(name, offset, bit)
+    }
+
+    /// Inspects the durable data. Returns `None` if there is no log.
+    pub(crate) fn inspect(&self) -> Option<Inspection> {
+        let copy = self.healthy_copy();
+        copy.crash(Crash::LoseUnsynced);
+        inspect(copy, &mut |_| {}).ok()
     }
 
     /// Returns a copy of the disk without the faults that would prevent reading it.

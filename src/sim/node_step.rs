@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::coverage::CoverageEvent;
+use super::node::Node;
 use super::properties::soundness::unsound;
 use super::properties::{PropertyResult, PropertyViolation, freshness};
 use super::schedule::CrashLoss;
@@ -30,8 +31,13 @@ impl<C: SimulatedCore> Simulation<C> {
         if let Some(replica) = &mut node.replica {
             replica.set_signer(C::signer(&self.schedule, id));
         }
+        let (is_repairing, is_damaged) = (node.repairing, node.damaged);
         let report = match opened {
-            Ok(report) if node.repairing && node.damaged => {
+            // Only the snapshot needs peers, which the node's first turn reports.
+            Ok(report) if is_repairing && report.damaged.is_empty() => {
+                return self.turn(node_index, Event::Elapsed);
+            }
+            Ok(report) if is_repairing && is_damaged => {
                 let count = report.damaged.len();
                 self.story.record(now, || {
                     format!("{id} finds {count} entries damaged, and asks the others for them")
@@ -39,7 +45,7 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.coverage.count(CoverageEvent::Damaged);
                 return self.turn(node_index, Event::Elapsed);
             }
-            Ok(report) if node.repairing => {
+            Ok(report) if is_repairing => {
                 let first = report.damaged.first().map(|damaged| damaged.index);
                 return Err(unsound(format!("node {id} finds entry {first:?} damaged")));
             }
@@ -51,11 +57,12 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.enqueue(now + RESTART_DELAY, ScheduledEvent::Start { node: node_index });
                 return Ok(());
             }
+            Err(error) if self.restore_snapshot(node_index, &error) => {
+                return self.start(node_index);
+            }
             // The node has lost durable data and reports it. The cluster must continue without the
             // node.
-            Err(error @ (LogError::Corrupt { .. } | LogError::NotInitialised))
-                if self.nodes[node_index].damaged =>
-            {
+            Err(error @ (LogError::Corrupt { .. } | LogError::NotInitialised)) if is_damaged => {
                 self.story.record(now, || format!("{id} refuses to start: {error}"));
                 self.coverage.count(CoverageEvent::Rotten);
                 self.nodes[node_index].retired = true;
@@ -63,6 +70,7 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             Err(error) => return Err(unsound(format!("node {id} does not start: {error}"))),
         };
+        let node = &mut self.nodes[node_index];
         // Any other damage was outside the log entries and had no effect.
         node.damaged = false;
         let Some(status) = node.core().map(Consensus::status) else { return Ok(()) };
@@ -124,18 +132,7 @@ impl<C: SimulatedCore> Simulation<C> {
             self.client_loses(ticket);
         }
         if loss == CrashLoss::Nothing && self.script.is_none() {
-            self.close_connections(id);
-        }
-    }
-
-    /// Tells the other nodes that a process has exited. A machine that loses power cannot do that.
-    fn close_connections(&mut self, exited: NodeId) {
-        for index in 0..self.nodes.len() {
-            let (id, core) = (self.nodes[index].id, self.nodes[index].core());
-            let Some(hint) = core.and_then(|core| core.exit_hint(exited)) else { continue };
-            self.story.record(self.now, || format!("{id} loses its connection to {exited}"));
-            self.at_once.push_back((index, index, PeerMessage::Consensus(hint)));
-            self.enqueue(self.now, ScheduledEvent::AtOnce);
+            self.close_connections(node_index);
         }
     }
 
@@ -174,11 +171,15 @@ impl<C: SimulatedCore> Simulation<C> {
         replica.handle(local, event);
         let outputs = replica.finish_turn(local);
         let observations = replica.take_observations();
+        let notices = kvraft_replica::take_snapshot_notices(replica);
         if self.properties.strict && kvraft_replica::has_passed_barrier(replica) {
             freshness::check(id, replica.machine().applied_index(), node.committed_at_start)?;
         }
         let repair_done = node.repairing && !replica.is_repairing() && outputs.is_ok();
         self.mix(id.0);
+        for notice in notices {
+            self.check_notice(node_index, notice)?;
+        }
         if repair_done {
             self.repaired(node_index)?;
         }
@@ -202,12 +203,14 @@ impl<C: SimulatedCore> Simulation<C> {
                 self.arrange_wake(node_index);
                 Ok(())
             }
-            Err(fatal) if self.script.is_some() || !is_injected(&fatal) => {
+            Err(fatal)
+                if self.script.is_some() || !is_injected(&self.nodes[node_index], &fatal) =>
+            {
                 Err(unsound(format!("node {id} stops: {fatal}")))
             }
             Err(fatal) => {
                 self.story.record(self.now, || format!("{id} stops itself: {fatal}"));
-                self.coverage.count(CoverageEvent::FailedSync);
+                self.coverage.add(CoverageEvent::FailedSync, matches!(fatal, Fatal::Log(_)).into());
                 // Data that the failed sync should have made durable is lost.
                 self.crash(node_index, CrashLoss::Unsynced);
                 self.enqueue(self.now + RESTART_DELAY, ScheduledEvent::Start { node: node_index });
@@ -333,15 +336,20 @@ impl<C: SimulatedCore> Simulation<C> {
         let Some(target) = to.0.checked_sub(1).map(|to| to as usize).filter(|to| *to < size) else {
             return Ok(());
         };
-        let link = node_index * size + target;
+        self.transmit(node_index, target, message);
+        Ok(())
+    }
+
+    /// Passes a message to the link between two nodes.
+    pub(crate) fn transmit(&mut self, from: usize, to: usize, message: InFlightMessage<C>) {
+        let link = from * self.nodes.len() + to;
         let (class, bytes) = format::class_and_size::<C>(&message);
         let leaves = self.links[link].admit(message, class, bytes, self.now);
         self.arrange_arrival(link);
         if let Some(message) = leaves {
-            self.at_once.push_back((node_index, target, message));
+            self.at_once.push_back((from, to, message));
             self.enqueue(self.now, ScheduledEvent::AtOnce);
         }
-        Ok(())
     }
 
     /// Adds an event to the digest of the run.
@@ -356,7 +364,16 @@ const RESTART_DELAY: Duration = Duration::from_millis(300);
 
 /// True for the failures that simulated disks cause. A node that stops for another reason has a
 /// bug.
-fn is_injected(fatal: &Fatal) -> bool {
-    let Fatal::Log(LogError::Disk(error)) = fatal else { return false };
-    matches!(error.kind, DiskErrorKind::SyncFailed | DiskErrorKind::NoSpace)
+fn is_injected(node: &Node<impl SimulatedCore>, fatal: &Fatal) -> bool {
+    match fatal {
+        Fatal::Log(LogError::Disk(error)) => {
+            matches!(error.kind, DiskErrorKind::SyncFailed | DiskErrorKind::NoSpace)
+        }
+        // The snapshot was damaged while it was being installed, or before the repair loaded it.
+        Fatal::Snapshot { index, .. }
+        | Fatal::Log(
+            LogError::DamagedSnapshot { index, .. } | LogError::MissingSnapshot { index, .. },
+        ) => node.damaged_snapshot.as_ref().is_some_and(|damaged| damaged.index == *index),
+        _ => false,
+    }
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::serde_time::{millis, millis_range};
+use crate::snapshot_fault::SnapshotFault;
 use kvraft_chaos::link::Policy;
 use kvraft_consensus::known_bugs::EnabledBug;
 use kvraft_consensus::types::NodeId;
@@ -223,7 +224,9 @@ pub enum SimFaultKind {
     Campaign {
         target: Target,
     },
-    /// Crashes the node and corrupts durable data. Has no effect while any node is damaged.
+    /// Crashes the node and corrupts its log, at a `place` from 0 to 1. From 2 to less than 8, it
+    /// damages a snapshot instead: see `snapshot_fault.rs`. Has no effect while another node is
+    /// damaged.
     Rot {
         target: Target,
         place: f64,
@@ -294,8 +297,13 @@ impl Schedule {
             SimFaultKind::Drift { rate, .. } if !(0.01..=100.0).contains(rate) => {
                 Err(format!("clock rate {rate} is not between 0.01 and 100"))
             }
-            SimFaultKind::Rot { place, .. } if !(0.0..=1.0).contains(place) => {
-                Err(format!("the position of a bit flip must be from 0 to 1, not {place}"))
+            SimFaultKind::Rot { place, .. }
+                if !(0.0..=1.0).contains(place) && SnapshotFault::at(*place).is_none() =>
+            {
+                Err(format!(
+                    "the place of a corruption must be from 0 to 1 for a log, or from 2 to less \
+                     than 8 for a snapshot, not {place}"
+                ))
             }
             _ => Ok(()),
         })
@@ -305,10 +313,15 @@ impl Schedule {
 impl SimFaultKind {
     /// Returns true if the fault has a duration, and false if it happens in one moment.
     pub fn lasts(&self) -> bool {
-        !matches!(
-            self,
-            SimFaultKind::Campaign { .. } | SimFaultKind::Jump { .. } | SimFaultKind::Operator(_)
-        )
+        match self {
+            SimFaultKind::Campaign { .. }
+            | SimFaultKind::Jump { .. }
+            | SimFaultKind::Operator(_) => false,
+            SimFaultKind::Rot { place, .. } => {
+                SnapshotFault::at(*place).is_none_or(|it| it.crashes)
+            }
+            _ => true,
+        }
     }
 }
 
@@ -375,7 +388,10 @@ impl fmt::Display for SimFaultKind {
                 write!(f, "the clock of {target} jumps ahead by {by:?}")
             }
             SimFaultKind::Campaign { target } => write!(f, "{target} starts an election"),
-            SimFaultKind::Rot { target, .. } => write!(f, "the disk of {target} is corrupted"),
+            SimFaultKind::Rot { target, place } => match SnapshotFault::at(*place) {
+                Some(fault) => write!(f, "the snapshot of {target} {}", fault.words()),
+                None => write!(f, "the disk of {target} is corrupted"),
+            },
             SimFaultKind::Wipe { target } => write!(f, "{target} loses its disk"),
             SimFaultKind::Upgrade { target } => {
                 write!(f, "{target} is started with a newer program")

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fault_combinations::{combine, loss, ms};
+use super::fault_combinations::{combine, damage_snapshots, loss, ms};
 use super::fault_patterns::FaultPattern;
 use super::schedule::{
     ClientPlan, Fault, FaultTrigger, OperatorRequest, RunSettings, Schedule, SimFaultKind, Target,
@@ -42,10 +42,10 @@ pub struct SimulationOptions {
 }
 
 impl Default for SimulationOptions {
-    /// Returns options for three to seven nodes and 30 seconds of faults.
+    /// Returns options for one to seven nodes and 30 seconds of faults.
     fn default() -> SimulationOptions {
         SimulationOptions {
-            nodes: (3, 7),
+            nodes: (1, 7),
             duration: Duration::from_secs(30),
             faults: true,
             bugs: EnabledBug::none(),
@@ -67,7 +67,8 @@ pub struct Bias {
     pub after_election: f64,
     /// Factor that lengthens the clients' pauses. Zero leaves them as they are.
     pub idle: f64,
-    /// Takes snapshots constantly and keeps no log entries that they cover.
+    /// Takes snapshots constantly and keeps no log entries that they cover. If `kinds` includes
+    /// [`FaultCategory::Rot`], it damages snapshots instead, and varies their settings.
     pub snapshots: bool,
     /// Fault sequence to use instead of random faults, in an order that chance would not produce.
     pub script: Option<FaultPattern>,
@@ -148,6 +149,9 @@ pub fn schedule(seed: u64, options: &SimulationOptions) -> Schedule {
         Schedule { seed, nodes, spares, duration, setting, faults, clients, scenario: None };
     if options.faults && options.bias == Bias::default() {
         combine(random, &mut schedule);
+    } else if options.bias.snapshots && options.bias.kinds.contains(&FaultCategory::Rot) {
+        schedule.faults.retain(|fault| !matches!(fault.what, SimFaultKind::Rot { .. }));
+        damage_snapshots(random, &mut schedule);
     }
     schedule
 }
@@ -270,11 +274,9 @@ fn kinds(random: &mut Random, options: &SimulationOptions) -> Vec<FaultCategory>
         kinds => kinds.to_vec(),
     };
     // Corruption or loss of a disk may cost the cluster a node permanently. It can afford that only
-    // with three nodes or more and without membership changes.
+    // without membership changes.
     let gone = |kind: &FaultCategory| matches!(kind, FaultCategory::Rot | FaultCategory::Wipe);
-    if options.nodes.0 < 3
-        || kinds.contains(&FaultCategory::Membership) && options.bias.kinds.is_empty()
-    {
+    if kinds.contains(&FaultCategory::Membership) && options.bias.kinds.is_empty() {
         kinds.retain(|kind| !gone(kind));
     }
     if kinds.is_empty() {

@@ -8,7 +8,7 @@ use kvraft::sim::schedule::SimFaultKind;
 use kvraft::storage::LogStatus;
 use kvraft::types::NodeId;
 
-use crate::replica::world::{FOREVER, TestResult, World};
+use crate::replica::world::{FOREVER, MILLI, TestResult, World};
 
 /// Bytes of a segment in these tests.
 const SEGMENT: u64 = 8 << 10;
@@ -53,6 +53,8 @@ fn logs_and_old_snapshots_are_deleted_even_with_few_entries() -> TestResult {
         assert!(matches!(result, AdminResult::Done(_)), "{result:?}");
     }
     world.heal()?;
+    // The last writes may have caused another snapshot, whose mark is not durable yet.
+    world.idle(500 * MILLI)?;
     for id in world.ids() {
         let disk = &world.node(id).disk;
         let names = disk.files().into_keys();

@@ -14,6 +14,7 @@ mod random_faults;
 mod readiness;
 mod relays;
 mod repair;
+mod snapshot_damage;
 mod stories;
 mod world;
 

@@ -53,7 +53,7 @@ fn rot(
 }
 
 /// Starts a cluster whose logs hold all entries since the first.
-fn cluster(size: u64, seed: u64, writes: u64) -> TestResult<World> {
+pub fn cluster(size: u64, seed: u64, writes: u64) -> TestResult<World> {
     let mut world = World::new(size, seed)?;
     world.settings().snapshot_log_bytes = u64::MAX;
     restart(&mut world, |_| ())?;
@@ -66,7 +66,7 @@ fn cluster(size: u64, seed: u64, writes: u64) -> TestResult<World> {
 }
 
 /// Stops all nodes, lets `meanwhile` change their disks, and starts them again.
-fn restart(world: &mut World, meanwhile: impl FnOnce(&mut World)) -> TestResult {
+pub fn restart(world: &mut World, meanwhile: impl FnOnce(&mut World)) -> TestResult {
     for id in world.ids() {
         world.crash(id)?;
     }
@@ -104,7 +104,7 @@ fn voters_with_different_damaged_entries_repair_each_other() -> TestResult {
 fn damaged_uncommitted_entries_are_truncated() -> TestResult {
     let mut cut = 0;
     for seed in 0..10 {
-        let mut world = cluster(3, seed, 20)?;
+        let mut world = cluster(2 + seed % 2, seed, 20)?;
         let leader = world.leader()?;
         let committed = world.status(leader).map(|status| status.consensus.commit_index);
         // Alone, the leader accepts writes that no other node ever receives.

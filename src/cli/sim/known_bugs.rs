@@ -8,20 +8,22 @@ use crate::failure::{CommandResult, Exit, Failure};
 use crate::interrupt::Interrupt;
 use crate::output::{self, Format};
 use kvraft_consensus::known_bugs::{
-    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug,
+    self, AccessBug, Bug, BugDescription, ByzantineBug, EnabledBug, HostBug, RepairBug,
 };
 use kvraft_consensus::raft::Raft;
-use kvraft_sim::bug_search::{BugSearch, search_for_access};
+use kvraft_sim::bug_search::{BugSearch, search_for_access, search_for_repair};
 use kvraft_sim::{Algorithm, Simulate, SimulatedCore, SimulationOptions, hosts, users};
 use kvraft_simplex::Simplex;
 
-/// Known bug of Raft and storage, of access control, of Byzantine consensus, or of hosts.
+/// Known bug of Raft and storage, of access control, of Byzantine consensus, of hosts, or of
+/// repair.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownBug {
     Raft(Bug),
     Access(AccessBug),
     Byzantine(ByzantineBug),
     Host(HostBug),
+    Repair(RepairBug),
 }
 
 /// Number of the first bug of access control.
@@ -33,18 +35,25 @@ const FIRST_BYZANTINE_NUMBER: u32 = 201;
 /// Number of the first bug of hosts.
 const FIRST_HOST_NUMBER: u32 = 301;
 
+/// Number of the first bug of repair.
+const FIRST_REPAIR_NUMBER: u32 = 401;
+
 impl KnownBug {
     pub fn all() -> impl Iterator<Item = KnownBug> {
         let access = AccessBug::ALL.iter().copied().map(KnownBug::Access);
         let byzantine = ByzantineBug::ALL.iter().copied().map(KnownBug::Byzantine);
         let hosts = HostBug::ALL.iter().copied().map(KnownBug::Host);
-        Bug::ALL.iter().copied().map(KnownBug::Raft).chain(access).chain(byzantine).chain(hosts)
+        let repair = RepairBug::ALL.iter().copied().map(KnownBug::Repair);
+        let raft = Bug::ALL.iter().copied().map(KnownBug::Raft);
+        raft.chain(access).chain(byzantine).chain(hosts).chain(repair)
     }
 
     /// Returns the algorithm with which the bug is searched.
     fn algorithm(self) -> Algorithm {
         match self {
-            KnownBug::Raft(_) | KnownBug::Access(_) | KnownBug::Host(_) => Algorithm::Raft,
+            KnownBug::Raft(_) | KnownBug::Access(_) | KnownBug::Host(_) | KnownBug::Repair(_) => {
+                Algorithm::Raft
+            }
             KnownBug::Byzantine(_) => Algorithm::Bft,
         }
     }
@@ -55,6 +64,7 @@ impl KnownBug {
             KnownBug::Access(bug) => bug.slug(),
             KnownBug::Byzantine(bug) => bug.slug(),
             KnownBug::Host(bug) => bug.slug(),
+            KnownBug::Repair(bug) => bug.slug(),
         }
     }
 
@@ -64,6 +74,7 @@ impl KnownBug {
             KnownBug::Access(bug) => FIRST_ACCESS_NUMBER + bug as u32,
             KnownBug::Byzantine(bug) => FIRST_BYZANTINE_NUMBER + bug as u32,
             KnownBug::Host(bug) => FIRST_HOST_NUMBER + bug as u32,
+            KnownBug::Repair(bug) => FIRST_REPAIR_NUMBER + bug as u32,
         }
     }
 
@@ -73,6 +84,7 @@ impl KnownBug {
             KnownBug::Access(bug) => bug.describe(),
             KnownBug::Byzantine(bug) => bug.describe(),
             KnownBug::Host(bug) => bug.describe(),
+            KnownBug::Repair(bug) => bug.describe(),
         }
     }
 
@@ -82,13 +94,14 @@ impl KnownBug {
             KnownBug::Access(bug) => search_for_access(bug),
             KnownBug::Byzantine(bug) => Simplex::search_for(bug),
             KnownBug::Host(bug) => hosts::search_for(bug),
+            KnownBug::Repair(bug) => search_for_repair(bug),
         }
     }
 
     /// Returns the first seed of the search.
     fn first_seed(self, command: &Sim) -> u64 {
         match self {
-            KnownBug::Raft(_) | KnownBug::Byzantine(_) => command.from,
+            KnownBug::Raft(_) | KnownBug::Byzantine(_) | KnownBug::Repair(_) => command.from,
             KnownBug::Access(_) => super::seed_in(users::SEEDS, command.from),
             KnownBug::Host(_) => super::seed_in(hosts::SEEDS, command.from),
         }

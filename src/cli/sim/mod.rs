@@ -15,6 +15,7 @@ use super::failure::{CommandResult, Exit, Failure};
 use super::interrupt::Interrupt;
 use super::output::{self, Format};
 use super::{Global, units};
+use kvraft_sim::bug_search::WITH_MINORITY;
 use kvraft_sim::saved_run::SavedRun;
 use kvraft_sim::scenario_runner::faults::unsupported_steps;
 use kvraft_sim::{Algorithm, Report, Schedule, Simulate, SimulationOptions};
@@ -84,7 +85,7 @@ pub struct Sim {
                                 "bugs"])]
     pub life: Option<PathBuf>,
     /// Number of nodes in each cluster, or a range to choose from
-    #[arg(long, default_value = "3..7", value_name = "N..M", value_parser = parse_nodes)]
+    #[arg(long, default_value = "1..7", value_name = "N..M", value_parser = parse_nodes)]
     pub nodes: (u64, u64),
     /// Scenario to run instead of random faults
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nodes", "duration", "bug", "bugs"])]
@@ -160,7 +161,8 @@ impl Sim {
         if self.scenario.is_some() {
             return Err(Failure::usage("--consensus bft does not support scenarios"));
         }
-        if self.nodes == SimulationOptions::default().nodes {
+        // Scripts name either range to mean the default.
+        if [SimulationOptions::default().nodes, WITH_MINORITY].contains(&self.nodes) {
             self.nodes.0 = MIN_BYZANTINE_NODES;
         }
         if self.nodes.0 < MIN_BYZANTINE_NODES {
@@ -194,6 +196,9 @@ pub async fn run(global: &Global, mut command: Sim) -> CommandResult {
         command.from = seed_in(kvraft_sim::users::SEEDS, command.from);
     } else if command.hosts {
         command.from = seed_in(kvraft_sim::hosts::SEEDS, command.from);
+        if command.nodes == SimulationOptions::default().nodes {
+            command.nodes = WITH_MINORITY;
+        }
     }
     if command.consensus.capabilities().signatures {
         command.prepare_byzantine()?;

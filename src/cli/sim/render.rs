@@ -13,7 +13,7 @@ use crate::output::{self, Format};
 use crate::units::short_duration;
 use kvraft_scenario::Finding;
 use kvraft_sim::schedule::FaultTrigger;
-use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, format};
+use kvraft_sim::{Algorithm, Report, Schedule, SimulationOptions, coverage, format};
 
 #[derive(Serialize)]
 struct SummaryJson<'a> {
@@ -120,7 +120,7 @@ pub fn print_summary(
         acknowledged_writes: totals.acknowledged,
         undecided: totals.undecided,
         interrupted: totals.interrupted,
-        coverage: totals.coverage.iter().map(|(kind, count)| (kind.words(), count)).collect(),
+        coverage: coverage::rows(&totals.coverage).collect(),
         violations: totals
             .violations
             .iter()
@@ -172,8 +172,10 @@ pub fn print_summary(
 /// Prints the counts of events. Many kinds exist only with a leader, so `omits_zeros` hides them.
 fn print_coverage(totals: &Totals, omits_zeros: bool) -> Result<(), Failure> {
     let mut table = output::table(&["event", "count"]);
-    for (kind, count) in totals.coverage.iter().filter(|(_, count)| *count > 0 || !omits_zeros) {
-        table.add_row([kind.words().to_owned(), count.to_string()]);
+    for (kind, count) in
+        coverage::rows(&totals.coverage).filter(|(_, count)| *count > 0 || !omits_zeros)
+    {
+        table.add_row([kind.to_owned(), count.to_string()]);
     }
     output::print_table(&mut table)
 }
@@ -192,8 +194,8 @@ fn print_expectations(expectations: &[Expectation<'_>]) -> Result<(), Failure> {
 }
 
 fn warn_of_gaps(totals: &Totals, by_chance: bool) {
-    let never = totals.coverage.iter().filter(|(_, count)| *count == 0);
-    let never: Vec<_> = never.map(|(kind, _)| kind.words()).collect();
+    let never = coverage::rows(&totals.coverage).filter(|(_, count)| *count == 0);
+    let never: Vec<_> = never.map(|(kind, _)| kind).collect();
     if !never.is_empty() && by_chance {
         output::warn(format!("never happened, so never tested: {}", never.join("; ")));
     }
@@ -243,7 +245,7 @@ pub fn print_run(global: &Global, replay: String, report: &Report) -> Result<(),
             steps: report.steps,
             digest: format!("{:016x}", report.digest),
             acknowledged_writes: report.acknowledged,
-            coverage: report.coverage.iter().map(|(kind, count)| (kind.words(), count)).collect(),
+            coverage: coverage::rows(&report.coverage).collect(),
             violations: found.into_iter().collect(),
             expectations: &report.findings,
             story: &report.story,

@@ -129,7 +129,15 @@ impl<C: SimulatedCore> Properties<C> {
         let hard = TermAndVote { term: status.term, voted_for: status.voted_for };
         let tail = Tail { index: status.last_index, term: status.last_term };
         let covered = status.snapshot_index;
-        if let Some(chain) = self.committed.chain(covered)
+        let log_matching = C::FAULT_MODEL.capabilities().log_matching;
+        if let Some(chain) = self.committed.chain(tail.index)
+            && repaired
+            && !log_matching
+            && tail.index == LogIndex(1)
+        {
+            // A Byzantine replica has removed everything but the founding entry.
+            model.replace(tail, chain);
+        } else if let Some(chain) = self.committed.chain(covered)
             && repaired
             && covered == tail.index
             && model.durable.chain(covered) != Some(chain)
@@ -140,7 +148,7 @@ impl<C: SimulatedCore> Properties<C> {
         } else if repaired {
             // The disk may have held a longer log than the node did, if a truncation was pending.
             // A Byzantine replica may remove committed entries, because it fetches them again.
-            if C::FAULT_MODEL.capabilities().log_matching {
+            if log_matching {
                 self.committed.is_not_cut(status.id, model, tail)?;
             }
             self.durability.repaired(status.id, model, tail);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bug_search::{BugSearch, SNAPSHOTS};
+use crate::bug_search::{BugSearch, SNAPSHOTS, WITH_MINORITY};
 use crate::fault_patterns::FaultPattern;
 use crate::swarm::{Bias, FaultCategory, SimulationOptions};
 use kvraft_consensus::known_bugs::{Bug, EnabledBug};
@@ -12,6 +12,7 @@ use kvraft_scenario::{self as scenario, Source};
 /// Returns the search plan for `bug`.
 pub(super) fn search_for(bug: Bug) -> BugSearch {
     let unbiased = SimulationOptions {
+        nodes: WITH_MINORITY,
         duration: Duration::from_secs(10),
         bugs: EnabledBug::only(bug),
         ..SimulationOptions::default()
