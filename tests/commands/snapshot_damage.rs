@@ -5,8 +5,14 @@ use std::path::PathBuf;
 
 use crate::kvctl_home::{Home, wait_until};
 
-/// Settings with which a snapshot soon replaces the beginning of the log.
-const SHORT_LOG: [&str; 2] = ["keep_entries = 0", "segment_bytes = 4194304"];
+/// Starts a cluster of two, in which a snapshot soon replaces the beginning of node 2's log. The
+/// first segment of node 1 was created before the settings changed.
+fn with_short_log() -> Home {
+    let home = Home::new();
+    home.up_with(1, &["keep_entries = 0", "segment_bytes = 4194304"]);
+    home.ok(&["member", "add"]);
+    home
+}
 
 fn snapshot_of(home: &Home, node: &str) -> PathBuf {
     let log = fs::read_dir(home.path().join(format!("default/nodes/{node}/log"))).unwrap();
@@ -49,25 +55,18 @@ fn assert_replaced(home: &Home, node: &str, how: &str) {
 
 #[test]
 fn a_follower_catches_up_although_the_leaders_snapshot_was_damaged() {
-    let home = Home::new();
-    home.up_with(2, &SHORT_LOG);
+    let home = with_short_log();
+    home.ok(&["member", "remove", "1"]);
     home.ok(&["member", "add", "--learner"]);
     home.ok(&["node", "stop", "3"]);
-    // Either voter may lead when the third node returns.
-    for node in ["1", "2"] {
-        compact(&home, node);
-    }
-    for node in ["1", "2"] {
-        flip_bit(&home, node);
-    }
+    compact(&home, "2");
+    flip_bit(&home, "2");
     home.ok(&["node", "start", "3"]);
     home.ok(&["cluster", "wait", "--ready"]);
     wait_until("node 3 lacks the data", || {
         home.run(&["get", "large", "--stale", "--node", "3"]).out.len() >= 500_000
     });
-    for node in ["1", "2"] {
-        assert_replaced(&home, node, "with a new one");
-    }
+    assert_replaced(&home, "2", "with a new one");
 }
 
 #[test]
@@ -94,8 +93,7 @@ fn a_sole_node_replaces_its_snapshot_while_it_runs_and_at_its_start() {
 
 #[test]
 fn a_stopped_node_gets_its_state_from_a_peer_without_a_snapshot() {
-    let home = Home::new();
-    home.up_with(2, &SHORT_LOG);
+    let home = with_short_log();
     compact(&home, "2");
     home.ok(&["cluster", "down"]);
     fs::write(snapshot_of(&home, "2"), "").unwrap();
