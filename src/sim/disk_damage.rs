@@ -160,8 +160,11 @@ impl<C: SimulatedCore> Simulation<C> {
             }
             // A newer snapshot beside a missing one looks as if the log had lost its last writes.
             LogError::Corrupt { what, .. } => {
-                let mut newer = found.snapshots.iter().filter(|it| it.index > *index);
-                !files.contains_key(file) && newer.any(|it| what.contains(&it.file))
+                let is_newer = |name: &&String| {
+                    parse_snapshot_name(name).is_some_and(|it| it.is_ok_and(|it| it.0 > *index))
+                };
+                !files.contains_key(file)
+                    && files.keys().filter(is_newer).any(|it| what.contains(it))
             }
             _ => false,
         };

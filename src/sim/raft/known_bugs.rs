@@ -68,7 +68,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
              node soon applies all committed entries",
         ),
         Bug::VoteBeforeDisk | Bug::StepDownClearsVote | Bug::ForgottenTerm => (
-            500,
+            2_000,
             Bias { after_election: 0.3, ..only(ELECTIONS, 3.0) },
             "many elections, and crashes around them",
         ),
@@ -78,7 +78,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "crashes, power cuts and failing syncs only",
         ),
         Bug::ShortAppendTruncates | Bug::CommitPastMatch => {
-            (500, only(NETWORK, 2.0), "networks that duplicate, delay and reorder")
+            (2_000, only(NETWORK, 2.0), "networks that duplicate, delay and reorder")
         }
         Bug::ReadBeforeNoop => (
             500,
@@ -86,7 +86,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "leaders that change often",
         ),
         Bug::UnconfirmedReads => (
-            300,
+            2_000,
             only(&[FaultCategory::Partition, FaultCategory::OneWay, FaultCategory::Pause], 2.0),
             "leaders that are cut off or paused",
         ),
@@ -113,7 +113,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
              soon as no node is loyal to the first",
         ),
         Bug::SingleServerChange | Bug::JointIgnoresOld | Bug::TruncationKeepsConfiguration => (
-            2_000,
+            10_000,
             Bias { after_election: 0.4, ..only(MEMBERS, 4.0) },
             "members change all the time, and leaders are cut off",
         ),
@@ -150,7 +150,7 @@ fn biased(bug: Bug) -> (u64, Bias, &'static str) {
             "snapshots all the time, and crashes",
         ),
         Bug::SnapshotKeepsSuffix | Bug::OldSnapshotInstalled => (
-            1_000,
+            3_000,
             Bias { snapshots: true, after_election: 0.3, ..only(SNAPSHOTS, 3.0) },
             "snapshots all the time, leaders that are cut off, and networks that duplicate and \
              delay",
