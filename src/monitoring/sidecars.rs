@@ -30,6 +30,7 @@ use kvraft_config::ClusterDirectory;
 use kvraft_consensus::types::NodeId;
 use kvraft_control::{MonitoringRequest, MonitoringStatus, SidecarState, SidecarStatus};
 use kvraft_process::port_holder::is_taken;
+use kvraft_process::port_reservation::choose_port;
 use kvraft_process::spawn::{detached_with_stdout, last_lines_from, open_stderr_file};
 use kvraft_process::{self as process, Notifier, Process, Signal};
 
@@ -162,7 +163,7 @@ impl Monitoring {
                     match last.as_ref().and_then(|ops| ops.record(sidecar)).cloned() {
                         Some(last) => Ok(SidecarRecord { program, ..last }),
                         None => {
-                            let at = free_port().map_err(|error| error.to_string())?;
+                            let at = choose_port().map_err(|error| error.to_string())?;
                             Ok(SidecarRecord { program, at, process: None, restarts: 0 })
                         }
                     }
@@ -362,7 +363,7 @@ impl Monitoring {
             let ops = settings.as_mut().and_then(|ops| ops.record_mut(sidecar));
             let record = ops.ok_or_else(|| io::Error::other("it is no longer enabled"))?;
             if is_taken(record.at) {
-                record.at = free_port()?;
+                record.at = choose_port()?;
             }
             record.clone()
         };
@@ -482,8 +483,4 @@ impl Monitoring {
             known = Some(now);
         }
     }
-}
-
-fn free_port() -> io::Result<SocketAddr> {
-    std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()
 }

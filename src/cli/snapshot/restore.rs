@@ -26,12 +26,11 @@ use kvraft_config::{
     ClusterConfig, Durability, Home, HostPort, MAX_NODES, PEER_PORT, TlsMode, Transport,
 };
 use kvraft_consensus::types::Term;
-use kvraft_control::ClusterStatus;
 use kvraft_hosts::generation::GenerationRecord;
 use kvraft_hosts::replacement::check_command;
 use kvraft_kv::revision_bump::bump_revision;
 use kvraft_supervisor::backup::{self, BackupError, NewNode};
-use kvraft_supervisor::launch::{self, StartOptions, Until};
+use kvraft_supervisor::launch::{self, StartOptions};
 
 /// Term that stands for the one that etcd 3.4 does not store. Clients distrust a lower term than
 /// they have seen, and etcd needs weeks of failed elections to reach this one.
@@ -156,7 +155,7 @@ pub async fn run(global: &Global, command: Restore) -> CommandResult {
     cluster::warn_about_size(config.nodes as usize, config.fault_model());
     if !command.no_start {
         tokio::select! {
-            started = start(global, &home, command.timeout) => drop(started?),
+            started = start(global, &home, command.timeout) => started?,
             () = interrupt.wait() => {
                 let text = "interrupted: the cluster was created, and may be running";
                 return Err(Failure::new(Exit::Interrupted, text));
@@ -339,15 +338,17 @@ fn explain(global: &Global, error: BackupError) -> Failure {
     }
 }
 
-async fn start(global: &Global, home: &Home, timeout: Duration) -> Result<ClusterStatus, Failure> {
+async fn start(global: &Global, home: &Home, timeout: Duration) -> Result<(), Failure> {
     let progress = Progress::spinner("starting");
     let supervisor = launch::start(&home.cluster(&global.name), &StartOptions::default()).await?;
-    let started = launch::wait(&supervisor, Until::Ready, timeout, |_| {}).await;
+    let started = launch::wait_for(&supervisor, timeout, launch::has_started).await;
     drop(progress);
-    started.map_err(|error| {
+    let report = started.map_err(|error| {
         Failure::from(error).next(format!(
             "the cluster was created and left as is; check the logs: kvctl{} cluster logs",
             global.flag()
         ))
-    })
+    })?;
+    crate::cluster::health::warn(global, &report.health);
+    Ok(())
 }

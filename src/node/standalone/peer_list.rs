@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::net::{ToSocketAddrs, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
 
 use super::PeerSource;
@@ -87,7 +87,8 @@ fn is_named(host: &HostPort, name: &str) -> bool {
 
 /// True if the host resolves to an address of this machine. Only such an address can be bound.
 fn is_local(host: &HostPort) -> bool {
-    let mut addresses = (host.host(), 0).to_socket_addrs().into_iter().flatten();
+    let mut addresses =
+        kvraft_net::resolver::resolve_blocking(host.host(), 0).into_iter().flatten();
     addresses.any(|address| UdpSocket::bind(address).is_ok())
 }
 
