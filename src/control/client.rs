@@ -15,7 +15,6 @@ use super::types::{
 };
 use kvraft_config::Address;
 use kvraft_consensus::types::{NodeId, Term};
-use kvraft_health::HealthReport;
 use kvraft_rpc::{Connection, Limits, connect};
 use kvraft_schema::control_capnp as schema;
 
@@ -246,11 +245,6 @@ impl SupervisorClient {
         let response = self.call(SHORT_TIMEOUT, request.send().promise).await?;
         let malformed = ControlError::malformed("status");
         ClusterStatus::read(response.get().map_err(&malformed)?.get_status().map_err(&malformed)?)
-    }
-
-    /// Returns the health of the cluster, with the reasons if it is not ready.
-    pub async fn health(&self) -> Result<HealthReport, ControlError> {
-        Ok(super::health::cluster_report(self).await?.health)
     }
 
     /// Performs `action` on `node` (`None`: the leader). Returns the affected node when the action

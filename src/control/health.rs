@@ -16,7 +16,8 @@ use crate::{
 };
 use kvraft_consensus::types::{LogIndex, NodeId};
 use kvraft_health::{
-    ClusterObservation, Condition, HealthReport, LogProgress, MemberObservation, PeerProgress,
+    ClusterObservation, Condition, Health, HealthReport, LogProgress, MemberObservation,
+    PeerProgress,
 };
 use kvraft_schema::control_capnp::{node, supervisor};
 
@@ -33,6 +34,30 @@ pub struct NodeReport {
     pub status: NodeStatus,
     /// `None` if the node's version reports none.
     pub condition: Option<Condition>,
+}
+
+impl ClusterStatus {
+    /// True if reads and writes are served.
+    pub fn serves(&self) -> bool {
+        self.health() != Health::NotReady
+    }
+
+    /// Returns the health of the cluster. Unlike [`ClusterStatus::ready`], it distinguishes a
+    /// cluster that lost some nodes from one that lost its quorum.
+    ///
+    /// The status does not contain alarms or stalls. This method infers them from `ready`, which it
+    /// cannot do while a node is down too. [`SupervisorClient::health`] always knows them.
+    pub fn health(&self) -> Health {
+        let report = judge(self, &BTreeMap::new());
+        if report.is_ready && !self.ready { Health::NotReady } else { report.health }
+    }
+}
+
+impl SupervisorClient {
+    /// Returns the health of the cluster, with the reasons if it is not ready.
+    pub async fn health(&self) -> Result<HealthReport, ControlError> {
+        Ok(cluster_report(self).await?.health)
+    }
 }
 
 /// Judges a cluster whose nodes have reported `conditions`.

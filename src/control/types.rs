@@ -1,6 +1,6 @@
 //! Counterparts of the schema's structs. Their field names are the documented names of `-o json`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -13,7 +13,6 @@ use kvraft_consensus::types::{ClusterId, LogIndex, NodeId, Revision, Term};
 use kvraft_consensus::{Algorithm, FaultModel};
 use kvraft_evidence::evidence_file;
 use kvraft_evidence::keys::public_keys_file;
-use kvraft_health::Health;
 
 /// Declares an enum whose variants each have one stable word, which is the same in the schema, in
 /// JSON, in events and on the command line.
@@ -308,22 +307,6 @@ impl ClusterStatus {
     pub fn convicted(&self) -> Vec<NodeId> {
         let nodes = self.nodes.iter().map(|state| state.node);
         nodes.filter(|node| evidence_file(&self.directory, *node).exists()).collect()
-    }
-
-    /// True if reads and writes are served.
-    pub fn serves(&self) -> bool {
-        self.health() != Health::NotReady
-    }
-
-    /// Returns the health of the cluster. Unlike [`ClusterStatus::ready`], it distinguishes a
-    /// cluster that lost some nodes from one that lost its quorum.
-    ///
-    /// The status does not contain alarms or stalls. This method infers them from `ready`, which
-    /// fails while a node is down too. [`SupervisorClient::health`](crate::SupervisorClient::health)
-    /// always knows them.
-    pub fn health(&self) -> Health {
-        let report = crate::health::judge(self, &BTreeMap::new());
-        if report.is_ready && !self.ready { Health::NotReady } else { report.health }
     }
 }
 

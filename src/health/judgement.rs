@@ -89,13 +89,19 @@ impl ClusterObservation {
         let problem = |kind, detail: &str| {
             Some(Problem { kind, nodes: Vec::new(), detail: detail.to_owned() })
         };
+        let has_quorum = self.is_quorum(self.ready_members());
+        if !self.model.capabilities().stable_leader {
+            // A proposer that is not ready only loses its turn.
+            let detail = "fewer nodes than a quorum are ready";
+            return problem(ProblemKind::NoQuorum, detail).filter(|_| !has_quorum);
+        }
         if self.leader.is_none() {
             return problem(ProblemKind::NoLeader, "there is no leader");
         }
         if self.leader().is_some_and(|leader| leader.not_ready.is_some()) {
             return problem(ProblemKind::NoQuorum, "the leader is not ready");
         }
-        if !self.is_quorum(self.ready_members()) {
+        if !has_quorum {
             return problem(ProblemKind::NoQuorum, "no quorum follows the leader");
         }
         None

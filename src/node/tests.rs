@@ -267,7 +267,10 @@ fn a_removed_member_receives_no_messages() {
         peers.reconcile(&both);
         let mut stream = fixture.listener.accept().await.unwrap();
         peers.reconcile(&Configuration { voters: [US].into(), ..both });
-        // The connection ends with the membership.
+        // The connection ends a few seconds after the membership.
+        peers.send(Instant::default(), THEM, vote(1));
+        assert_eq!(peers.unroutable(), 0);
+        peers.release(Instant::from_millis(60_000));
         let mut bytes = Vec::new();
         tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut bytes).await.unwrap();
         peers.send(Instant::default(), THEM, vote(1));

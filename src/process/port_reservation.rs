@@ -11,7 +11,7 @@
 //!
 //! Any program can still ask for the port by number, as the supervisor of a cluster does that used
 //! it earlier. Supervisors therefore also lock their ports, with a name in the abstract namespace
-//! of Unix sockets. Like a port, that name belongs to a network namespace and ends with its process.
+//! of Unix sockets. Like a port, the name belongs to a network namespace and ends with its owner.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

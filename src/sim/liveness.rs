@@ -236,7 +236,10 @@ mod tests {
             let mut simulation =
                 Simulation::<Raft>::new(draw(seed, &SimulationOptions::default()), false).unwrap();
             simulation.end_all_faults().unwrap();
-            let policy = simulation.links[1].policy().clone();
+            // A cluster of one node has no link.
+            let Some(policy) = simulation.links.get(1).map(|it| it.policy().clone()) else {
+                continue;
+            };
             let mut link = Link::new(Random::from_seed(seed));
             link.set_policy(policy.clone(), simulation.now).unwrap();
             for message in 0..1000 {

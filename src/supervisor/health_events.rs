@@ -10,6 +10,9 @@ use kvraft_health::{Health, HealthReport, ProblemKind};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Time in which a cluster that is still starting causes no event.
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
+
 /// Part of a report whose change is an event. The nodes' own events show the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Headline {
@@ -25,9 +28,11 @@ impl Headline {
     }
 }
 
-/// Records each change that lasts for two samples, so that a start or an ordinary election causes
-/// no event. Runs forever.
+/// Records each change that lasts for two samples, so that an ordinary election causes no event.
+/// Runs forever.
 pub(super) async fn record_changes(supervisor: Rc<Supervisor>) {
+    let has_started = || supervisor.report().health.has_started;
+    supervisor.cluster.updates.wait_until(STARTUP_GRACE, has_started).await;
     let mut recorded = Headline { health: Health::Ready.as_str(), causes: BTreeSet::new() };
     let mut previous = recorded.clone();
     loop {

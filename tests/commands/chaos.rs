@@ -145,7 +145,7 @@ fn node_faults_are_injected_listed_and_healed() {
         ("crash-loop 3 --every 10m", "crash-loop 3: every 600000 ms"),
         ("slow-cpu 1,2 --to 50%", "slow-cpu 1,2: to 50 %"),
         ("memory all --limit 1GiB", "memory all: limited to 1073741824 bytes"),
-        ("clock jump followers -2s --for 1h", "clock followers: set back by 2000 ms"),
+        ("clock jump 2,3 -2s --for 1h", "clock 2,3: set back by 2000 ms"),
         ("clock jump 1 2s --for 1h", "clock 1: jump 2000 ms ahead"),
         ("clock drift 1 1.01", "clock 1: run at 1.01 times its rate"),
         ("clock stop 2", "clock 2: stop"),

@@ -9,8 +9,8 @@ const OVERRIDE: char = '\u{202e}';
 #[test]
 fn any_output_of_a_program_gives_a_well_formed_report() {
     let home = Home::new();
-    let script =
-        r"kvctl lock a -- true; printf 'end \357\277\277\357\277\276\1\377\342\200\256.'; false";
+    let script = r"kvctl lock a -- true
+        printf 'end \357\277\277\357\277\276\1\377\342\200\256.'; false";
     let arguments = ["chaos", "test", "-n", "1", "--junit", "out.xml", "--", "sh", "-c", script];
     let ended = decode_output(home.command(&arguments).current_dir(home.path()).output().unwrap());
     assert!(ended.out.contains(r"\u{202e}") && !ended.out.contains(OVERRIDE), "{}", ended.out);
