@@ -16,7 +16,8 @@ fn any_output_of_a_program_gives_a_well_formed_report() {
     assert!(ended.out.contains(r"\u{202e}") && !ended.out.contains(OVERRIDE), "{}", ended.out);
     let xml = std::fs::read_to_string(home.path().join("out.xml")).unwrap();
     // The production `Char` of XML 1.0, section 2.2.
-    let is_allowed = |c| matches!(c, '\t' | '\n' | '\r' | ' '..='\u{d7ff}' | '\u{e000}'..='\u{fffd}' | '\u{10000}'..);
+    let ranges = [' '..='\u{d7ff}', '\u{e000}'..='\u{fffd}', '\u{10000}'..=char::MAX];
+    let is_allowed = |c| "\t\n\r".contains(c) || ranges.iter().any(|range| range.contains(&c));
     assert!(xml.contains(r"end \u{ffff}") && xml.chars().all(is_allowed), "{xml:?}");
 }
 
