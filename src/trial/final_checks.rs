@@ -30,6 +30,8 @@ use kvraft_scenario::ExpectationResult;
 
 /// Time limit for a cluster without faults to become ready.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the first acknowledged write after the recovery, if there was none before.
+const FIRST_WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a final read, including its retries.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for ready replicas to have applied the same entries.
@@ -112,6 +114,7 @@ pub(super) async fn stop_and_read(
     history_handle: &HistoryHandle,
     can_see: bool,
 ) -> FinalChecks {
+    wait_for_a_write(history_handle).await;
     let worked = Duration::from_nanos(history_handle.now());
     let (connector, prefixes) = (&load.connector.clone(), load.prefixes.clone());
     let objects = load.objects.clone();
@@ -141,6 +144,15 @@ pub(super) async fn stop_and_read(
         expectations.push(objects.finish().await);
     }
     FinalChecks { worked, expectations, seen }
+}
+
+/// Lets the clients continue until a write is acknowledged. A short run may have spent all its time
+/// in a fault, or on a busy machine.
+async fn wait_for_a_write(history_handle: &HistoryHandle) {
+    let end = Instant::now() + FIRST_WRITE_TIMEOUT;
+    while history_handle.check_writes().held != ExpectationResult::Yes && Instant::now() < end {
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Returns the running nodes, without those that were stopped on purpose.
