@@ -1,4 +1,4 @@
-//! What the log knows about one snapshot file, including its damage.
+//! Known state of one snapshot file, including its damage.
 //!
 //! The format has one checksum for each part, but a peer asks for chunks that begin anywhere. So
 //! the log keeps a checksum of each block of the file in memory, from the moment at which it wrote
